@@ -42,7 +42,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "!isAllowed",
     replace: "allow.length === 0",
     killedBy: {
-      test: "test/admin/core/operation.slow.test.ts",
+      test: "test/admin/core/operation.test.ts",
       title: "authorizes and validates",
     },
   },
@@ -52,7 +52,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/core/operation.ts",
     find: "if (change === undefined) return",
     replace: 'if (change !== "") return',
-    killedBy: { test: "test/admin/core/operation.slow.test.ts", title: "records a change" },
+    killedBy: { test: "test/admin/core/operation.test.ts", title: "records a change" },
   },
   {
     name: "admin/silent-audit-failure",
@@ -61,7 +61,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "log.warn(",
     replace: "log.debug(",
     killedBy: {
-      test: "test/admin/core/operation.slow.test.ts",
+      test: "test/admin/core/operation.test.ts",
       title: "without a controller",
     },
   },

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const REPLICA = "test/gateway/s3/handlers/replica.slow.test.ts";
+const REPLICA = "test/gateway/s3/handlers/replica.test.ts";
 const REPAIR = "test/gateway/check/data-repair.slow.test.ts";
 const UNLISTED = "test/gateway/replication/unlisted.slow.test.ts";
 

@@ -65,6 +65,6 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/events.ts",
     find: "nextSequence(true)",
     replace: "nextSequence()",
-    killedBy: { test: "test/gateway/jobs/notifier.slow.test.ts", title: "after a rollback" },
+    killedBy: { test: "test/gateway/jobs/notifier.test.ts", title: "after a rollback" },
   },
 ];

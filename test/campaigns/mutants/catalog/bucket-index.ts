@@ -18,7 +18,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: "= openForKey(context, mutation);",
     replace: "= new KeyOmap(openShard(context, mutation.bucket), positionOfKey(mutation.key));",
-    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "a key that has moved" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a key that has moved" },
   },
   {
     name: "bucket-index/split-skips-last-changes",
@@ -27,7 +27,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "await copyChanges(callShard, split, { from: lastChange, backlog: 0 });",
     replace: "",
     killedBy: {
-      test: "test/sim/invariants/gateway.slow.test.ts",
+      test: "test/sim/invariants/gateway.test.ts",
       title: "while a shard is copied",
     },
   },
@@ -37,7 +37,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/objects.ts",
     find: 'failWith(omap.shard.context, "NO_INTENT", id);',
     replace: "return;",
-    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "G4:" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G4:" },
   },
   {
     name: "bucket-index/expires-replacement",
@@ -45,7 +45,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: 'versions.find({ type: "sequence", sequence })',
     replace: 'versions.find({ type: "current" })',
-    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "G6:" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G6:" },
   },
   {
     name: "bucket-index/sequence-reused-after-split",
@@ -116,7 +116,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/bucket-index.ts",
     find: "this.#bytesInFlight += bytes;",
     replace: "",
-    killedBy: { test: "test/gateway/store/splitter.long.test.ts", title: "are throttled" },
+    killedBy: { test: "test/gateway/store/splitter.slow.test.ts", title: "are throttled" },
   },
   {
     name: "bucket-index/batch-keeps-half-a-call",
@@ -172,7 +172,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "if (!canSeal)",
     replace: "if (!canSeal && header.counts.keys > 0)",
-    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "gains an intent" },
+    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "gains an intent" },
   },
   {
     name: "shards/sealed-shard-serves",
@@ -180,7 +180,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: 'if (state === "sealed") return false;',
     replace: 'if (state === "detached") return false;',
-    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "before a write" },
+    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "before a write" },
   },
   {
     name: "shards/sequence-reused",
@@ -189,7 +189,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "Math.max(header.sequence, sealed.sequence)",
     replace: "header.sequence",
     killedBy: {
-      test: "test/gateway/store/shard-merger.slow.test.ts",
+      test: "test/gateway/store/shard-merger.test.ts",
       title: "reuses no sequence number",
     },
   },
@@ -199,7 +199,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "shard.applySettings(sealed);",
     replace: "",
-    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "newer settings" },
+    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "newer settings" },
   },
   {
     name: "shards/revives-moved-entries",
@@ -207,7 +207,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "await hasEntries(context, sealed)",
     replace: "sealed.counts.entries > 0",
-    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "does not revive" },
+    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "does not revive" },
   },
   {
     name: "shards/split-survives",
@@ -216,7 +216,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "shard.endSplit();\n    header.to",
     replace: "header.to",
     killedBy: {
-      test: "test/gateway/store/shard-merger.slow.test.ts",
+      test: "test/gateway/store/shard-merger.test.ts",
       title: "splits during a merge",
     },
   },
@@ -227,7 +227,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "header.next !== object",
     replace: 'object === ""',
     killedBy: {
-      test: "test/gateway/store/shard-merger.slow.test.ts",
+      test: "test/gateway/store/shard-merger.test.ts",
       title: "may pause at any step",
     },
   },
@@ -238,7 +238,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "found.object !== missing",
     replace: 'missing === ""',
     killedBy: {
-      test: "test/gateway/store/shard-merger.slow.test.ts",
+      test: "test/gateway/store/shard-merger.test.ts",
       title: "not reported as lost",
     },
   },
@@ -275,6 +275,6 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "= sealed.fencedThroughMs;",
     replace: "= undefined;",
-    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "its fence" },
+    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "its fence" },
   },
 ];

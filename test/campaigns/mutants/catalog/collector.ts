@@ -73,7 +73,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/bucket-index.ts",
     find: "counts.entries === 0",
     replace: "counts.entries >= 0",
-    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "a shard stays until" },
+    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a shard stays until" },
   },
   {
     name: "collector/skips-grace-period",
@@ -93,7 +93,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "yield omitPinned(deletes, pinned)",
     replace: "yield deletes",
     killedBy: {
-      test: "test/sim/invariants/gateway.slow.test.ts",
+      test: "test/sim/invariants/gateway.test.ts",
       title: "a reader that takes longer",
     },
   },
@@ -127,7 +127,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: 'if (header.state === "filling") failWith(context, "BUSY");',
     replace: "",
     killedBy: {
-      test: "test/gateway/store/splitter.long.test.ts",
+      test: "test/gateway/store/splitter.slow.test.ts",
       title: "a write committed during an interrupted split is not garbage collected",
     },
   },
@@ -172,7 +172,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "isComplete = false;",
     replace: "isComplete = true;",
     killedBy: {
-      test: "test/gateway/jobs/notifier.slow.test.ts",
+      test: "test/gateway/jobs/notifier.test.ts",
       title: "does not lower a backlog",
     },
   },

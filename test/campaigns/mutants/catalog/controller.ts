@@ -113,7 +113,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "if (allowsUpmap(constraints, next)) return next;",
     replace: "if (next !== osds) return next;",
     killedBy: {
-      test: "test/controller/core/planning.test.ts",
+      test: "test/controller/core/planning.slow.test.ts",
       title: "keeps the copies on different hosts",
     },
   },
@@ -123,7 +123,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "cluster/balancer/plan.ts",
     find: "isPinned(after.map, pg)",
     replace: "isPinned(after.map, pg) && seed < 0",
-    killedBy: { test: "test/controller/core/planning.test.ts", title: "survive plans" },
+    killedBy: { test: "test/controller/core/planning.slow.test.ts", title: "survive plans" },
   },
   {
     name: "controller/applies-stale-plan",
@@ -131,7 +131,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/core/planning.ts",
     find: "hasSamePlacement(job.map, after)",
     replace: "hasSamePlacement(after, after)",
-    killedBy: { test: "test/controller/core/planning.test.ts", title: "is planned again" },
+    killedBy: { test: "test/controller/core/planning.slow.test.ts", title: "is planned again" },
   },
   {
     name: "controller/lowers-erasure-min-size",
@@ -172,7 +172,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/commands/replication.ts",
     find: "each, current) > 0",
     replace: "each, current) !== 0",
-    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "shrinks only" },
+    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "shrinks only" },
   },
   {
     name: "controller/ignores-out-weight",
@@ -180,7 +180,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/commands/replication.ts",
     find: 'base, "all")',
     replace: 'base, "in")',
-    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "much larger" },
+    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "much larger" },
   },
   {
     name: "controller/lowers-min-size",
@@ -189,7 +189,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "size: target.size }",
     replace: "size: target.size, minSize: minSizeOf(target) }",
     killedBy: {
-      test: "test/controller/core/redundancy.slow.test.ts",
+      test: "test/controller/core/redundancy.test.ts",
       title: "keeps min_size 2",
     },
   },
@@ -200,7 +200,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "checkPrimaries(before, after, pool) ??",
     replace: "",
     killedBy: {
-      test: "test/controller/core/redundancy.slow.test.ts",
+      test: "test/controller/core/redundancy.test.ts",
       title: "last running OSDs",
     },
   },
@@ -210,7 +210,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/edit/pool-overrides.ts",
     find: "choice?.[key] !== undefined || ",
     replace: "",
-    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "until auto" },
+    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "until auto" },
   },
   {
     name: "controller/grows-without-room",
@@ -218,7 +218,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/core/pool-layouts.ts",
     find: "sums.bytes * rawFactor(moved, id)",
     replace: "(id === pool ? sums.bytes : 0) * rawFactor(moved, id)",
-    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "same free space" },
+    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "same free space" },
   },
   {
     name: "controller/raises-min-size-on-old-report",
@@ -226,7 +226,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/core/pool-layouts.ts",
     find: "epoch < pgs.remappedAt",
     replace: "epoch < 0",
-    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "raises min_size" },
+    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "raises min_size" },
   },
   {
     name: "controller/accepts-blocking-size",
@@ -234,7 +234,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/commands/pool-hazards.ts",
     find: "oldCount < oldMinSize && ",
     replace: "",
-    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "too few hosts" },
+    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "too few hosts" },
   },
   {
     name: "controller/counts-recovering-replica",
@@ -243,7 +243,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "!transfers.some(({ to }) => to === osd) && ",
     replace: "",
     killedBy: {
-      test: "test/controller/core/redundancy.slow.test.ts",
+      test: "test/controller/core/redundancy.test.ts",
       title: "recovering replica",
     },
   },

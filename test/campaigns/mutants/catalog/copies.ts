@@ -93,6 +93,6 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/replica.ts",
     find: "{ ...limited, revision: 0 }",
     replace: "{ ...limited, revision: 0, lock: undefined }",
-    killedBy: { test: "test/gateway/s3/handlers/replica.slow.test.ts", title: "has merged" },
+    killedBy: { test: "test/gateway/s3/handlers/replica.test.ts", title: "has merged" },
   },
 ];

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const LEVEL_TEST = "test/cluster/kv/level-repair.slow.test.ts";
-const STORE_TEST = "test/osd/store/damaged-files.long.test.ts";
+const STORE_TEST = "test/osd/store/damaged-files.slow.test.ts";
 
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
@@ -117,7 +117,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/store/metadata-device.ts",
     find: "accepted.includes(await readGenerationText(metadata))",
     replace: "accepted.length > 0",
-    killedBy: { test: "test/osd/store/metadata-device.long.test.ts", title: "outdated copy" },
+    killedBy: { test: "test/osd/store/metadata-device.slow.test.ts", title: "outdated copy" },
   },
   {
     name: "disk/fills-metadata-device",

@@ -92,7 +92,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     file: "agent/host/isolated-server.ts",
     find: 'if (kindOf(name) !== "gateway") return files;',
     replace: "",
-    killedBy: { test: "test/agent/host/isolated-server.test.ts", title: "only its own files" },
+    killedBy: { test: "test/agent/host/isolated-server.slow.test.ts", title: "only its own files" },
   },
   {
     name: "exposure/dashboard-port-of-future-monitor",

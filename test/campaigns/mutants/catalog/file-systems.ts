@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const directed = (title: string) => ({
-  test: "test/sim/invariants/file-systems.slow.test.ts",
+  test: "test/sim/invariants/file-systems.test.ts",
   title,
 });
 const unit = (title: string) => ({ test: "test/fs/core/file-system.slow.test.ts", title });

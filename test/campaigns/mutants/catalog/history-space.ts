@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.ts";
 
-const SPACE = "test/gateway/history/space.slow.test.ts";
+const SPACE = "test/gateway/history/space.test.ts";
 const RESTORE = "test/admin/cluster/restore-space.long.test.ts";
-const CHECK = "test/gateway/check/history.slow.test.ts";
+const CHECK = "test/gateway/check/history.test.ts";
 
 export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
   {

@@ -26,7 +26,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/core/operation.ts",
     find: ' && audit === "read-only"',
     replace: "",
-    killedBy: { test: "test/admin/core/operation.slow.test.ts", title: "apiReadOnly" },
+    killedBy: { test: "test/admin/core/operation.test.ts", title: "apiReadOnly" },
   },
   {
     name: "identity/provisioner-changes-any-record",

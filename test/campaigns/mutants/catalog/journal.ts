@@ -24,7 +24,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "if (bodies.length > 0) {",
     replace: "if (bodies.length < 0) {",
     killedBy: {
-      test: "test/sim/invariants/osd.slow.test.ts",
+      test: "test/sim/invariants/osd.test.ts",
       title: "the write survives a power failure and the loss of the primary",
     },
   },
@@ -161,7 +161,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "return !found.includes(undefined);",
     replace: "return found.length > 0;",
     killedBy: {
-      test: "test/osd/pg/recovery/recovery.slow.test.ts",
+      test: "test/osd/pg/recovery/recovery.test.ts",
       title: "does not block other objects when every copy is corrupt",
     },
   },

@@ -7,7 +7,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "gateway/check/shards.ts",
     find: "await scan.context.recordLoss(bucketSubject(bucket), message, range);",
     replace: "void scan.context.recordLoss(bucketSubject(bucket), message, range).catch(() => {});",
-    killedBy: { test: "test/admin/check/losses.slow.test.ts", title: "cannot be recorded" },
+    killedBy: { test: "test/admin/check/losses.test.ts", title: "cannot be recorded" },
   },
   {
     name: "loss/refill-keeps-history",
@@ -23,7 +23,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "client/damage.ts",
     find: "if (isLost(pool, object))",
     replace: "if (isLost(pool, object) && !location)",
-    killedBy: { test: "test/admin/check/losses.slow.test.ts", title: "may have reverted" },
+    killedBy: { test: "test/admin/check/losses.test.ts", title: "may have reverted" },
   },
   {
     name: "loss/damaged-list-is-empty",
@@ -39,7 +39,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/buckets/rebuild.ts",
     find: "listKeys(reader, request.lostRange)",
     replace: "listKeys(reader)",
-    killedBy: { test: "test/admin/check/losses.slow.test.ts", title: "only the lost range" },
+    killedBy: { test: "test/admin/check/losses.test.ts", title: "only the lost range" },
   },
   {
     name: "loss/refill-undoes-delete",
@@ -47,7 +47,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/buckets/rebuild.ts",
     find: "if (hasSameId && version.modifiedAtMs >= saved.modifiedAtMs) return true;",
     replace: "if (hasSameId) break;",
-    killedBy: { test: "test/admin/check/losses.slow.test.ts", title: "only the lost range" },
+    killedBy: { test: "test/admin/check/losses.test.ts", title: "only the lost range" },
   },
   {
     name: "loss/forgotten-counts-as-ended",

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/gateway/jobs/notifier.slow.test.ts";
+const test = "test/gateway/jobs/notifier.test.ts";
 
 export const NOTIFICATION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const inMemory = (title: string) => ({
-  test: "test/sim/invariants/volume-paths.slow.test.ts",
+  test: "test/sim/invariants/volume-paths.test.ts",
   title,
 });
 

@@ -7,7 +7,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/primary.ts",
     find: "await interval.sleep(remainingMs);",
     replace: "await interval.sleep(0);",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O2:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O2:" },
   },
   {
     name: "peering/ignores-past-intervals",
@@ -16,7 +16,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "intervals: local.info.pastIntervals",
     replace: "intervals: []",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.slow.test.ts",
+      test: "test/sim/invariants/osd-peering.test.ts",
       title: "waits for the one OSD",
     },
   },
@@ -27,7 +27,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: " && !priorSet.probe.has(osd)",
     replace: "",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.slow.test.ts",
+      test: "test/sim/invariants/osd-peering.test.ts",
       title: "while it is being queried",
     },
   },
@@ -37,7 +37,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/peering.ts",
     find: "if (findLostOsds(priorSetInput(context)).down.size > 0) continue;",
     replace: "",
-    killedBy: { test: "test/osd/pg/peering/peering.slow.test.ts", title: "while it is queried" },
+    killedBy: { test: "test/osd/pg/peering/peering.test.ts", title: "while it is queried" },
   },
   {
     name: "peering/activation-acked-before-sync",
@@ -54,7 +54,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "await this.#writer.write(this.local.reset(EMPTY_STATE));",
     replace: "await this.#writer.write([]);",
     killedBy: {
-      test: "test/sim/invariants/osd.slow.test.ts",
+      test: "test/sim/invariants/osd.test.ts",
       title: "a half-removed PG is backfilled from scratch",
     },
   },
@@ -64,7 +64,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/state/past-intervals.ts",
     find: "info.born <= first",
     replace: "true",
-    killedBy: { test: "test/sim/invariants/osd-peering.slow.test.ts", title: "C6:" },
+    killedBy: { test: "test/sim/invariants/osd-peering.test.ts", title: "C6:" },
   },
   {
     name: "peering/recreates-existing-pg",
@@ -74,7 +74,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     replace:
       "of [...pgEntries(map.creating), ...[...map.pools.keys()].map((pool) => [{ pool, seed: 0 }] as const)]",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.slow.test.ts",
+      test: "test/sim/invariants/osd-peering.test.ts",
       title: "three new OSDs wait for an OSD that has the PG",
     },
   },
@@ -129,7 +129,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "leasesExpireAtMs = Math.max(leasesExpireAtMs, host.clock.nowMs() + leaseRemainingMs);",
     replace: "",
     killedBy: {
-      test: "test/osd/pg/peering/peering.slow.test.ts",
+      test: "test/osd/pg/peering/peering.test.ts",
       title: "serves no stale read when the OSDs that granted its lease have left the PG (O2)",
     },
   },

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const BULK_TEST = "test/osd/blob/bulk-table.slow.test.ts";
-const PARTITION_TEST = "test/osd/blob/partitioned-blob-store.long.test.ts";
+const BULK_TEST = "test/osd/blob/bulk-table.test.ts";
+const PARTITION_TEST = "test/osd/blob/partitioned-blob-store.slow.test.ts";
 
 export const RECLAIM_MUTANTS: readonly Mutant[] = [
   {

@@ -8,7 +8,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "await committed;",
     replace: "committed.catch(() => {});",
     killedBy: {
-      test: "test/sim/invariants/osd.slow.test.ts",
+      test: "test/sim/invariants/osd.test.ts",
       title: "the write survives a power failure and the loss of the primary",
     },
   },
@@ -34,7 +34,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "return replicas.length === 0 ||",
     replace: "return replicas.length >= 0 ||",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O2:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O2:" },
   },
   {
     name: "replication/reads-uncommitted-write",
@@ -42,7 +42,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "if (observedWrites !== undefined) await observedWrites;",
     replace: "observedWrites?.catch(() => {});",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O3:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O3:" },
   },
   {
     name: "replication/retry-acked-before-commit",
@@ -50,7 +50,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "replication.untilCommitted(recorded.version.number)",
     replace: "replication.untilCommitted(0)",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O3:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O3:" },
   },
   {
     name: "replication/retry-applied-twice",
@@ -58,7 +58,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "if (recorded !== undefined) return await recorded;",
     replace: "",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O4:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O4:" },
   },
   {
     name: "replication/accepts-old-interval",
@@ -66,7 +66,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/dispatcher.ts",
     find: "if (!pg.isCurrent(message.since)) return;",
     replace: "",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O5:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O5:" },
   },
   {
     name: "replication/trim-forgets-missing",
@@ -76,7 +76,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     replace:
       "return [...records, ...trimmed.flatMap(({ object }) => this.clearMissing(object)), this.infoWrite()];",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.slow.test.ts",
+      test: "test/sim/invariants/osd-peering.test.ts",
       title: "the new primary pulls the object before it responds",
     },
   },
@@ -87,7 +87,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "remove(removed, records)",
     replace: "remove([], records)",
     killedBy: {
-      test: "test/sim/invariants/osd.slow.test.ts",
+      test: "test/sim/invariants/osd.test.ts",
       title: "an object removed during backfill does not reappear",
     },
   },
@@ -97,7 +97,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/replicated-backend.ts",
     find: "{ omapKeys: missing.omapKeys }",
     replace: "undefined",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O7:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
   },
   {
     name: "replication/pulls-all-entries",
@@ -105,7 +105,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/replicated-backend.ts",
     find: "let isPartial = have !== undefined;",
     replace: "let isPartial = false;",
-    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O7:" },
+    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
   },
   {
     name: "replication/primary-disk-not-awaited",
@@ -174,7 +174,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "Math.min(loggedUpTo, ...corrupt.map((object) => object.number - 1))",
     replace: "loggedUpTo",
     killedBy: {
-      test: "test/osd/pg/recovery/recovery.slow.test.ts",
+      test: "test/osd/pg/recovery/recovery.test.ts",
       title: "completes if the ack after the repair is lost",
     },
   },

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/gateway/store/reservations.slow.test.ts";
+const test = "test/gateway/store/reservations.test.ts";
 
 export const RESERVATION_MUTANTS: readonly Mutant[] = [
   {

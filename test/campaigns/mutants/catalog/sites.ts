@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/gateway/s3/handlers/replica.slow.test.ts";
+const test = "test/gateway/s3/handlers/replica.test.ts";
 
 export const SITE_MUTANTS: readonly Mutant[] = [
   {

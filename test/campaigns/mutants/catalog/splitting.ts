@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const SPLIT_TESTS = "test/sim/invariants/osd-split.long.test.ts";
+const SPLIT_TESTS = "test/sim/invariants/osd-split.slow.test.ts";
 
 export const SPLITTING_MUTANTS: readonly Mutant[] = [
   {

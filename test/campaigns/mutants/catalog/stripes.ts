@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const layout = "test/gateway/store/stripe-layout.slow.test.ts";
+const layout = "test/gateway/store/stripe-layout.test.ts";
 const reader = "test/client/fragment-reader.slow.test.ts";
 
 export const STRIPE_MUTANTS: readonly Mutant[] = [
@@ -59,7 +59,7 @@ export const STRIPE_MUTANTS: readonly Mutant[] = [
     find: "errors.length > 0",
     replace: "errors.length < 0",
     killedBy: {
-      test: "test/gateway/store/reservations.slow.test.ts",
+      test: "test/gateway/store/reservations.test.ts",
       title: "past an unfound stripe",
     },
   },
