@@ -1,5 +1,4 @@
 /** Connects volumes or file systems to a cluster. */
-import { randomBytes } from "node:crypto";
 import type { Keyring } from "../cluster/auth/keyring.ts";
 import { toHex } from "../cluster/base/bytes.ts";
 import type { Clock } from "../cluster/base/clock.ts";
@@ -28,7 +27,6 @@ import type { MessengerOptions } from "../cluster/net/messenger.ts";
 import type { Connectivity, Transport } from "../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../cluster/runtime/machine.ts";
-import { realClock } from "../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client/client.ts";
 import { ClusterClient } from "./cluster-client.ts";
 import type { ReportDamage } from "./damage.ts";
@@ -72,7 +70,7 @@ export function processIo({
 }): ConnectionIo {
   return {
     clock: machine.clock,
-    newId: () => toHex(randomBytes(8)),
+    newId: () => toHex(machine.randomBytes(8)),
     createTransport: (name, { registry, handler }) =>
       createDeferredMessenger({ ...endpoint, machine, name, registry }).attach(handler),
   };
@@ -217,7 +215,7 @@ export class ServiceConnection {
 }
 
 export async function withClusterClient<T>(
-  { client: zookeeper, keyring }: ControllerAccess,
+  { client: zookeeper, keyring, machine = DEFAULT_MACHINE }: ControllerAccess,
   body: (client: ClusterClient) => Promise<T>,
 ): Promise<T> {
   let onFailure: (error: unknown) => void = () => {};
@@ -226,9 +224,10 @@ export async function withClusterClient<T>(
   });
   const client = new ClusterClient({
     client: zookeeper,
-    clock: realClock,
+    clock: machine.clock,
     log: SILENT_LOG,
-    attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
+    attach: (handler) =>
+      createClientMessenger(keyring, { registry: clientRegistry, handler }, machine),
     onFailure,
   });
   try {

@@ -160,6 +160,20 @@ const DAEMON_DEFINITIONS = [
   /^controller\/edit\/crush-/,
 ];
 
+/** The real clock and network, which operations must get from their session instead. */
+const REAL_IO =
+  /Date\.now|new Date\(\)|performance\.now|set(?:Timeout|Interval)|AbortSignal\.timeout|node:(?:timers|https?|dns|tls)|realClock|tcpNetwork|DEFAULT_MACHINE/;
+
+/** The files of admin/ that may use them. */
+const REAL_IO_USERS = [
+  // Servers and offline tools, which create the sessions.
+  /^admin\/(?:api\/|daemon\/|incidents\/disk-checks|recovery\/recover\.ts|doctor\/bundle)/,
+  // Mail, webhooks, DNS and TLS probes, and the dashboard's HTTP requests to a gateway.
+  /^admin\/(?:alerts\/send|cluster\/(?:probes|hosts)|s3\/buckets)\.ts$/,
+  // The default for a session without `remoteIo`.
+  /^admin\/repository\/s3-store\.ts$/,
+];
+
 /** Ways to change the coordinator or the cluster map without an operation. */
 const DIRECT_CHANGE =
   /\b(?:CredentialStore|setCentralConfig|removeCentral|createToken|storeToken|revokeToken|(?:context|controller)\.(?:execute|audit))\b/;
@@ -242,6 +256,14 @@ describe("the repository", () => {
         ),
       );
     expect(violations).toEqual([]);
+  });
+
+  test("gives operations the clock and the network only through their session", () => {
+    const users = [...select(/^admin\//).keys()].filter((path) =>
+      REAL_IO.test(tree.get(path) ?? ""),
+    );
+    expect(users).toContain("admin/api/context.ts");
+    expect(users.filter((path) => !REAL_IO_USERS.some((each) => each.test(path)))).toEqual([]);
   });
 
   test("locates installed files in one module, because bundles move the others", () => {

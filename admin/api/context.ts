@@ -76,7 +76,8 @@ export class AdminContext extends OperationContext {
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
     });
     const label = `admin API on ${hostname()}`;
-    const session = { coordinator, client, keyring, label, log, fail, onClose: () => {} };
+    const machine = DEFAULT_MACHINE;
+    const session = { coordinator, client, keyring, machine, label, log, fail, onClose: () => {} };
     super(session, { role: "apiUser", author: label });
     this.volumes = new VolumeService(this);
     client.followEnsemble();

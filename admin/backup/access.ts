@@ -200,7 +200,8 @@ export async function withStore<T>(
   body: (store: S3Store) => Promise<T>,
 ): Promise<T> {
   const { signal } = context.caller;
-  const store = new S3Store(await requireRemote(context, parseRemotePath(target).remote), target);
+  const remote = await requireRemote(context, parseRemotePath(target).remote);
+  const store = new S3Store(remote, target, context.session.remoteIo);
   const close = () => store.client.close();
   signal?.addEventListener("abort", close);
   try {

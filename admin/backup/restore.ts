@@ -107,7 +107,7 @@ export function findBackupTime(
     return createdMs <= atMs ? createdMs : 0;
   };
   return withRepository(context, { atMs }, async (repository) => {
-    const timeMs = await withDeadline(find(repository), LOOKUP_TIMEOUT_MS);
+    const timeMs = await withDeadline(find(repository), LOOKUP_TIMEOUT_MS, context.clock);
     if (timeMs !== undefined) return timeMs;
     throw new OperationError("TIMEOUT", `no response within ${LOOKUP_TIMEOUT_MS / 1_000} s`);
   });

@@ -15,15 +15,16 @@ const LOAD_TIMEOUT_MS = 1_000;
 export async function findLocalAgent({
   client,
   keyring,
+  machine,
 }: Session): Promise<AgentEndpoint | undefined> {
   const agents = [...(await readAgents(client))];
   const agent = agents.some(([host, { uuid }]) => host === uuid) ? undefined : agents[0]?.[1];
-  return agent && { ...agent, keyring };
+  return agent && { ...agent, keyring, machine };
 }
 
-const openSources = perSession(async ({ keyring, onClose }) => {
-  const agents = connectAgents(keyring);
-  onClose(agents.close);
+const openSources = perSession(async (session) => {
+  const agents = connectAgents(session);
+  session.onClose(agents.close);
   return {
     agents,
     agent: undefined as AgentEndpoint | undefined,
@@ -37,10 +38,10 @@ export async function readActivity(
   timeoutMs?: number,
 ): Promise<Activity> {
   const sources = await openSources(context);
-  if (performance.now() >= sources.expiresAtMs) {
+  if (context.clock.nowMs() >= sources.expiresAtMs) {
     sources.hasFeature ||= (await context.map()).features.has("rebalancing");
     sources.agent = await findLocalAgent(context.session);
-    sources.expiresAtMs = performance.now() + LOOKUP_INTERVAL_MS;
+    sources.expiresAtMs = context.clock.nowMs() + LOOKUP_INTERVAL_MS;
   }
   const { agents, agent, hasFeature } = sources;
   const isLocal = agent !== undefined;

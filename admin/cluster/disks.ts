@@ -42,7 +42,11 @@ export const listDisks = defineOperation({
 export async function queryAllDisks({ session }: OperationContext, map: OsdMap) {
   const silentHosts = new Set<string>();
   const queries = [...(await readAgents(session.client))].map(async ([host, agent]) => {
-    const disks = await queryDisks({ ...agent, keyring: session.keyring });
+    const disks = await queryDisks({
+      ...agent,
+      keyring: session.keyring,
+      machine: session.machine,
+    });
     if (disks === undefined) silentHosts.add(host);
     return selectOwnDisks(map, host, disks ?? []);
   });

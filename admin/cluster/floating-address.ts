@@ -17,7 +17,7 @@ import type { Session } from "../core/context.ts";
 const CHECK_TIMEOUT_MS = 15_000;
 
 /** Throws unless the address is unused and every candidate could hold it. */
-export async function checkFloatingAddress({ client, keyring }: Session, address: string) {
+export async function checkFloatingAddress({ client, keyring, machine }: Session, address: string) {
   const refuse = (problem: string, hint: string) =>
     errorWithHint("REJECTED", `cannot use ${address}: ${problem}`, hint);
   const hosts = await readJoinedHosts(client);
@@ -30,7 +30,7 @@ export async function checkFloatingAddress({ client, keyring }: Session, address
     throw refuse("no joined host has the monitor and gateway roles", hint);
   }
   const checks = Array.from(candidates, async ([uuid, host]) => {
-    const agent = { keyring, uuid, address: formatAddress(host.address, AGENT_PORT) };
+    const agent = { keyring, machine, uuid, address: formatAddress(host.address, AGENT_PORT) };
     const response = await requestAgent(agent, { type: "checkAddress", address }, CHECK_TIMEOUT_MS);
     const problem = response?.type === "agentError" ? response.message : "the agent is down";
     return response?.type === "agentDone" ? [] : [{ uuid, problem }];

@@ -59,7 +59,7 @@ async function planRemoval(
   name: string,
   { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy }: RemovalOptions,
 ) {
-  const { client, keyring } = context.session;
+  const { client, keyring, machine } = context.session;
   client.followEnsemble();
   const hosts = await readJoinedHosts(client);
   const host = hosts.get(name);
@@ -71,7 +71,7 @@ async function planRemoval(
   }
   requireAnotherKeyHolder(hosts, await readRegistrations(client, "agent"), name);
   const location = (await readAgents(client)).get(name);
-  const endpoint = location && { ...location, keyring };
+  const endpoint = location && { ...location, keyring, machine };
   const reply =
     endpoint && (await requestAgent(endpoint, { type: "queryAgent" }, PROBE_TIMEOUT_MS));
   const agent = reply === undefined ? undefined : endpoint;
@@ -98,7 +98,11 @@ async function remove(context: OperationContext, name: string, options: RemovalO
   if (host !== undefined) await retireMonitor(context, name, host, wait);
   if (osds.length > 0) {
     context.caller.progress?.printLine(`waiting until no data depends on ${name}`);
-    await waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }), wait);
+    await waitUntil(
+      context.clock,
+      () => whyRejected(context, { type: "osdSafeToDestroy", osds }),
+      wait,
+    );
   }
   const remaining = await listOsds();
   const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
@@ -151,7 +155,7 @@ async function requireDataElsewhere(
     if (isComplete && status.unfound === 0) return undefined;
     return `some data is unavailable, and ${name} may have its only copy`;
   };
-  await waitUntil(findRisk, {
+  await waitUntil(context.clock, findRisk, {
     ...context.caller,
     timeoutMs,
     hint: "Nothing was changed. See kelp health --detail.",
@@ -173,13 +177,17 @@ async function retireMonitor(
   wait: WaitOptions,
 ): Promise<void> {
   await updateHost(client, name, (current) => ({ ...current, isLeaving: true }));
-  await waitUntil(async () => {
-    await client.sync();
-    const { servers } = readEnsembleConfig(await client.getConfig());
-    const isOwn = (server: (typeof servers)[number]): boolean =>
-      server.id === host.id && server.address?.includes(host.address) === true;
-    return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
-  }, wait);
+  await waitUntil(
+    client.clock,
+    async () => {
+      await client.sync();
+      const { servers } = readEnsembleConfig(await client.getConfig());
+      const isOwn = (server: (typeof servers)[number]): boolean =>
+        server.id === host.id && server.address?.includes(host.address) === true;
+      return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
+    },
+    wait,
+  );
 }
 
 /**

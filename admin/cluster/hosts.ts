@@ -37,7 +37,6 @@ import type { Command, Impact } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../controller/commands/format.ts";
@@ -121,7 +120,7 @@ export const setHostServers = defineOperation({
 
 /** Returns the changes that are needed. Throws if one of them is impossible. */
 async function planServers(
-  { session: { client, keyring } }: OperationContext,
+  { session: { client, keyring, machine } }: OperationContext,
   { host: hostName, nfsListen, ...requested }: Shape<typeof serverChanges>,
 ) {
   const wanted = { ...requested, ...(nfsListen !== undefined && { nfs: requested.nfs ?? true }) };
@@ -132,7 +131,12 @@ async function planServers(
     const problem = `host ${sanitize(hostName)} has not joined with kelp join, or is being removed`;
     throw errorWithHint("NOT_FOUND", problem, "List the hosts with kelp host ls.");
   }
-  const agent = { keyring, uuid: hostName, address: formatAddress(host.address, AGENT_PORT) };
+  const agent = {
+    keyring,
+    machine,
+    uuid: hostName,
+    address: formatAddress(host.address, AGENT_PORT),
+  };
   const send = (message: AgentMessage) => runAgentCommand(agent, message);
   const response = await requestAgent(agent, { type: "queryDaemons" });
   if (response?.type !== "daemons")
@@ -366,13 +370,13 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
   const map = await context.map();
   const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
   const rowsByOsd = new Map(df.rows.map((row) => [row.osd, row]));
-  const { client, keyring } = context.session;
+  const { client, keyring, machine } = context.session;
   const [joined, agents] = [await readJoinedHosts(client), await readAgents(client)];
   const addressReports = await readChildNodes(client, ADDRESS_PATH);
   const reports = (await readHosts(context.session, map)).map(async (host) => {
     const roles = joined.get(host.name)?.roles;
     const agent = roles && agents.get(host.name);
-    const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring }) : [];
+    const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring, machine }) : [];
     const isAgentDown = failedDaemons.includes("agent");
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
     const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
@@ -456,11 +460,11 @@ export async function whyMonitorsCannotStop(
     readMonitors(session),
   );
   const voters = monitors.filter(({ isObserver }) => !isObserver);
-  const network = coordinatorNetwork(DEFAULT_MACHINE.network, session.keyring);
+  const network = coordinatorNetwork(session.machine.network, session.keyring);
   const others = await Promise.all(
     voters
       .filter(({ address }) => !stopped.includes(address))
-      .map((monitor) => probeMember(monitor, PROBE_TIMEOUT_MS, network)),
+      .map((monitor) => probeMember(monitor, PROBE_TIMEOUT_MS, network, session.client.clock)),
   );
   const remainingCount = others.filter(({ report }) =>
     VOTING_MODES.includes(report?.mode ?? ""),

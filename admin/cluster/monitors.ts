@@ -1,6 +1,7 @@
 /** Changes the members of the ensemble with a `reconfig` request. */
-import { setTimeout as delay } from "node:timers/promises";
+
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
@@ -14,7 +15,7 @@ import {
   type ServerEdits,
 } from "../../monitor/config/ensemble-config.ts";
 import { parseServerId, type ServerLine } from "../../monitor/config/zoo-cfg-server.ts";
-import type { OperationCaller, OperationContext } from "../core/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json, text } from "../view/json-schema.ts";
 
@@ -80,10 +81,11 @@ export function parseRemovals(names: readonly string[]): ServerEdits {
  * a change whose response was lost, and checks the edits again after a concurrent change.
  */
 async function reconfigure(
-  { session: { client }, caller }: OperationContext,
+  context: OperationContext,
   edits: ServerEdits,
   waitMs: number,
 ): Promise<MembershipChange> {
+  const { client } = context.session;
   const { joiningServers, leavingServers } = edits;
   // The change may remove every server in the connect string.
   client.followEnsemble();
@@ -109,11 +111,11 @@ async function reconfigure(
     });
     return data;
   };
-  const config = await retry(caller, attempt, waitMs).catch((error: unknown) => {
+  const config = await retry(context, attempt, waitMs).catch((error: unknown) => {
     throw explainFailure(error, { mayBeApplied, joining });
   });
   // A sync succeeds only under a leader of the new members, so the old ones can then be stopped.
-  await retry(caller, () => client.sync("/"), 0).catch((error: unknown) => {
+  await retry(context, () => client.sync("/"), 0).catch((error: unknown) => {
     if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
     const problem = "the change is committed, but the new members are not responding";
     const hint = "Keep the removed monitors running until kelp monitor ls shows a leader.";
@@ -170,17 +172,17 @@ function explainFailure(
 }
 
 async function retry<T>(
-  { progress }: OperationCaller,
+  { clock, caller: { progress } }: OperationContext,
   attempt: () => Promise<T>,
   waitMs: number,
 ): Promise<T> {
-  const startMs = performance.now();
+  const startMs = clock.nowMs();
   let progressDueMs = FIRST_PROGRESS_MS;
   for (;;) {
     try {
       return await attempt();
     } catch (error) {
-      const elapsedMs = performance.now() - startMs;
+      const elapsedMs = clock.nowMs() - startMs;
       const isTransient =
         isClusterError(error, "CONNECTION_LOST") || isZooKeeperError(error, "BADVERSION");
       const shouldRetry = isZooKeeperError(error, "NEWCONFIGNOQUORUM")
@@ -192,7 +194,7 @@ async function retry<T>(
         const seconds = Math.round(elapsedMs / 1000);
         progress?.printLine(`waiting for the monitors to respond and catch up (${seconds} s)`);
       }
-      await delay(RETRY_MS);
+      await sleep(clock, RETRY_MS);
     }
   }
 }

@@ -1,5 +1,5 @@
 /** Operations on OSD processes and their data, which the agent of each host carries out. */
-import { setTimeout as delay } from "node:timers/promises";
+import { sleep } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration, formatPercent, formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -125,9 +125,9 @@ export function requireOsd(map: OsdMap, id: number) {
 
 /** Throws unless the OSD exists and its host has an agent. */
 export async function locateOsd(context: OperationContext, id: number) {
-  const { client, keyring } = context.session;
+  const { client, keyring, machine } = context.session;
   const { osd, info } = requireOsd(await context.map(), id);
-  return { osd, agent: { ...findAgent(info.host, await readAgents(client)), keyring } };
+  return { osd, agent: { ...findAgent(info.host, await readAgents(client)), keyring, machine } };
 }
 
 /** An API admin must not put data in a directory that something else may erase (invariant S22). */
@@ -146,7 +146,7 @@ export async function guardNewDisks(
 }
 
 async function findAgentForNewOsd(
-  { session: { client, keyring } }: OperationContext,
+  { session: { client, keyring, machine } }: OperationContext,
   { host, disk, metadataDisk }: Shape<typeof newOsd>,
 ) {
   if (metadataDisk !== undefined && disk === undefined)
@@ -154,7 +154,7 @@ async function findAgentForNewOsd(
   if (disk !== undefined && host === undefined) throw usageError("a disk needs a host");
   if (disk !== undefined && !(await readJoinedHosts(client)).has(host ?? ""))
     throw errorWithHint("NOT_FOUND", `host ${host} has not joined the cluster`, NOT_JOINED_HINT);
-  return { ...findAgent(host, await readAgents(client)), keyring };
+  return { ...findAgent(host, await readAgents(client)), keyring, machine };
 }
 
 /** Purging lowers the CRUSH weight of the OSD's host, which moves more data unless it is planned. */
@@ -222,12 +222,12 @@ async function remove(
   osd: OsdId,
   { drain, reduceRedundancy }: RemovalOptions,
 ): Promise<string> {
-  const { client, keyring } = context.session;
+  const { client, keyring, machine } = context.session;
   const map = await context.map();
   const info = map.osds.get(osd);
   const agents = await readAgents(client);
   const endpoints = new Map(
-    [...agents.values()].map((agent) => [agent.uuid, { ...agent, keyring }]),
+    [...agents.values()].map((agent) => [agent.uuid, { ...agent, keyring, machine }]),
   );
   const removal = { type: "removeOsd", osd } as const;
   if (info === undefined) {
@@ -252,7 +252,7 @@ async function remove(
   await requireSafeToDestroy(context, osd);
   if (countUndrainablePgs(await context.map(), [osd]) > 0)
     requireCli(context, `remove osd.${osd}, because no other OSD can take its place`);
-  return await destroyOsd(context, osd, info, agent && { ...agent, keyring });
+  return await destroyOsd(context, osd, info, agent && { ...agent, keyring, machine });
 }
 
 async function findAgentOf(osd: OsdId, agents: readonly AgentEndpoint[]) {
@@ -328,7 +328,7 @@ export async function waitUntilDrained(
     const eta = etasMs[0] === undefined ? "" : `, ${formatDuration(etasMs[0])} left`;
     const label = `${formatQuantity(uncleanCount, "PG")} to go${eta}`;
     if (total > 0) progress?.showFraction(title, 1 - uncleanCount / total, label);
-    await delay(POLL_INTERVAL_MS);
+    await sleep(context.clock, POLL_INTERVAL_MS);
   }
 }
 

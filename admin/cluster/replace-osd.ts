@@ -96,11 +96,11 @@ export const replaceOsd = defineOperation({
 });
 
 async function inspectOsd(context: OperationContext, input: Input) {
-  const { client, keyring } = context.session;
+  const { client, keyring, machine } = context.session;
   const map = await context.map();
   const { osd, info } = requireOsd(map, input.osd);
   const location = (await readAgents(client)).get(info.host);
-  const agent = location && { ...location, keyring };
+  const agent = location && { ...location, keyring, machine };
   const disks = agent ? await queryDisks(agent, osd) : [];
   if (disks === undefined) {
     const hint = "Start it with kelp agent. If the host is dead, see kelp host rm.";
@@ -300,7 +300,11 @@ async function handOver(target: Target, successor: OsdId): Promise<ReplacementVi
     return bytes > 0 ? undefined : `osd.${successor}, the successor of osd.${osd}, is not up`;
   };
   const hint = `Start it, or remove it with kelp osd rm ${successor}, and repeat this command.`;
-  await waitUntil(readSize, { ...context.caller, timeoutMs: REPORT_TIMEOUT_MS, hint });
+  await waitUntil(context.clock, readSize, {
+    ...context.caller,
+    timeoutMs: REPORT_TIMEOUT_MS,
+    hint,
+  });
   await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
   const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;
   return { osd, step: "copying", successor, text };

@@ -18,7 +18,6 @@ import { type ProbedMember, probeMember } from "../../cluster/coordination/monit
 import { RESTART_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { type OperationContext, waitUntil } from "../core/context.ts";
@@ -107,11 +106,11 @@ async function runSteps(
 }
 
 export async function listAgents({
-  session: { client, keyring },
+  session: { client, keyring, machine },
 }: OperationContext): Promise<AgentEndpoint[]> {
   // The agent of `kelp up` is registered for several hosts.
   const agents = new Map([...(await readAgents(client)).values()].map((each) => [each.uuid, each]));
-  return [...agents.values()].map((location) => ({ ...location, keyring }));
+  return [...agents.values()].map((location) => ({ ...location, keyring, machine }));
 }
 
 async function listSteps(
@@ -178,7 +177,7 @@ class RollingRestart {
     const { timeoutMs = DEFAULT_TIMEOUT_MS } = this.#input;
     const wait = (whyNot: () => Promise<string | undefined>, outcome: string) => {
       const hint = `${name} ${outcome}. Check kelp status, then run this command again.`;
-      return waitUntil(whyNot, { ...this.#context.caller, timeoutMs, hint });
+      return waitUntil(this.#context.clock, whyNot, { ...this.#context.caller, timeoutMs, hint });
     };
     await wait(() => this.#whyUnsafeToStop(step), "was not restarted");
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;
@@ -223,12 +222,12 @@ class RollingRestart {
   }
 
   async #probeMonitors(): Promise<ProbedMember[]> {
-    const { client, keyring } = this.#context.session;
-    const network = coordinatorNetwork(DEFAULT_MACHINE.network, keyring);
+    const { client, keyring, machine } = this.#context.session;
+    const network = coordinatorNetwork(machine.network, keyring);
     const { servers } = readEnsembleConfig(await withRetries(client, () => client.getConfig()));
     return await Promise.all(
       servers.map(({ id, address = "" }) =>
-        probeMember({ name: `mon.${id}`, address }, PROBE_TIMEOUT_MS, network),
+        probeMember({ name: `mon.${id}`, address }, PROBE_TIMEOUT_MS, network, client.clock),
       ),
     );
   }

@@ -1,9 +1,10 @@
 /** What an operation runs with: the connections of its process, and its caller. */
-import { randomBytes } from "node:crypto";
-import { setTimeout as delay } from "node:timers/promises";
+
+import type { S3ClientOptions } from "../../client/s3/s3-client.ts";
 import type { ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
@@ -24,6 +25,7 @@ import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Command, Impact } from "../../cluster/message/command.ts";
 import type { ControllerMessage, ControllerMessageOf } from "../../cluster/message/controller.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
@@ -46,6 +48,10 @@ export interface Session {
   readonly coordinator: string;
   readonly client: ZooKeeperClient;
   readonly keyring: Keyring;
+  /** The clock and network of `client`, and of all other connections to the cluster. */
+  readonly machine: Machine;
+  /** Replaces the HTTP transport and the retry timing of connections to remotes. */
+  readonly remoteIo?: Pick<S3ClientOptions, "transport" | "clock" | "random">;
   /** Describes this process to operators, for example as the holder of a lock. */
   readonly label: string;
   readonly log: Log;
@@ -109,27 +115,27 @@ const openController = perSession(async (session) => {
 
 /** Opens a connection to the volumes or the file systems. */
 export async function openService<C extends Pick<ServiceConnection, "client" | "close">>(
-  { client: zookeeper, keyring, label, log, fail, onClose }: Session,
+  { client: zookeeper, keyring, machine, label, log, fail, onClose }: Session,
   Connection: new (options: ConnectionOptions) => C,
 ): Promise<C> {
   const { processIo } = await import("../../client/service-connection.ts");
   // Fails if the cluster has no map yet. The cluster client would wait forever.
   const { epoch } = await readLatestMap(zookeeper);
-  const io = processIo({ keyring, log: SILENT_LOG, fail });
+  const io = processIo({ machine, keyring, log: SILENT_LOG, fail });
   const connection = new Connection({ zookeeper, io, log, label, fail });
   onClose(() => connection.close());
   await connection.client.waitForEpoch(epoch);
   return connection;
 }
 
-export const openOsds = perSession(async ({ client, keyring, fail, onClose }) => {
+export const openOsds = perSession(async ({ client, keyring, machine, fail, onClose }) => {
   const { ClusterClient } = await import("../../client/cluster-client.ts");
   const { clientRegistry: registry } = await import("../../cluster/message/osd-op.ts");
   const osds = new ClusterClient({
     client,
     clock: client.clock,
     log: SILENT_LOG,
-    attach: (handler) => createClientMessenger(keyring, { registry, handler }),
+    attach: (handler) => createClientMessenger(keyring, { registry, handler }, machine),
     onFailure: fail,
   });
   onClose(() => osds.close());
@@ -146,6 +152,10 @@ export class OperationContext<
   constructor(session: S, caller: C) {
     this.session = session;
     this.caller = caller;
+  }
+
+  get clock(): Clock {
+    return this.session.client.clock;
   }
 
   map(): Promise<OsdMap> {
@@ -176,17 +186,17 @@ export class OperationContext<
   /** A command keeps its request ID across retries, so it is applied at most once (invariant C2). */
   async execute(command: Command, { force }: { readonly force?: boolean | undefined } = {}) {
     const { role, author } = this.caller;
-    const requestId = `${role === "apiAdmin" ? "api" : "cli"}-${toHex(randomBytes(12))}`;
+    const requestId = `${role === "apiAdmin" ? "api" : "cli"}-${toHex(this.session.machine.randomBytes(12))}`;
     const message = { type: "command", requestId, author, command, force } as const;
-    const deadlineMs = performance.now() + MAX_DEFERRAL_MS;
+    const deadlineMs = this.clock.nowMs() + MAX_DEFERRAL_MS;
     for (;;) {
       try {
         return { ...(await this.request(message, "commandDone")), requestId };
       } catch (error) {
         const isDeferred = isOperationError(error) && error.reason === "LATER";
-        if (!isDeferred || performance.now() >= deadlineMs) throw error;
+        if (!isDeferred || this.clock.nowMs() >= deadlineMs) throw error;
       }
-      await delay(RETRY_INTERVAL_MS);
+      await sleep(this.clock, RETRY_INTERVAL_MS);
     }
   }
 
@@ -249,10 +259,11 @@ export interface WaitOptions extends Pick<OperationCaller, "progress" | "signal"
 
 /** Polls until `whyNot` returns undefined. An operational error counts as a reason to wait. */
 export async function waitUntil(
+  clock: Clock,
   whyNot: () => Promise<string | undefined>,
   { timeoutMs, hint, label, progress, signal }: WaitOptions,
 ): Promise<void> {
-  const startMs = performance.now();
+  const startMs = clock.nowMs();
   let progressDueMs = PROGRESS_INTERVAL_MS;
   for (;;) {
     signal?.throwIfAborted();
@@ -261,7 +272,7 @@ export async function waitUntil(
       return error.message.split("\n")[0];
     });
     if (reason === undefined) return;
-    const elapsedMs = performance.now() - startMs;
+    const elapsedMs = clock.nowMs() - startMs;
     if (elapsedMs >= timeoutMs) {
       const problem = `timed out after ${formatDuration(timeoutMs)}: ${reason}`;
       throw errorWithHint("TIMEOUT", problem, hint);
@@ -270,7 +281,7 @@ export async function waitUntil(
       progressDueMs = elapsedMs + PROGRESS_INTERVAL_MS;
       progress?.printLine(`  waiting (${formatDuration(elapsedMs)}): ${label ?? reason}`);
     }
-    await delay(RETRY_INTERVAL_MS);
+    await sleep(clock, RETRY_INTERVAL_MS);
   }
 }
 

@@ -34,7 +34,8 @@ async function run(settings: RunnerSettings, signal: AbortSignal): Promise<void>
   });
   client.followEnsemble();
   const label = `backup on ${hostname()}`;
-  const session = { coordinator, client, keyring, label, log, fail, onClose: () => {} };
+  const machine = DEFAULT_MACHINE;
+  const session = { coordinator, client, keyring, machine, label, log, fail, onClose: () => {} };
   const context = new OperationContext(session, { role: "monitor", author: settings.name, signal });
   try {
     await startCredentialRenewal(client, { keyring, log, fail, shutdown: new Shutdown(log) });

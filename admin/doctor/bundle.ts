@@ -10,6 +10,7 @@ import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { agentFailure, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { type HostFile, MAX_HOST_FILE_BYTES } from "../../cluster/message/doctor.ts";
 import { REDACTED } from "../../cluster/runtime/log-fields.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { type NamedAgent, REQUEST_TIMEOUT_MS } from "./survey.ts";
 
 const MAX_TOTAL_FILE_BYTES = 96 << 20;
@@ -51,7 +52,11 @@ export async function fetchHostFiles(keyring: Keyring, hosts: readonly NamedAgen
   const maxBytes = Math.min(MAX_HOST_FILE_BYTES, Math.floor(MAX_TOTAL_FILE_BYTES / hosts.length));
   const fetches = hosts.map(async (host) => {
     const message = { type: "readHostFiles", maxBytes } as const;
-    const response = await requestAgent({ ...host, keyring }, message, REQUEST_TIMEOUT_MS);
+    const response = await requestAgent(
+      { ...host, keyring, machine: DEFAULT_MACHINE },
+      message,
+      REQUEST_TIMEOUT_MS,
+    );
     const files =
       response?.type === "hostFiles" ? response.files : agentFailure(response, host).message;
     return [host.name, files] as const;

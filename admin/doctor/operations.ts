@@ -28,7 +28,7 @@ export const surveyCluster = defineOperation({
     const { value, error } = await attempt(listHosts(context));
     if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
     const [hosts, health, snapshots, endpoint, protection, reminders] = await Promise.all([
-      surveyHosts(context.session.keyring, value),
+      surveyHosts(context.session, value),
       attempt(
         context
           .request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS)

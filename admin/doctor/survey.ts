@@ -5,8 +5,8 @@
  * Hosts are asked in parallel, so dead or hung ones add one timeout in total.
  */
 
-import type { Keyring } from "../../cluster/auth/keyring.ts";
 import {
+  type AgentAccess,
   type AgentLocation,
   agentFailure,
   connectAgents,
@@ -65,19 +65,20 @@ export function addressOn({ address }: AgentLocation, port: number): string {
 }
 
 export async function surveyHosts(
-  keyring: Keyring,
+  access: AgentAccess,
   agents: readonly NamedAgent[],
 ): Promise<HostSurvey[]> {
-  const { request, close } = connectAgents(keyring);
+  const { request, close } = connectAgents(access);
+  const { clock } = access.machine;
   const hosts = agents.map((agent): HostSurvey => ({ ...agent, ports: new Map() }));
   const inspect = async (host: HostSurvey): Promise<void> => {
     // The first round trip includes the handshake.
     for (let round = 0; round < 2; round++) {
-      const sentMs = performance.now();
+      const sentMs = clock.nowMs();
       const response = await request(host, { type: "queryClock" }, STEP_TIMEOUT_MS);
       if (response.type !== "hostClock") throw agentFailure(response, host);
-      const errorMs = (performance.now() - sentMs) / 2;
-      host.clock = { offsetMs: response.wallMs + errorMs - Date.now(), errorMs };
+      const errorMs = (clock.nowMs() - sentMs) / 2;
+      host.clock = { offsetMs: response.wallMs + errorMs - clock.wallMs(), errorMs };
     }
     const response = await request(host, { type: "inspectHost" }, REQUEST_TIMEOUT_MS);
     if (response.type !== "hostReport") throw agentFailure(response, host);

@@ -10,6 +10,7 @@ import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { type DiskReport, type DiskState, describeDisk } from "../../cluster/message/disk.ts";
 import { FAILED_JOB_FILE, type HostFile } from "../../cluster/message/doctor.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
@@ -52,7 +53,7 @@ export class DiskChecks {
     const { client, log, name, jobs } = context;
     const onFailure = (error: unknown) => log.warn("cannot watch the hosts", { error });
     const onClose = (close: () => Promise<void>) => this.#closers.push(close);
-    const session = { ...context, label: name, onClose };
+    const session = { ...context, machine: DEFAULT_MACHINE, label: name, onClose };
     this.#context = context;
     this.operations = new OperationContext(session, { role: "monitor", author: name });
     // The connection to a removed host would otherwise be redialed forever.
@@ -89,7 +90,7 @@ export class DiskChecks {
       const record = tryDecode(hostRecord, data);
       if (record === undefined) return;
       const agent = { uuid: host, address: formatAddress(record.address, AGENT_PORT) };
-      this.#agents ??= connectAgents(this.#context.keyring);
+      this.#agents ??= connectAgents(this.operations.session);
       onResponse(host, await this.#agents.request(agent, request, QUERY_TIMEOUT_MS));
     });
     await Promise.allSettled(queries);

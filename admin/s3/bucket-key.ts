@@ -35,7 +35,7 @@ export const putBucketKey = defineOperation({
     const digest = hash("sha256", `${owner.id} ${owner.createdMs} ${name} ${access}`);
     const accessKey = chosenKey ?? digest.slice(0, 20).toUpperCase();
     const wanted = {
-      ...createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes }),
+      ...createKeyPair({ accessKey, secretKey, createdMs: context.clock.wallMs(), randomBytes }),
       policy: formatAccessPolicy({ tenant: owner.tenant, name }, { access, prefix: "" }),
     };
     const findKey = (holder: User) => findSameKey(holder, wanted, secretKey);

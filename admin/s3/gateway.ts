@@ -19,7 +19,6 @@ import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { PoolDfRow } from "../../cluster/message/query.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { surveyReads } from "../../gateway/jobs/read-survey.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
@@ -214,8 +213,12 @@ export const testWebhook = defineOperation({
     const store = await openWebhooks(context);
     const found = await store.get(name);
     if (found === undefined) throw await unknownWebhook(store, name);
-    const event = { Service: "Amazon S3", Event: "s3:TestEvent", Time: new Date().toISOString() };
-    const client = new WebhookClient(realClock);
+    const event = {
+      Service: "Amazon S3",
+      Event: "s3:TestEvent",
+      Time: new Date(context.clock.wallMs()).toISOString(),
+    };
+    const client = new WebhookClient(context.clock);
     await client
       .post(found.webhook, { id: randomUUID(), body: JSON.stringify(event) })
       .catch((cause: Error) => {

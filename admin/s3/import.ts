@@ -78,7 +78,7 @@ export const importBuckets = defineOperation({
     if (options.deletesStale)
       confirm?.(`imported versions that ${source} no longer has will be deleted`);
     const services = await openObjects(context);
-    const client = connectRemote(remote);
+    const client = connectRemote(remote, context.session.remoteIo);
     client.onRetry = ({ message }) => progress?.printLine(`Retrying after an error: ${message}`);
     const interrupt = () => client.interrupt();
     signal?.addEventListener("abort", interrupt);

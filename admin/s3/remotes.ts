@@ -152,7 +152,7 @@ export const createRemote = defineOperation({
     checkRemote(settings);
     if (settings.grants.length > 0) checkUnreserved(settings);
     await checkTwins(context, settings);
-    await testConnection(settings);
+    await testConnection(context, settings);
     const added = await (await openRemotes(context)).add(settings);
     if (added !== undefined) return toRemoteView(added);
     const hint = "Change it with kelp remote set.";
@@ -191,7 +191,7 @@ export const updateRemote = defineOperation({
       if (grants?.length) checkUnreserved(remote);
       if (remote.accessKey !== old.accessKey || secretKey) await checkTwins(context, remote);
       // Grants and the bandwidth limit can be changed while the server is down.
-      if (listChanged(connection).length > 0) await testConnection(remote);
+      if (listChanged(connection).length > 0) await testConnection(context, remote);
       return remote;
     };
     return toRemoteView(await accessRemote(context, name, (store) => store.update(name, change)));
@@ -269,9 +269,12 @@ async function checkAddedGrants(context: OperationContext, old: Remote, { grants
   }
 }
 
-async function testConnection(remote: RemoteSettings): Promise<void> {
-  const client = connectRemote(remote);
-  const timer = setTimeout(() => client.close(), TEST_TIMEOUT_MS);
+async function testConnection(
+  { session, clock }: OperationContext,
+  remote: RemoteSettings,
+): Promise<void> {
+  const client = connectRemote(remote, session.remoteIo);
+  const timer = clock.after(TEST_TIMEOUT_MS, () => client.close());
   try {
     await listBuckets(client).next();
   } catch (cause) {
@@ -281,7 +284,7 @@ async function testConnection(remote: RemoteSettings): Promise<void> {
     const problem = client.signal.aborted ? timeout : messageOf(cause);
     throw errorWithHint("REJECTED", problem, "Nothing was changed.", cause as Error);
   } finally {
-    clearTimeout(timer);
+    timer.cancel();
     client.close();
   }
 }

@@ -1,6 +1,5 @@
 /** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
 import { randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import {
   type IndexPosition,
   positionOfPrefix,
@@ -11,6 +10,7 @@ import { createBucket } from "../../client/s3/create-bucket.ts";
 import { listEntries } from "../../client/s3/listing.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -124,7 +124,9 @@ export const verifyReplication = defineOperation({
     const { openObjects } = await import("./objects.ts");
     const { index, buckets, bucket } = await openManagedBucket(context, name);
     const { objects } = await openObjects(context);
-    const options = { index, objects, remotes: await openRemotes(context), clock: index.clock };
+    const connect = (remote: Remote) => connectRemote(remote, context.session.remoteIo);
+    const remotes = await openRemotes(context);
+    const options = { index, objects, remotes, clock: index.clock, connect };
     const { objects: total } = await buckets.usage(bucket);
     const { signal, progress } = context.caller;
     return await verifyReplica(options, bucket, {
@@ -152,7 +154,7 @@ export const failOver = defineOperation({
       if (grant.access === "replicate") context.caller.progress?.printLine(warning);
     }
     // Gateways refuse writes until their cached record expires.
-    await sleep(CACHE_TTL_MS);
+    await sleep(context.clock, CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
   announce: () => "protection",
@@ -192,7 +194,7 @@ export const failBack = defineOperation({
         handOver(options, bucket, opened.client, drain),
       );
     });
-    await sleep(CACHE_TTL_MS);
+    await sleep(context.clock, CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
   audit: ({ target }, { bucket }) => `failed back bucket ${bucket} to ${target}`,
@@ -209,7 +211,7 @@ async function waitForHandover(context: OperationContext, name: string): Promise
       if (error === undefined && (untried?.has(id) ?? true)) left.add(id);
     }
     untried = left;
-    if (left.size > 0) await sleep(POLL_INTERVAL_MS);
+    if (left.size > 0) await sleep(context.clock, POLL_INTERVAL_MS);
   }
 }
 
@@ -219,10 +221,10 @@ async function waitForBacklog(
   max: typeof HANDOVER_BACKLOG,
 ) {
   const { progress, signal } = context.caller;
-  let [total, lastProblem, progressAtMs] = [1, "", performance.now()];
+  let [total, lastProblem, progressAtMs] = [1, "", context.clock.nowMs()];
   for (;;) {
     signal?.throwIfAborted();
-    const startedAtMs = performance.now();
+    const startedAtMs = context.clock.nowMs();
     const view = await describeReplication(context, name);
     // The successor has already taken over.
     if (view.target === undefined && ["retiring", "replica"].includes(view.role)) return;
@@ -242,7 +244,7 @@ async function waitForBacklog(
     const label = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)} left`;
     progress?.showFraction("Copying", 1 - pendingBytes / total, label);
     // Each poll reads every shard, so a large bucket is polled less often.
-    await sleep(POLL_INTERVAL_MS + 4 * (performance.now() - startedAtMs));
+    await sleep(context.clock, POLL_INTERVAL_MS + 4 * (context.clock.nowMs() - startedAtMs));
   }
 }
 
@@ -288,7 +290,7 @@ async function withTarget(
   const { remote: name, bucket, prefix } = parseRemotePath(path);
   if (bucket === "" || prefix !== "") throw usageError(`the target ${path} must be REMOTE/BUCKET`);
   const remote = await requireRemote(context, name);
-  const client = connectRemote(remote);
+  const client = connectRemote(remote, context.session.remoteIo);
   await use({ remote, client, bucket }).finally(() => client.close());
 }
 
@@ -408,7 +410,7 @@ async function describeReplication(
   const backlog = replication && (await readBacklog(bucket));
   const report =
     replication && (await new ReplicationBoard(index).read(bucket.id, replication.epoch));
-  const nowMs = Date.now();
+  const nowMs = context.clock.wallMs();
   const isStale = report !== undefined && nowMs - report.checkedAtMs > STALE_STATUS_MS;
   const { rules = [] } = replication ?? {};
   // The role read-only may not see the names of objects (invariant A4).

@@ -101,7 +101,7 @@ export const createUser = defineOperation({
   input: newUserFields,
   output: createdUserView,
   async run(context, input) {
-    const key = createKey(input);
+    const key = createKey(context, input);
     const policy = checkPolicy(input.policy, MAX_USER_POLICY_BYTES);
     const limits = mergeLimits({}, input);
     let draft = newUser({ ...input, ...limits, policy, createdMs: key.createdMs, keys: [key] });
@@ -173,7 +173,7 @@ export const createAccessKey = defineOperation({
       throw usageError("a key for one bucket cannot also have a policy or read all buckets");
     const document = scope ? formatScope(await readUser(context, input.user), scope) : input.policy;
     const policy = checkPolicy(document, MAX_KEY_POLICY_BYTES);
-    const key = { ...createKey(input), policy, readsAllBuckets };
+    const key = { ...createKey(context, input), policy, readsAllBuckets };
     const add = (current: User) => ({ ...current, keys: [...current.keys, key] });
     const updated = await editUser(context, input.user, add);
     return { ...updated, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
@@ -205,7 +205,7 @@ export const createApiKey = defineOperation({
   input: { user },
   output: keyView,
   async run(context, input) {
-    const { accessKey, secretKey, createdMs } = createKey({});
+    const { accessKey, secretKey, createdMs } = createKey(context, {});
     const key = { accessKey, secretHash: hashSecretKey(secretKey.reveal()), createdMs };
     await editUser(context, input.user, (old) => ({ ...old, apiKeys: [...old.apiKeys, key] }));
     return { accessKey, secretKey: secretKey.reveal() };
@@ -225,7 +225,11 @@ export const putProvisioner = defineOperation({
       throw usageError(
         "the secret key must be 32 to 128 random printable ASCII characters without spaces",
       );
-    const key = { accessKey, secretHash: hashSecretKey(secretKey), createdMs: Date.now() };
+    const key = {
+      accessKey,
+      secretHash: hashSecretKey(secretKey),
+      createdMs: context.clock.wallMs(),
+    };
     const draft = newUser({ name, role: "provisioner", createdMs: key.createdMs, apiKeys: [key] });
     const users = openUsers(context);
     try {
@@ -424,8 +428,11 @@ function describeHolder(name: string, accessKey: string | undefined): string {
   return `${accessKey === undefined ? "" : `access key ${accessKey} of `}user ${name}`;
 }
 
-function createKey({ accessKey, secretKey }: Shape<typeof newKeyFields>) {
-  return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
+function createKey(
+  context: OperationContext,
+  { accessKey, secretKey }: Shape<typeof newKeyFields>,
+) {
+  return createKeyPair({ accessKey, secretKey, createdMs: context.clock.wallMs(), randomBytes });
 }
 
 /** Omits the secret keys. */

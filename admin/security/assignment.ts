@@ -1,7 +1,7 @@
 /** Hands an existing volume or file system to a provisioner, for example after a restore. */
 
-import { setTimeout as delay } from "node:timers/promises";
 import { checkComplete } from "../../block/volume/record.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { LEASE_WAIT_MS } from "../../fs/catalog/record.ts";
 import { defineOperation } from "../core/operation.ts";
@@ -25,7 +25,7 @@ export const assignToProvisioner = defineOperation({
       if (seen.provisioner === owner) return { name, owner };
       if (seen.provisioner && seen.grants?.size) throw attachedError(kind, name);
       // A revocation takes effect within one lease.
-      if (seen.provisioner && seen.grants) await delay(LEASE_WAIT_MS);
+      if (seen.provisioner && seen.grants) await sleep(context.clock, LEASE_WAIT_MS);
       await catalog.update(seen, (record) => {
         if (record.provisioner && record.revision !== seen.revision)
           throw new OperationError("BUSY", `file system ${name} changed meanwhile; try again`);

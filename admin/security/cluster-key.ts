@@ -217,7 +217,11 @@ async function distributeKeys(
     "Give them this rotation's key file, or credentials issued with it. Restart them one at a " +
     "time, and then repeat this command.";
   if (outdated.size > 0)
-    return await waitUntil(whyNot, { ...caller, timeoutMs: REGISTRATION_WAIT_MS, hint });
+    return await waitUntil(context.clock, whyNot, {
+      ...caller,
+      timeoutMs: REGISTRATION_WAIT_MS,
+      hint,
+    });
   const problem = await whyNot();
   if (problem !== undefined) throw errorWithHint("REJECTED", problem, hint);
 }
@@ -238,7 +242,7 @@ async function waitForBackups(
   const { client } = context.session;
   const hint = "Check kelp health --detail, and then repeat this command.";
   const options = { ...context.caller, timeoutMs, hint };
-  await waitUntil(() => findStaleBackup(context), options);
+  await waitUntil(context.clock, () => findStaleBackup(context), options);
   const settings = resolveSettings(controllerConfig, await listCentralConfig(client), "controller");
   const pool = settings.find(({ name }) => name === "snapshot-pool")?.value;
   if (!pool) return false;
@@ -248,10 +252,14 @@ async function waitForBackups(
     await openOsds(context),
     findSnapshotPool(await context.map(), pool),
   );
-  await waitUntil(async () => {
-    const isFresh = (await snapshots.list()).some(({ zxid }) => zxid >= mzxid);
-    return isFresh ? undefined : "no new snapshot has been stored";
-  }, options);
+  await waitUntil(
+    context.clock,
+    async () => {
+      const isFresh = (await snapshots.list()).some(({ zxid }) => zxid >= mzxid);
+      return isFresh ? undefined : "no new snapshot has been stored";
+    },
+    options,
+  );
   return true;
 }
 

@@ -48,7 +48,7 @@ export const revokeCompromisedKey = defineOperation({
     const user = await readUser(context, name);
     const { isApiKey } = user.compromisedKey ?? {};
     const report = { review: [] as string[], isComplete: true };
-    const timeout = AbortSignal.timeout(SEARCH_MS);
+    const deadlineMs = context.clock.nowMs() + SEARCH_MS;
     const onFailure = (error: unknown) => {
       if (isOperationError(error, "NO_GATEWAY")) return;
       report.review.push(`not checked: ${messageOf(error)}`);
@@ -58,7 +58,7 @@ export const revokeCompromisedKey = defineOperation({
     for (const each of isApiKey ? await openUsers(context).list(onFailure) : [user]) {
       report.review.push(...describeCredentials(each));
       if (report.isComplete)
-        await reviewStorage(context, each, report.review, timeout).catch(onFailure);
+        await reviewStorage(context, each, report.review, deadlineMs).catch(onFailure);
     }
     if (isApiKey) report.review.push(...(await describeMutes(context)));
     report.review.push(OBJECT_NOTE, ...(isApiKey ? API_KEY_NOTES : []));
@@ -101,23 +101,23 @@ async function reviewStorage(
   context: OperationContext,
   user: User,
   review: string[],
-  timeout: AbortSignal,
+  deadlineMs: number,
 ) {
   const { buckets } = await openIndex(context);
   review.push(...(await describeAccountKeys(context, user.id)));
   for await (const owned of buckets.listOwnedBy(user.id)) {
     const bucket = await buckets.reload(owned);
     review.push(...describeExposure(bucket, user));
-    const shared = await findSharedObject(bucket, timeout);
+    const shared = await findSharedObject(bucket, () => context.clock.nowMs() >= deadlineMs);
     if (shared) review.push(`s3://${formatBucketName(bucket)}: ${shared}`);
   }
 }
 
 /** History omits the change of an ACL, so no restore reverts it. It does raise the revision. */
-async function findSharedObject(bucket: Bucket, timeout: AbortSignal) {
+async function findSharedObject(bucket: Bucket, isOverdue: () => boolean) {
   for await (const page of listLocalVersions(bucket)) {
     for (const { key, sequence, revision } of page) {
-      if (timeout.aborted) return "object ACLs not checked, because there are too many objects";
+      if (isOverdue()) return "object ACLs not checked, because there are too many objects";
       if (revision === 0) continue;
       const selector = { type: "sequence", sequence } as const;
       const live = await bucket.index

@@ -30,7 +30,6 @@ import {
   type KeyNeeds,
 } from "../../cluster/message/agent.ts";
 import { controllerAddress } from "../../cluster/message/controller.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -58,7 +57,11 @@ export async function queryHosts(
 }
 
 /** Waits until the agent responds, and is at `stageId` if that is given. */
-async function queryHost({ caller }: OperationContext, agent: AgentEndpoint, stageId?: string) {
+async function queryHost(
+  { caller, clock }: OperationContext,
+  agent: AgentEndpoint,
+  stageId?: string,
+) {
   let host: HostKeys | undefined;
   const whyNot = async () => {
     const response = await requestAgent(agent, { type: "queryKeys" }, QUERY_TIMEOUT_MS);
@@ -69,7 +72,7 @@ async function queryHost({ caller }: OperationContext, agent: AgentEndpoint, sta
     return (stageId ?? host.stageId) === host.stageId ? undefined : `${subject} has other keys`;
   };
   const hint = `Start it, or continue without it by adding --skip ${agent.uuid}.`;
-  await waitUntil(whyNot, { ...caller, timeoutMs: AGENT_WAIT_MS, hint });
+  await waitUntil(clock, whyNot, { ...caller, timeoutMs: AGENT_WAIT_MS, hint });
   return host as HostKeys;
 }
 
@@ -214,12 +217,12 @@ export async function listMonitorsWithKey(
   { clusterKey }: Keyring,
 ): Promise<string[]> {
   const network = coordinatorNetwork(
-    DEFAULT_MACHINE.network,
+    session.machine.network,
     new Keyring(clusterKey, { mode: "always" }),
   );
   const { monitors } = await withRetries(session.client, () => readMonitors(session));
   const probes = await Promise.all(
-    monitors.map((each) => probeMember(each, QUERY_TIMEOUT_MS, network)),
+    monitors.map((each) => probeMember(each, QUERY_TIMEOUT_MS, network, session.client.clock)),
   );
   return probes.flatMap(({ name, report }) => (report === undefined ? [] : [name]));
 }

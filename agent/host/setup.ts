@@ -502,7 +502,7 @@ export async function waitForDaemons(
       return isReady ? undefined : `${name} is not up`;
     };
     try {
-      await waitUntil(whyNot, { ...wait, label: `${name} has not started yet` });
+      await waitUntil(client.clock, whyNot, { ...wait, label: `${name} has not started yet` });
     } finally {
       await Promise.race([client.close(), delay(1_000, undefined, { ref: false })]);
     }

@@ -9,6 +9,7 @@ import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
 import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { refuseOutdatedOsds } from "../../osd/daemon/baseline.ts";
 import { addressOf, minimumMemory, portOf } from "../layout/daemons.ts";
 import {
@@ -144,7 +145,12 @@ export async function findRunningAgent(directory: string): Promise<RunningAgent 
   if (layout === undefined) return undefined;
   if (!(await isPortFree(portOf(layout, "agent")))) {
     const keyring = await openKeyring(keyPath(directory));
-    const endpoint = { keyring, uuid: layout.cluster, address: addressOf(layout, "agent") };
+    const endpoint = {
+      keyring,
+      machine: DEFAULT_MACHINE,
+      uuid: layout.cluster,
+      address: addressOf(layout, "agent"),
+    };
     const response = await requestAgent(endpoint, { type: "queryAgent" }, LOCAL_TIMEOUT_MS);
     if (response?.type === "agent") return { ...endpoint, pid: response.pid };
   }

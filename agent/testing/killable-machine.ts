@@ -13,6 +13,7 @@ import type {
 import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts";
 
 export class KillableMachine implements Machine {
+  readonly randomBytes = DEFAULT_MACHINE.randomBytes;
   readonly clock: Clock;
   readonly network: StreamNetwork;
   readonly #timers = new Set<Timer>();

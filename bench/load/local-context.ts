@@ -32,6 +32,7 @@ export async function withLocalContext<T>(
         coordinator,
         client,
         keyring,
+        machine: DEFAULT_MACHINE,
         label: "bench",
         log: SILENT_LOG,
         fail,

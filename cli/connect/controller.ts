@@ -24,6 +24,7 @@ import {
   type Command as ControllerCommand,
   MAX_COMMAND_NAME_LENGTH,
 } from "../../cluster/message/command.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { parseDuration } from "../args/parsers.ts";
 import {
   type ConfirmFlags,
@@ -101,7 +102,8 @@ export async function withContextOn<
   const note = (message: string) => progress.printLine(`kelp: ${message}`);
   const log = { ...SILENT_LOG, error: note, warn: note, info: note };
   const label = `kelp on ${hostname()} (pid ${process.pid})`;
-  const session = { ...cluster, label, log, timeoutMs: flags.timeout, fail, onClose };
+  const machine = DEFAULT_MACHINE;
+  const session = { ...cluster, machine, label, log, timeoutMs: flags.timeout, fail, onClose };
   const { role = "admin", name = userName() } = cluster.keyring.credential?.principal ?? {};
   const author = `${name}@${hostname()}`.slice(0, MAX_COMMAND_NAME_LENGTH);
   const confirm = (consequence: string) => requireConfirmation(flags, consequence);

@@ -5,6 +5,8 @@ import { type OsdId, osdId, peerName } from "../base/ids.ts";
 import { OperationError } from "../base/operation-error.ts";
 import { type AgentDone, type AgentMessage, agentRegistry } from "../message/agent.ts";
 import { formatAddress } from "../net/tcp.ts";
+import type { TransportHandler } from "../net/transport.ts";
+import type { Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { createClientMessenger } from "./client-messenger.ts";
 import { AGENT_PORT, readJoinedHosts } from "./host-store.ts";
@@ -20,21 +22,22 @@ export interface AgentLocation {
   readonly address: string;
 }
 
-export interface AgentEndpoint extends AgentLocation {
+export interface AgentAccess {
   readonly keyring: Keyring;
+  readonly machine: Machine;
 }
+
+export type AgentEndpoint = AgentLocation & AgentAccess;
 
 export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
 
 /** Opens connections to agents on demand, and reuses them until `close` is called. */
-export function connectAgents(keyring: Keyring) {
-  const messenger = createClientMessenger<AgentMessage>(keyring, {
-    registry: agentRegistry,
-    handler: {
-      receive: () => {},
-      handleRequest: async () => ({ message: { type: "agentError", message: "not an agent" } }),
-    },
-  });
+export function connectAgents({ keyring, machine }: AgentAccess) {
+  const handler: TransportHandler<AgentMessage> = {
+    receive: () => {},
+    handleRequest: async () => ({ message: { type: "agentError", message: "not an agent" } }),
+  };
+  const messenger = createClientMessenger(keyring, { registry: agentRegistry, handler }, machine);
   return {
     async request({ uuid, address }: AgentLocation, message: AgentMessage, timeoutMs: number) {
       messenger.route(agentName(uuid), address);
@@ -50,7 +53,7 @@ export async function requestAgent(
   message: AgentMessage,
   timeoutMs = AGENT_TIMEOUT_MS,
 ): Promise<AgentMessage | undefined> {
-  const { request, close } = connectAgents(agent.keyring);
+  const { request, close } = connectAgents(agent);
   try {
     return await request(agent, message, timeoutMs);
   } catch (error) {

@@ -1,13 +1,13 @@
 /** Connections from the CLI and the admin API to daemons. Each uses a new random client name. */
-import { randomBytes } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
 import { toHex } from "../base/bytes.ts";
 import { peerName } from "../base/ids.ts";
 import { SILENT_LOG } from "../base/log.ts";
 import { type ControllerMessage, controllerRegistry } from "../message/controller.ts";
 import type { Messenger, MessengerOptions } from "../net/messenger.ts";
+import type { TransportHandler } from "../net/transport.ts";
 import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
-import { realClock } from "../runtime/real-clock.ts";
+import { DEFAULT_MACHINE, type Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ControllerClient } from "./controller-client.ts";
 import { PATHS } from "./paths.ts";
@@ -15,9 +15,11 @@ import { PATHS } from "./paths.ts";
 export function createClientMessenger<M>(
   keyring: Keyring,
   { registry, handler }: Pick<MessengerOptions<M>, "registry" | "handler">,
+  machine = DEFAULT_MACHINE,
 ): Messenger<M> {
   const { attach } = createDeferredMessenger({
-    name: peerName(`client.${toHex(randomBytes(8))}`),
+    machine,
+    name: peerName(`client.${toHex(machine.randomBytes(8))}`),
     keyring,
     registry,
     log: SILENT_LOG,
@@ -31,18 +33,19 @@ export function createClientMessenger<M>(
 export interface ControllerAccess {
   readonly client: ZooKeeperClient;
   readonly keyring: Keyring;
+  readonly machine?: Machine;
 }
 
-export function openControllerClient({ client, keyring }: ControllerAccess) {
-  const transport = createClientMessenger<ControllerMessage>(keyring, {
-    registry: controllerRegistry,
-    handler: {
-      receive: () => {},
-      handleRequest: async () => ({ message: { type: "notController" } }),
-    },
-  });
+export function openControllerClient(access: ControllerAccess) {
+  const { client, keyring, machine = DEFAULT_MACHINE } = access;
+  const handler: TransportHandler<ControllerMessage> = {
+    receive: () => {},
+    handleRequest: async () => ({ message: { type: "notController" } }),
+  };
+  const options = { registry: controllerRegistry, handler };
+  const transport = createClientMessenger(keyring, options, machine);
   const path = PATHS.controller;
-  const controller = new ControllerClient({ client, transport, path, clock: realClock });
+  const controller = new ControllerClient({ client, transport, path, clock: machine.clock });
   return { controller, close: () => transport.close(0) };
 }
 

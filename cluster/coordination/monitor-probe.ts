@@ -56,12 +56,9 @@ export async function probeMember(
   member: Pick<ProbedMember, "name" | "address">,
   timeoutMs: number,
   network: StreamNetwork,
+  clock = DEFAULT_MACHINE.clock,
 ): Promise<ProbedMember> {
-  const response = await sendFourLetterWord(member.address, "srvr", {
-    clock: DEFAULT_MACHINE.clock,
-    network,
-    timeoutMs,
-  });
+  const response = await sendFourLetterWord(member.address, "srvr", { clock, network, timeoutMs });
   const closeReason = "text" in response ? response.closeReason : undefined;
   if (isTlsFailure(closeReason)) return { ...member, problem: closeReason };
   const report = "text" in response ? parseSrvr(response.text) : response.problem;

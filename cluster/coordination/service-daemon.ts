@@ -6,7 +6,6 @@ import type { Log } from "../base/log.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
-import { realClock } from "../runtime/real-clock.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { waitForCluster } from "./cluster-node.ts";
@@ -70,7 +69,7 @@ export async function openDaemonSession(
 export async function joinCluster(kind: ServiceKind, options: ServiceOptions) {
   const { keyring, network = DEFAULT_MACHINE.network } = options;
   keyring.requireRole(kind);
-  return (await openDaemonSession(options, { clock: realClock, network })).client;
+  return (await openDaemonSession(options, { ...DEFAULT_MACHINE, network })).client;
 }
 
 /** The URL names `publicHost`, or else the bound host unless it is a wildcard, or else `host`. */

@@ -2,7 +2,6 @@
  * Creates a daemon's messenger before its handler exists. A daemon must listen first because it
  * advertises the bound address. Messages that arrive early wait until the handler is attached.
  */
-import { randomBytes } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
 import { ClusterTlsPolicy } from "../auth/tls-policy.ts";
 import type { PeerName } from "../base/ids.ts";
@@ -51,8 +50,8 @@ export function createDeferredMessenger<Message>({
     clock: machine.clock,
     network: withTls(machine.network, new ClusterTlsPolicy(keyring)),
     log,
-    prng: createPrng(randomBytes(8).readBigUInt64LE()),
-    randomBytes: (size) => randomBytes(size),
+    prng: createPrng(machine.randomBytes(8).readBigUInt64LE()),
+    randomBytes: machine.randomBytes,
     handler: {
       receive: (received) =>
         handler === undefined

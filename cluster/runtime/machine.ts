@@ -1,4 +1,5 @@
-/** The clock and network of a daemon. Tests inject their own to simulate a power failure. */
+/** The clock, network and randomness of a process. Tests and the simulator inject their own. */
+import { randomBytes } from "node:crypto";
 import type { Clock } from "../base/clock.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { tcpNetwork } from "../net/tcp.ts";
@@ -7,6 +8,7 @@ import { realClock } from "./real-clock.ts";
 export interface Machine {
   readonly clock: Clock;
   readonly network: StreamNetwork;
+  readonly randomBytes: (size: number) => Buffer;
 }
 
-export const DEFAULT_MACHINE: Machine = { clock: realClock, network: tcpNetwork };
+export const DEFAULT_MACHINE: Machine = { clock: realClock, network: tcpNetwork, randomBytes };

@@ -46,9 +46,13 @@ function alignDeadline(earliestAtMs: number, slackMs: number): number {
 }
 
 /** Resolves with undefined if the work takes longer. The work itself continues. */
-export function withDeadline<T>(work: Promise<T>, timeoutMs: number): Promise<T | undefined> {
+export function withDeadline<T>(
+  work: Promise<T>,
+  timeoutMs: number,
+  clock = realClock,
+): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => resolve(undefined), timeoutMs);
-    void work.then(resolve, reject).finally(() => clearTimeout(timer));
+    const timer = clock.after(timeoutMs, () => resolve(undefined));
+    void work.then(resolve, reject).finally(() => timer.cancel());
   });
 }

@@ -21,8 +21,9 @@ import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
-import { Metrics } from "../../cluster/runtime/metrics.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
+import { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { checkName } from "../catalog/environment.ts";
 import { DEFAULT_GROUP } from "../catalog/record.ts";
@@ -149,7 +150,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
 
 async function connect(options: RunNfsOptions, zookeeper: ZooKeeperClient) {
   const { keyring, log, shutdown, fail, host } = options;
-  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
+  const machine = { ...DEFAULT_MACHINE, network: limitConnections(options.network ?? tcpNetwork) };
   const io = processIo({ machine, keyring, log, fail });
   const connection = new FileSystemConnection({
     zookeeper,

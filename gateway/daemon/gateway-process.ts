@@ -109,7 +109,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const zookeeper = await joinCluster("gateway", options);
   // The name prefixes every ID that this process generates, so it must be unique.
   const name = toHex(randomBytes(8));
-  const machine = { clock: realClock, network: options.network ?? DEFAULT_MACHINE.network };
+  const machine = { ...DEFAULT_MACHINE, network: options.network ?? DEFAULT_MACHINE.network };
   const endpoint = { machine, name: peerName(`gateway.${name}`), keyring, log, fail };
   const client = new ClusterClient({
     client: zookeeper,

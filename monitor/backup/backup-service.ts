@@ -80,7 +80,7 @@ export class BackupService {
         return { address, close: async () => {} };
       },
     };
-    const machine = { clock, network };
+    const machine = { ...DEFAULT_MACHINE, clock, network };
     const identity = { name: SERVICE_NAME, keyring, registry: backupRegistry };
     this.#messenger = createDeferredMessenger({ ...identity, machine, log, fail }).attach({
       receive: () => {},

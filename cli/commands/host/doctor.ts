@@ -18,6 +18,7 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { asUser } from "../../../cluster/kv/path-owner.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
@@ -116,11 +117,15 @@ async function surveyOffline(keyring: Keyring, local: LocalHost): Promise<Omit<S
     uuid: layout.member?.name ?? layout.cluster,
     address: addressOf(layout, "agent"),
   };
-  if (layout.member === undefined) return { hosts: await surveyHosts(keyring, [own]) };
+  if (layout.member === undefined)
+    return { hosts: await surveyHosts({ keyring, machine: DEFAULT_MACHINE }, [own]) };
   const { value, error } = await attempt(readPeerCache(directory));
   keyring.revocations = () => value?.revocations;
   const hostListError = error && `cannot read the saved host list: ${error}`;
-  return { hosts: await surveyHosts(keyring, value?.agents ?? [own]), hostListError };
+  return {
+    hosts: await surveyHosts({ keyring, machine: DEFAULT_MACHINE }, value?.agents ?? [own]),
+    hostListError,
+  };
 }
 
 function* formatDiagnosis({ checks }: Diagnosis, paint: Paint): Generator<string> {

@@ -177,7 +177,11 @@ async function waitForRemoval(context: OperationContext, osd: OsdId): Promise<st
     if (await whyNotRemoved()) throw error;
   });
   const hint = "The controller keeps trying. Check that the host's agent is running.";
-  await waitUntil(whyNotRemoved, { ...context.caller, timeoutMs: REMOVAL_TIMEOUT_MS, hint });
+  await waitUntil(context.clock, whyNotRemoved, {
+    ...context.caller,
+    timeoutMs: REMOVAL_TIMEOUT_MS,
+    hint,
+  });
   const name = old?.path ? describeDisk(old) : "the old disk";
   return `You can remove ${name}. It has not been erased.`;
 }

@@ -38,7 +38,15 @@ async function openSession(): Promise<Session> {
   onTestFinished(() => client.close());
   await client.connected();
   const fail = (error: unknown) => expect.fail(String(error));
-  return { ...access, client, label: "test", log: SILENT_LOG, fail, onClose: onTestFinished };
+  return {
+    ...access,
+    client,
+    machine: DEFAULT_MACHINE,
+    label: "test",
+    log: SILENT_LOG,
+    fail,
+    onClose: onTestFinished,
+  };
 }
 
 test("backups and gateways share no key, whichever comes first", async () => {

@@ -52,6 +52,7 @@ import {
 } from "../../../cluster/coordination/paths.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { type AgentMessage, CLUSTER_KEY_FILE } from "../../../cluster/message/agent.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ControllerState } from "../../../controller/core/controller-state.ts";
@@ -115,7 +116,11 @@ async function startAgent(keyring: Keyring, joined?: Partial<Layout>) {
   if (joined === undefined) agent.register(cluster.owner.client);
   await expect.poll(async () => (await readAgents(cluster.owner.client)).size).toBe(1);
   const [location] = (await readAgents(cluster.owner.client)).values();
-  const endpoint = { ...assertDefined(location, "the agent"), keyring: cluster.owner.keyring };
+  const endpoint = {
+    ...assertDefined(location, "the agent"),
+    machine: DEFAULT_MACHINE,
+    keyring: cluster.owner.keyring,
+  };
   const send = (message: AgentMessage) => requestAgent(endpoint, message);
   const status = await send({ type: "queryKeys" });
   assert(status?.type === "keyStatus", "the agent must describe its keys");

@@ -53,6 +53,7 @@ async function startSite() {
   const session: Session = {
     ...access,
     client,
+    machine: DEFAULT_MACHINE,
     label: "test",
     log: SILENT_LOG,
     fail: (error) => expect.unreachable(String(error)),

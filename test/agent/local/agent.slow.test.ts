@@ -9,8 +9,13 @@ import type { DaemonAgentOptions } from "../../../agent/supervisor/daemon-agent.
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { requestAgent, runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
+import {
+  type AgentEndpoint,
+  requestAgent,
+  runAgentCommand,
+} from "../../../cluster/coordination/agent-requests.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
@@ -19,7 +24,7 @@ const keyring = new Keyring(new Uint8Array(32).fill(7));
 const DEADLINE_MS = 10_000;
 
 const directory = useTemporaryDirectory(beforeEach);
-let endpoint: { keyring: Keyring; uuid: string; address: string };
+let endpoint: AgentEndpoint;
 /** Supervisor calls, e.g. "run osd.1". */
 let calls: string[];
 /** Daemons whose stop hangs until they are killed. */
@@ -51,7 +56,7 @@ beforeEach(async () => {
   const options = { directory, layout: { ...layout, ports }, keyring, supervisor, shutdown };
   const agent = await startStubAgent(options);
   onTestFinished(() => agent.close());
-  endpoint = { keyring, uuid: "one", address: `127.0.0.1:${port}` };
+  endpoint = { keyring, machine: DEFAULT_MACHINE, uuid: "one", address: `127.0.0.1:${port}` };
 });
 const osd = osdId(1);
 const send = (message: AgentMessage) => runAgentCommand(endpoint, message, DEADLINE_MS);
@@ -167,6 +172,7 @@ test("without an agent, a request returns undefined and a command times out", as
   const [port] = await freePorts(1);
   const endpoint = {
     keyring: new Keyring(new Uint8Array(32)),
+    machine: DEFAULT_MACHINE,
     uuid: "one",
     address: `127.0.0.1:${port}`,
   };

@@ -4,6 +4,7 @@ import { newLayout } from "../../../agent/local/local-layout.ts";
 import * as corruption from "../../../agent/local/replica-corruption.ts";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -25,7 +26,12 @@ async function startAgent() {
   );
   agent.register(kelp.client);
   onTestFinished(() => agent.close());
-  const endpoint = { keyring: kelp.keyring, uuid: "one", address: `127.0.0.1:${port}` };
+  const endpoint = {
+    keyring: kelp.keyring,
+    machine: DEFAULT_MACHINE,
+    uuid: "one",
+    address: `127.0.0.1:${port}`,
+  };
   const send = (type: "corruptReplica" | "killOsd") =>
     runAgentCommand(endpoint, { type, osd: osdId(1) }, 10_000);
   return { directory, calls, send };

@@ -45,6 +45,7 @@ export async function startStateTarget(onFailure: (reason: string) => void): Pro
   const session: Session = {
     ...access,
     client,
+    machine: DEFAULT_MACHINE,
     label: "fuzz",
     log: SILENT_LOG,
     fail: (error) => onFailure(String(error)),

@@ -34,7 +34,7 @@ import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import type { InboundMessage, TransportHandler } from "../../../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
-import type { Machine } from "../../../cluster/runtime/machine.ts";
+import { DEFAULT_MACHINE, type Machine } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
@@ -78,7 +78,7 @@ export class SecureCluster {
 
   private constructor({ mode = "auto", network = tcpNetwork }: SecureClusterOptions) {
     this.#mode = mode;
-    this.#machine = { clock: realClock, network };
+    this.#machine = { ...DEFAULT_MACHINE, network };
   }
 
   static async start(options: SecureClusterOptions = {}): Promise<SecureCluster> {

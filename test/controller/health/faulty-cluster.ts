@@ -76,6 +76,7 @@ export class FaultyOsd {
 
   async start(version = RELEASE): Promise<void> {
     const machine = new KillableMachine({
+      ...DEFAULT_MACHINE,
       clock: { ...realClock, wallMs: () => Date.now() + this.clockSkewMs },
       network: {
         listen: tcpNetwork.listen,

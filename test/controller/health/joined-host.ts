@@ -11,6 +11,7 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { claimDirectory, recordOsd, storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { memoryDisk, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
@@ -95,7 +96,7 @@ export async function joinHost(cluster: FaultyCluster) {
     await rename(disk, join(directory, `before-${successor}`));
     await (successor === "empty" ? mkdir(disk) : symlink(disk, disk));
     const location = assertDefined((await readAgents(client)).get(name), "the agent");
-    await queryDisks({ ...location, keyring }, osdId(0));
+    await queryDisks({ ...location, keyring, machine: DEFAULT_MACHINE }, osdId(0));
   };
   return { disk, spare, swapDisk };
 }

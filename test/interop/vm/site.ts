@@ -6,6 +6,7 @@ import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
+import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { Machine } from "../../agent/host/machine.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -48,7 +49,12 @@ export class Site {
   /** Restarts a daemon as `kelp restart --rolling` does. */
   async restart(kind: string, number: number): Promise<void> {
     const keyring = await openKeyring(this.host(1).pathOf("var/lib/kelp/key"));
-    const agent = { keyring, uuid: `host${number}`, address: `${this.ipOf(number)}:${AGENT_PORT}` };
+    const agent = {
+      keyring,
+      machine: DEFAULT_MACHINE,
+      uuid: `host${number}`,
+      address: `${this.ipOf(number)}:${AGENT_PORT}`,
+    };
     await runAgentCommand(agent, { type: "restartDaemon", name: `${kind}.host${number}` });
   }
 }

@@ -36,7 +36,7 @@ import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import { AppliedLog } from "../monitor/applied-log.ts";
 import { bootMember } from "../monitor/member.ts";
 
-const KEYRING = new Keyring(new Uint8Array(32).fill(9));
+export const KEYRING = new Keyring(new Uint8Array(32).fill(9));
 export const ACL = createAclPolicy(KEYRING)(PATHS.map);
 const PORT = 6800;
 const RANDOM_BOUND = 2 ** 52;
