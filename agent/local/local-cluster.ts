@@ -214,7 +214,7 @@ export class LocalCluster {
     }
     const failedCount = this.#failed.filter((each) => kindOf(each) === kind).length;
     if (failedCount >= daemonsOf(layout, kind).length / (kind === "mon" ? 2 : 1))
-      throw errorWithHint("FAILED", problem, "See its log, and docs/how-to/disaster-recovery.md.");
+      throw errorWithHint("FAILED", problem, "See its log, and docs/how-to/lost-monitors.md.");
     notify(`${problem}; continuing without it`);
   }
 
