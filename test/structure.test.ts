@@ -130,8 +130,8 @@ const FILE_WRITERS = [
   /^osd\/store\/(?:disk-space|disk-probe|offline-store)\.ts$/,
   // Bulk-loaded tables, which are appended to in place.
   /^osd\/blob\/bulk-(?:table|writer)\.ts$/,
-  // The conversion to partitions, which hard-links tables.
-  /^osd\/blob\/partition-recovery\.ts$/,
+  // The conversion to partitions, which hard-links tables, and the renaming of a cleaned copy.
+  /^osd\/blob\/(?:partition-recovery|partitioned-blob-store)\.ts$/,
   // keepalived's disposable configuration, and a sysctl.
   /^agent\/address\/keeper\.ts$/,
   // The temporary map that crushtool reads.
@@ -142,6 +142,10 @@ const FILE_WRITERS = [
   /^cli\/(?:main|args\/map-file|args\/output-file)\.ts$/,
   /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,
 ];
+
+/** The files that reach the file system only through cluster/kv/vfs.ts. */
+const VFS_USERS =
+  /^(?:osd\/blob\/|cluster\/kv\/durable-|osd\/store\/(?:journal|level-object-store|disk-space|meta-compactor))/;
 
 /** The commands that may use a daemon's internals: `run` commands, setup and offline tools. */
 const DAEMON_COMMANDS = [
@@ -182,6 +186,10 @@ function writesFiles(source: string): boolean {
   const imports = source.match(/^import [^;]*"node:fs(?:\/promises)?";/gm)?.join() ?? "";
   const writers =
     /\b(?:(?:write|append|copy)File|createWriteStream|cp|link|mkdir|rename)|import [^{t]/;
+  if (
+    /[vV]fs\.(?:(?:write|copy)File|link|mkdir|rename)\(|[vV]fs\.open\([^\n]{0,99}"wx"/.test(source)
+  )
+    return true;
   return writers.test(imports) || (imports !== "" && /O_CREAT|, "[wa]x?\+?"/.test(source));
 }
 
@@ -242,6 +250,14 @@ describe("the repository", () => {
     const writers = [...product.keys()].filter((path) => writesFiles(tree.get(path) ?? ""));
     expect(writers).toContain("cluster/kv/durable-file.ts");
     expect(writers.filter((path) => !FILE_WRITERS.some((each) => each.test(path)))).toEqual([]);
+  });
+
+  test("gives the simulated parts of the store no direct access to files, time or randomness", () => {
+    const paths = [...select(VFS_USERS).keys()];
+    const direct =
+      /"(?:node:)?(?:fs|fs\/promises|crypto)"|\b(?:setTimeout|realClock|Date\.now|Math\.random)\b/;
+    expect(paths).toContain("osd/blob/bulk-writer.ts");
+    expect(paths.filter((path) => direct.test(tree.get(path) ?? ""))).toEqual([]);
   });
 
   test("keeps the daemons' stores out of commands, which use operations", () => {

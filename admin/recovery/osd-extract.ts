@@ -19,6 +19,7 @@ import {
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { asUser, type PathOwner } from "../../cluster/kv/path-owner.ts";
+import type { VfsFile } from "../../cluster/kv/vfs.ts";
 import { type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
 import { osdIdCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -116,7 +117,7 @@ export async function openExtract(path: string): Promise<OsdExtract> {
 /** An open store keeps resolving paths, so root works from a complete extract (invariant S18). */
 async function extractAs(owner: PathOwner, directory: string): Promise<OsdExtract> {
   const scratch = await mkdtemp(join(tmpdir(), "kelp-extract-"));
-  const copy = async (file: FileHandle): Promise<void> => {
+  const copy = async (file: VfsFile): Promise<void> => {
     const extract = await openDirectory(directory);
     try {
       for await (const chunk of encodeExtract(extract)) await file.writeFile(chunk);

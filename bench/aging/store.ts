@@ -10,6 +10,7 @@ import { fork } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
+import { nodeVfs } from "../../cluster/kv/vfs.ts";
 import { createPartitionName, tableName } from "../../osd/blob/partition-files.ts";
 import { PartitionIndex } from "../../osd/blob/partition-index.ts";
 import { MAX_PARTITION_BYTES } from "../../osd/store/disk-space.ts";
@@ -90,7 +91,7 @@ async function addPartitions(store: string, count: number): Promise<number> {
     await openLevelStore({ directory: join(directory, "index"), compression: false }),
   );
   const add = (unit: number) => {
-    const name = createPartitionName(unit);
+    const name = createPartitionName(unit, nodeVfs);
     mkdirSync(join(directory, name));
     writeFileSync(join(directory, name, tableName(1)), CONTENT);
     const numbers = sequence(unit * BLOBS_PER_PARTITION, BLOBS_PER_PARTITION);

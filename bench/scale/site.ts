@@ -18,6 +18,7 @@ import {
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import { nodeVfs } from "../../cluster/kv/vfs.ts";
 import { epochRecord } from "../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -208,6 +209,7 @@ export class Site {
         log: SILENT_LOG,
         streams: this.#streams.host(name),
         attach: (handler) => network.attach(name, handler, clock),
+        mountFiles: () => nodeVfs,
         exit: this.#fail,
       },
       { self: MONITOR, members: [MONITOR], appliedLog },

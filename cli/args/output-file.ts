@@ -1,8 +1,9 @@
 /** Writes the output file of a command durably, and removes a partial file on Ctrl-C. */
 import { rmSync } from "node:fs";
-import { stat, writeFile } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { temporaryPathOf, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import type { VfsFile } from "../../cluster/kv/vfs.ts";
 
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -31,10 +32,10 @@ export async function writeOutputFile<T = undefined>(
       result = await verify?.(temporaryPath);
       return true;
     };
-    await writeDurableFile(path, (file) => writeFile(file, chunks), {
-      temporaryPath,
-      shouldCommit,
-    });
+    const write = async (file: VfsFile): Promise<void> => {
+      for await (const chunk of chunks) await file.writeFile(chunk);
+    };
+    await writeDurableFile(path, write, { temporaryPath, shouldCommit });
     return result as T;
   } catch (cause) {
     throw isSystemError(cause) ? writeError(path, cause) : cause;

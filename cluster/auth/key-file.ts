@@ -21,6 +21,7 @@ import { toHex } from "../base/bytes.ts";
 import { type ClusterError, configError, messageOf } from "../base/error.ts";
 import { writeDurableFile } from "../kv/durable-file.ts";
 import { findOwner, isRoot, readConfinedFile } from "../kv/path-owner.ts";
+import type { VfsFile } from "../kv/vfs.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
 import { isClusterKeySize } from "./secrets.ts";
@@ -124,7 +125,7 @@ export async function replaceKeyFile(path: string, text: string, expected: strin
     }
     const stats = await lstat(target);
     const { uid, gid } = stats;
-    const write = async (file: FileHandle): Promise<void> => {
+    const write = async (file: VfsFile): Promise<void> => {
       await file.writeFile(text);
       if (uid !== process.getuid?.()) await file.chown(uid, gid);
     };

@@ -1,9 +1,9 @@
 /** Helpers that sync directories. A new file is durable only once its directory entry is. */
-import { mkdir, open, stat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
+import { nodeVfs, type Vfs } from "./vfs.ts";
 
-export async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, "r");
+export async function syncDirectory(directory: string, vfs = nodeVfs): Promise<void> {
+  const handle = await vfs.open(directory, "r");
   try {
     await handle.sync();
   } finally {
@@ -18,31 +18,31 @@ export async function syncDirectory(directory: string): Promise<void> {
  * the deepest existing directory unsynced. That entry is therefore synced first, even if nothing
  * has to be created.
  */
-export async function createDirectory(directory: string): Promise<void> {
+export async function createDirectory(directory: string, vfs = nodeVfs): Promise<void> {
   const path = resolve(directory);
   const parent = dirname(path);
-  if (await isDirectory(path)) return syncParent(parent);
-  await createDirectory(parent);
+  if (await isDirectory(path, vfs)) return syncParent(parent, vfs);
+  await createDirectory(parent, vfs);
   // `recursive` tolerates another process having created the directory in the meantime.
-  await mkdir(path, { recursive: true, mode: 0o700 });
-  await syncDirectory(parent);
+  await vfs.mkdir(path, { recursive: true, mode: 0o700 });
+  await syncDirectory(parent, vfs);
 }
 
 /** Ignores an unreadable parent: its entries were created by an administrator, not by Kelp. */
-async function syncParent(parent: string): Promise<void> {
+async function syncParent(parent: string, vfs: Vfs): Promise<void> {
   try {
-    await syncDirectory(parent);
+    await syncDirectory(parent, vfs);
   } catch (error) {
     if (!hasCode(error, "EACCES")) throw error;
   }
 }
 
-export async function exists(path: string): Promise<boolean> {
-  return (await ignoreMissing(stat(path))) !== undefined;
+export async function exists(path: string, vfs = nodeVfs): Promise<boolean> {
+  return (await ignoreMissing(vfs.stat(path))) !== undefined;
 }
 
-async function isDirectory(path: string): Promise<boolean> {
-  return (await ignoreMissing(stat(path)))?.isDirectory() ?? false;
+async function isDirectory(path: string, vfs: Vfs): Promise<boolean> {
+  return (await ignoreMissing(vfs.stat(path)))?.isDirectory() ?? false;
 }
 
 /** Returns undefined if a file operation fails with ENOENT. */

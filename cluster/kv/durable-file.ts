@@ -1,8 +1,7 @@
 /** Writes state files atomically. After a crash, a file has its old or its new content. */
-import { randomBytes } from "node:crypto";
-import { type FileHandle, link, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { syncDirectory } from "./durable-directory.ts";
+import { nodeVfs, type Vfs, type VfsFile } from "./vfs.ts";
 
 const OWNER_ONLY = 0o600;
 export const WORLD_READABLE = 0o644;
@@ -16,10 +15,11 @@ export interface DurableFileOptions {
   readonly temporaryPath?: string;
   /** Runs once the temporary file is synced. If it returns false or throws, `path` is unchanged. */
   readonly shouldCommit?: () => Promise<boolean>;
+  readonly vfs?: Vfs;
 }
 
-export function temporaryPathOf(path: string): string {
-  return `${path}.${randomBytes(6).toString("hex")}`;
+export function temporaryPathOf(path: string, vfs = nodeVfs): string {
+  return `${path}.${vfs.randomBytes(6).toString("hex")}`;
 }
 
 /**
@@ -30,11 +30,11 @@ export function temporaryPathOf(path: string): string {
  */
 export async function writeDurableFile(
   path: string,
-  content: string | Uint8Array | ((file: FileHandle) => Promise<void>),
+  content: string | Uint8Array | ((file: VfsFile) => Promise<void>),
   options: DurableFileOptions = {},
 ): Promise<void> {
-  const { mode = OWNER_ONLY, temporaryPath = temporaryPathOf(path) } = options;
-  const file = await open(temporaryPath, "wx", mode);
+  const { mode = OWNER_ONLY, vfs = nodeVfs, temporaryPath = temporaryPathOf(path, vfs) } = options;
+  const file = await vfs.open(temporaryPath, "wx", mode);
   try {
     try {
       await (typeof content === "function" ? content(file) : file.writeFile(content));
@@ -44,15 +44,15 @@ export async function writeDurableFile(
     }
     if ((await options.shouldCommit?.()) === false) return;
     // Unlike rename, link fails if the target exists.
-    await (options.exclusive ? link : rename)(temporaryPath, path);
+    await (options.exclusive ? vfs.link(temporaryPath, path) : vfs.rename(temporaryPath, path));
   } finally {
-    await rm(temporaryPath, { force: true }).catch(() => {});
+    await vfs.rm(temporaryPath, { force: true }).catch(() => {});
   }
-  await syncDirectory(dirname(path));
+  await syncDirectory(dirname(path), vfs);
 }
 
 /** Renames a file or directory within its parent directory. Its content must already be synced. */
-export async function renameDurably(from: string, to: string): Promise<void> {
-  await rename(from, to);
-  await syncDirectory(dirname(to));
+export async function renameDurably(from: string, to: string, vfs = nodeVfs): Promise<void> {
+  await vfs.rename(from, to);
+  await syncDirectory(dirname(to), vfs);
 }

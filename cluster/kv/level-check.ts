@@ -2,7 +2,7 @@
  * Verifies the files of a closed LevelDB database. This must happen before LevelDB opens it,
  * because recovery and compaction permanently discard whatever they fail to read.
  */
-import { type FileHandle, open, readFile } from "node:fs/promises";
+import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { parseBatchNumber } from "./batch-markers.ts";
@@ -11,6 +11,7 @@ import { readLogRecords } from "./level-log.ts";
 import { corruptFileError, type DatabaseFiles, type TableFile } from "./level-manifest.ts";
 import { verifyTable, verifyTableIndex } from "./level-table.ts";
 import { readSizedBytes } from "./snappy.ts";
+import { nodeVfs, type VfsFile } from "./vfs.ts";
 
 const BATCH_HEADER_SIZE = 12;
 const PUT = 1;
@@ -123,9 +124,9 @@ export async function verifyTableFile(
 }
 
 /** Returns `size` bytes, with zeros in place of bad sectors and of a missing tail or file. */
-export async function readDamagedFile(path: string, size: number): Promise<Buffer> {
+export async function readDamagedFile(path: string, size: number, vfs = nodeVfs): Promise<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(size);
-  const file = await ignoreMissing(open(path));
+  const file = await ignoreMissing(vfs.open(path, "r"));
   try {
     if (file === undefined) return bytes.fill(0);
     if (await tryRead(file, bytes, 0)) return bytes;
@@ -141,7 +142,7 @@ export async function readDamagedFile(path: string, size: number): Promise<Buffe
 }
 
 /** Returns false if the range has a bad sector or extends past the end of the file. */
-async function tryRead(file: FileHandle, into: Uint8Array, offset: number): Promise<boolean> {
+async function tryRead(file: VfsFile, into: Uint8Array, offset: number): Promise<boolean> {
   try {
     return (await file.read(into, 0, into.byteLength, offset)).bytesRead === into.byteLength;
   } catch (error) {

@@ -107,6 +107,10 @@ const UNSYNCED: { readonly sync: boolean } = Object.create({ sync: false });
 /** Real paths of this process's LOCK files. File locks exclude only other processes. */
 const heldLocks = new Set<string>();
 
+/** The public members of `LevelStore`, which a simulated database can implement too. */
+export type LevelDatabase = Pick<LevelStore, keyof LevelStore>;
+export type OpenDatabase = (options: LevelStoreOptions) => Promise<LevelDatabase>;
+
 export class LevelStore implements KvStore {
   readonly directory: string;
   readonly #database: Database;

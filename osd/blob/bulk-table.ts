@@ -12,7 +12,6 @@
  *
  * The file only grows. Sealing and repairing append an index and a footer, and write a manifest.
  */
-import { lstat, readFile, stat, truncate, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { writeU53BE } from "../../cluster/base/bytes.ts";
 import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
@@ -28,6 +27,7 @@ import {
   TRAILER_SIZE,
 } from "../../cluster/kv/level-table.ts";
 import { readVarint } from "../../cluster/kv/snappy.ts";
+import type { Vfs } from "../../cluster/kv/vfs.ts";
 import type { NumberedBlob } from "./blob-store.ts";
 import { BLOB_KEY_SIZE, decodeBlobKey } from "./kv-blob-store.ts";
 import { tableName } from "./partition-files.ts";
@@ -55,13 +55,15 @@ function alignToPage(offset: number): number {
 export class BulkTable {
   readonly path: string;
   readonly #directory: string;
+  readonly #vfs: Vfs;
   /** The bytes that all keys share: their type and the salt. */
   readonly #marker: Buffer;
 
-  constructor(directory: string) {
+  constructor(directory: string, vfs: Vfs) {
     const [, salt] = basename(directory).split(/[-.]/);
     this.path = join(directory, BULK_TABLE);
     this.#directory = directory;
+    this.#vfs = vfs;
     this.#marker = Buffer.from(`01${salt}`, "hex");
   }
 
@@ -98,9 +100,9 @@ export class BulkTable {
       lastSequence: LAST_SEQUENCE,
     });
     await this.#append(end, start);
-    await writeFile(join(this.#directory, MANIFEST), manifest, { flush: true });
-    await writeFile(join(this.#directory, "CURRENT"), `${MANIFEST}\n`, { flush: true });
-    await syncDirectory(this.#directory);
+    await this.#vfs.writeFile(join(this.#directory, MANIFEST), manifest, { flush: true });
+    await this.#vfs.writeFile(join(this.#directory, "CURRENT"), `${MANIFEST}\n`, { flush: true });
+    await syncDirectory(this.#directory, this.#vfs);
     return describeContents(entries);
   }
 
@@ -112,12 +114,13 @@ export class BulkTable {
 
   /** Verifies the files that only LevelDB reads. An unreadable one counts as damaged. */
   async hasManifest(): Promise<boolean> {
-    const read = (name: string) => readFile(join(this.#directory, name)).catch(() => Buffer.of());
+    const read = (name: string) =>
+      this.#vfs.readFile(join(this.#directory, name)).catch(() => Buffer.of());
     const name = /^(MANIFEST-\d+)\n$/.exec(String(await read("CURRENT")))?.[1];
     const manifest = name === undefined ? undefined : await parseManifest([await read(name)]);
     // Opening the partition with LevelDB replaces the manifest. Its last record then names a log.
     if (name !== MANIFEST && !manifest?.logNumber) return false;
-    return manifest?.tables.get(BULK_TABLE)?.size === (await stat(this.path)).size;
+    return manifest?.tables.get(BULK_TABLE)?.size === (await this.#vfs.stat(this.path)).size;
   }
 
   /** Seals the table with all blobs that are intact or have only one flipped bit. */
@@ -125,7 +128,8 @@ export class BulkTable {
     const { table, intact, damaged, problem } = await this.#scan(wasSealed);
     if (problem !== undefined) await beforeRepair(`table ${BULK_TABLE} is corrupt: ${problem}`);
     // The scratch copy of a store links to the original table, which must not change (invariant R8).
-    if ((await lstat(this.path)).isSymbolicLink()) await writeDurableFile(this.path, table);
+    if ((await this.#vfs.lstat(this.path)).isSymbolicLink())
+      await writeDurableFile(this.path, table, { vfs: this.#vfs });
     const entries = new Map(intact.map((entry) => [entry.number, entry]));
     let end = alignToPage(table.byteLength);
     // A client can craft a blob that, once torn, seems to have a flipped bit in its number.
@@ -149,11 +153,13 @@ export class BulkTable {
   /** A torn or truncated table can end in client data, so its index must contain the salt. */
   async #scan(wasSealed: boolean) {
     let problem: string | undefined;
-    const table = await readFile(this.path).catch(async (error: NodeJS.ErrnoException) => {
-      if (error.code !== "EIO") throw error;
-      problem = "unreadable sectors";
-      return await readDamagedFile(this.path, (await stat(this.path)).size);
-    });
+    const table = await this.#vfs
+      .readFile(this.path)
+      .catch(async (error: NodeJS.ErrnoException) => {
+        if (error.code !== "EIO") throw error;
+        problem = "unreadable sectors";
+        return await readDamagedFile(this.path, (await this.#vfs.stat(this.path)).size, this.#vfs);
+      });
     const listed = wasSealed ? listDataBlocks(table, this.#marker) : [];
     if (listed === undefined) problem ??= "bad index or footer";
     const intact: BlobEntry[] = [];
@@ -182,8 +188,8 @@ export class BulkTable {
   }
 
   async #append(bytes: Uint8Array, start: number): Promise<void> {
-    await truncate(this.path, start);
-    await writeFile(this.path, bytes, { flag: "a", flush: true });
+    await this.#vfs.truncate(this.path, start);
+    await this.#vfs.writeFile(this.path, bytes, { flag: "a", flush: true });
   }
 
   /** With `startsAppend`, the key sorts first, because sequence numbers descend. */

@@ -1,9 +1,8 @@
 /** Appends blobs to a bulk-loaded table. Concurrent writes share one synced append. */
-import { constants } from "node:fs";
-import { type FileHandle, mkdir, open, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { assert } from "../../cluster/base/assert.ts";
 import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { O_DSYNC, O_WRONLY, type Vfs, type VfsFile } from "../../cluster/kv/vfs.ts";
 import type { NumberedBlob } from "./blob-store.ts";
 import { BLOCK_OVERHEAD, BulkTable } from "./bulk-table.ts";
 import { allocateAligned, openDirect, writeDirect } from "./direct-io.ts";
@@ -17,7 +16,7 @@ const MAX_APPEND_BYTES = 9 << 20;
 const MIN_DIRECT = { bytes: 512 << 10, bytesPerBlob: 160 << 10 } as const;
 /** Writes that need not be durable accumulate up to this size, which saves syncs and padding. */
 const MAX_DEFERRED_BYTES = 4 << 20;
-const WRITE_FLAGS = constants.O_WRONLY | constants.O_DSYNC;
+const WRITE_FLAGS = O_WRONLY | O_DSYNC;
 
 /** Shared by all writers, because new memory costs a fault per page. */
 const spareBuffers: Buffer[] = [];
@@ -31,8 +30,8 @@ interface Append {
 export class BulkWriter extends PartitionWriter {
   readonly #table: BulkTable;
   readonly #reader: FileReader;
-  readonly #file: FileHandle;
-  readonly #directFile: FileHandle | undefined;
+  readonly #file: VfsFile;
+  readonly #directFile: VfsFile | undefined;
   /** The durable blobs, by number. */
   readonly #entries = new Map<number, BlobEntry>();
   #size = 0;
@@ -41,7 +40,7 @@ export class BulkWriter extends PartitionWriter {
   /** The last scheduled append. A failure rejects all later ones (invariant R5). */
   #appended = Promise.resolve();
 
-  private constructor(table: BulkTable, reader: FileReader, file: FileHandle, direct?: FileHandle) {
+  private constructor(table: BulkTable, reader: FileReader, file: VfsFile, direct?: VfsFile) {
     super();
     this.#table = table;
     this.#reader = reader;
@@ -49,16 +48,16 @@ export class BulkWriter extends PartitionWriter {
     this.#directFile = direct;
   }
 
-  static async create(directory: string, reader: FileReader): Promise<BulkWriter> {
-    const table = new BulkTable(directory);
-    await mkdir(directory, { mode: 0o700 });
+  static async create(directory: string, reader: FileReader, vfs: Vfs): Promise<BulkWriter> {
+    const table = new BulkTable(directory, vfs);
+    await vfs.mkdir(directory, { mode: 0o700 });
     // LevelDB refuses an empty CURRENT. Without one, it would create a database and delete the table.
-    await writeFile(join(directory, "CURRENT"), "");
-    await writeFile(table.path, "", { flag: "wx" });
-    await syncDirectory(directory);
-    await syncDirectory(dirname(directory));
-    const file = await open(table.path, WRITE_FLAGS);
-    return new BulkWriter(table, reader, file, await openDirect(table.path, WRITE_FLAGS));
+    await vfs.writeFile(join(directory, "CURRENT"), "");
+    await vfs.writeFile(table.path, "", { flag: "wx" });
+    await syncDirectory(directory, vfs);
+    await syncDirectory(dirname(directory), vfs);
+    const file = await vfs.open(table.path, WRITE_FLAGS);
+    return new BulkWriter(table, reader, file, await openDirect(table.path, WRITE_FLAGS, vfs));
   }
 
   async read(number: number): Promise<Uint8Array | undefined> {

@@ -1,6 +1,5 @@
 /** Writes that bypass the page cache. Offsets and lengths must be multiples of 4 KiB. */
-import { constants } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
+import { O_DIRECT, type Vfs, type VfsFile } from "../../cluster/kv/vfs.ts";
 
 const WASM_PAGE_BYTES = 64 << 10;
 
@@ -13,13 +12,17 @@ export function allocateAligned(bytes: number): Uint8Array {
 }
 
 /** Returns undefined if the platform or the file system has no direct I/O. */
-export async function openDirect(path: string, flags: number): Promise<FileHandle | undefined> {
-  if (constants.O_DIRECT === undefined) return undefined;
-  return await open(path, flags | constants.O_DIRECT).catch(() => undefined);
+export async function openDirect(
+  path: string,
+  flags: number,
+  vfs: Vfs,
+): Promise<VfsFile | undefined> {
+  if (O_DIRECT === undefined) return undefined;
+  return await vfs.open(path, flags | O_DIRECT).catch(() => undefined);
 }
 
 /** Returns the number of bytes written, which is 0 if the file system needs a larger alignment. */
-export async function writeDirect(handle: FileHandle, bytes: Uint8Array, position: number) {
+export async function writeDirect(handle: VfsFile, bytes: Uint8Array, position: number) {
   try {
     return (await handle.write(bytes, 0, bytes.byteLength, position)).bytesWritten;
   } catch (error) {

@@ -1,17 +1,13 @@
 /** Reads ranges of tables and segments through a bounded cache of file descriptors. */
-import { close, open, readv } from "node:fs";
-import { promisify } from "node:util";
 import { sizeOf } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
+import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
 
 /** Maximum number of files that one reader keeps open between reads. */
 export const MAX_OPEN_FILES = 256;
-
-// Most reads of a large store open a file, and plain descriptors are cheaper than FileHandles.
-const [openFile, readInto, closeFile] = [promisify(open), promisify(readv), promisify(close)];
 
 /** Maximum bytes that one batch reads for several callers. An encrypted stripe fits. */
 const MAX_BATCH_BYTES = 5 << 20;
@@ -28,6 +24,7 @@ interface ReadBatch {
 }
 
 interface OpenFile {
+  readonly vfs: Vfs;
   readonly descriptor: Promise<number>;
   /** The reads in flight, plus one while the file is in the cache. */
   references: number;
@@ -39,9 +36,11 @@ export class FileReader {
   /** Least recently used first. */
   readonly #files = new Map<string, OpenFile>();
   readonly #slots: Semaphore;
+  readonly #vfs: Vfs;
 
   /** `maxReads` limits the concurrent system calls. */
-  constructor(maxReads = Infinity) {
+  constructor(vfs: Vfs, maxReads = Infinity) {
+    this.#vfs = vfs;
     this.#slots = new Semaphore(maxReads);
   }
 
@@ -54,7 +53,9 @@ export class FileReader {
       if (batch.start + (await batch.bytesRead) >= offset + length) return bytes;
       // A bad sector must fail only the range that contains it.
       const descriptor = await file.descriptor;
-      const { bytesRead } = await this.#slots.run(() => readInto(descriptor, [bytes], offset));
+      const { bytesRead } = await this.#slots.run(() =>
+        file.vfs.readv(descriptor, [bytes], offset),
+      );
       if (bytesRead === length) return bytes;
     } catch (error) {
       await this.#evict(path);
@@ -73,7 +74,11 @@ export class FileReader {
   }
 
   #acquire(path: string): OpenFile {
-    const file = this.#files.get(path) ?? { descriptor: openFile(path, "r"), references: 1 };
+    const file = this.#files.get(path) ?? {
+      vfs: this.#vfs,
+      descriptor: this.#vfs.openDescriptor(path, "r"),
+      references: 1,
+    };
     file.references += 1;
     this.#files.delete(path);
     this.#files.set(path, file);
@@ -99,7 +104,7 @@ function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number, slots: Sem
     const bytesRead = slots.run(async () => {
       const descriptor = await file.descriptor;
       if (file.batch?.buffers === buffers) file.batch = undefined;
-      const reading = readTailFirst(descriptor, buffers, offset);
+      const reading = readTailFirst(file.vfs, descriptor, buffers, offset);
       // After a shared read has failed, each caller reads its own range again.
       return await (buffers.length > 1 ? reading.catch(() => 0) : reading);
     });
@@ -115,12 +120,12 @@ function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number, slots: Sem
  * Reads a stripe in two halves, backwards. Linux would take a single read for the start of a scan, and
  * fetch up to three times as much. Node cannot disable readahead, because it has no fadvise.
  */
-async function readTailFirst(descriptor: number, buffers: Uint8Array[], offset: number) {
+async function readTailFirst(vfs: Vfs, descriptor: number, buffers: Uint8Array[], offset: number) {
   if (buffers.length === 1 || sizeOf(buffers) <= MAX_UNSPLIT_BYTES)
-    return (await readInto(descriptor, buffers, offset)).bytesRead;
+    return (await vfs.readv(descriptor, buffers, offset)).bytesRead;
   const head = buffers.slice(0, Math.ceil(buffers.length / 2));
-  const tail = await readInto(descriptor, buffers.slice(head.length), offset + sizeOf(head));
-  const { bytesRead } = await readInto(descriptor, head, offset);
+  const tail = await vfs.readv(descriptor, buffers.slice(head.length), offset + sizeOf(head));
+  const { bytesRead } = await vfs.readv(descriptor, head, offset);
   return bytesRead === sizeOf(head) ? bytesRead + tail.bytesRead : bytesRead;
 }
 
@@ -128,7 +133,7 @@ function release(file: OpenFile): Promise<void> | undefined {
   file.references -= 1;
   if (file.references > 0) return undefined;
   // A failed open has been reported to its readers, and closing a read-only file loses no data.
-  return file.descriptor.then(closeFile).catch(() => undefined);
+  return file.descriptor.then((each) => file.vfs.closeDescriptor(each)).catch(() => undefined);
 }
 
 export function fileError(error: unknown, action: string, path: string): ClusterError {

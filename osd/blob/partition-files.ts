@@ -1,6 +1,4 @@
 /** Names the directories of partitions, and finds the blobs in the tables of a closed database. */
-import { randomBytes } from "node:crypto";
-import { open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { verifyTableFile } from "../../cluster/kv/level-check.ts";
 import {
@@ -10,8 +8,9 @@ import {
   type TableFile,
 } from "../../cluster/kv/level-manifest.ts";
 import { TableRepairer } from "../../cluster/kv/level-repair.ts";
-import type { LevelStore } from "../../cluster/kv/level-store.ts";
+import type { LevelDatabase } from "../../cluster/kv/level-store.ts";
 import { readEntries, readFooter, readHandles } from "../../cluster/kv/level-table.ts";
+import { nodeVfs, type Vfs } from "../../cluster/kv/vfs.ts";
 import { BLOB_KEY_SIZE } from "./kv-blob-store.ts";
 import type { BlobEntry, PartitionContents } from "./partition-index.ts";
 
@@ -35,9 +34,9 @@ const MIN_TABLE_BYTES = 74;
 const WORD_BITS = 30;
 
 /** The sequence number gives the partition's age, and the random part makes the name unique. */
-export function createPartitionName(sequence: number, mixed = false): string {
+export function createPartitionName(sequence: number, vfs: Vfs, mixed = false): string {
   const suffix = mixed ? "-mixed" : "";
-  return `${String(sequence).padStart(10, "0")}-${randomBytes(6).toString("hex")}${suffix}`;
+  return `${String(sequence).padStart(10, "0")}-${vfs.randomBytes(6).toString("hex")}${suffix}`;
 }
 
 /** Returns the sequence number of a partition, or the file number of a table. */
@@ -49,18 +48,18 @@ export function tableName(table: number): string {
   return `${String(table).padStart(6, "0")}.ldb`;
 }
 
-export function removeDirectory(directory: string): Promise<void> {
-  return rm(directory, { recursive: true, force: true });
+export function removeDirectory(directory: string, vfs: Vfs): Promise<void> {
+  return vfs.rm(directory, { recursive: true, force: true });
 }
 
 /** Closes a database, and removes the output of a compaction that this interrupts. */
-export async function closeDatabase(database: LevelStore, directory: string): Promise<void> {
+export async function closeDatabase(database: LevelDatabase, directory: string): Promise<void> {
   await database.close();
   const { tables, names } = await readDatabaseFiles(directory);
   // If a listed table is missing, an unlisted one may hold its records (invariant R8).
   if ([...tables.keys()].some((name) => !names.has(name))) return;
   for (const name of names) {
-    if (name.endsWith(".ldb") && !tables.has(name)) await rm(join(directory, name));
+    if (name.endsWith(".ldb") && !tables.has(name)) await nodeVfs.rm(join(directory, name));
   }
 }
 
@@ -68,10 +67,10 @@ export async function closeDatabase(database: LevelStore, directory: string): Pr
 export async function listTables(directory: string): Promise<TableFile[]> {
   const manifest = await readDatabaseFiles(directory).catch(() => undefined);
   const describe = async (name: string): Promise<TableFile> => {
-    const { size } = manifest?.tables.get(name) ?? (await stat(join(directory, name)));
+    const { size } = manifest?.tables.get(name) ?? (await nodeVfs.stat(join(directory, name)));
     return { name, size: Math.max(size, MIN_TABLE_BYTES), level: 0, smallest: "", largest: "" };
   };
-  const names = (await readdir(directory)).filter((name) => name.endsWith(".ldb"));
+  const names = (await nodeVfs.readdir(directory)).filter((name) => name.endsWith(".ldb"));
   return Promise.all(
     names.sort((left, right) => numberOfName(right) - numberOfName(left)).map(describe),
   );
@@ -106,7 +105,7 @@ export class TableScanner {
     const buffer = Buffer.allocUnsafeSlow(Math.max(0, ...tables.map(({ size }) => size)));
     for (const { name, size } of tables) {
       const bytes = buffer.subarray(0, size);
-      const file = await open(join(directory, name));
+      const file = await nodeVfs.open(join(directory, name), "r");
       const { bytesRead } = await file.read(bytes, 0, size, 0).finally(() => file.close());
       if (bytesRead < size) throw corruptFileError(directory, `table ${name} is truncated`);
       for (const { entry, isPut } of readRecords(bytes, numberOfName(name))) {

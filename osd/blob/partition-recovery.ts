@@ -2,14 +2,14 @@
  * Brings the partition index into agreement with the directories, after a crash or damage. A start
  * reads only the tables of partitions that were open or have no record (invariants R8, R9 and R13).
  */
-import { copyFile, link, mkdir, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { exists, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { readDatabaseFiles, type TableFile } from "../../cluster/kv/level-manifest.ts";
-import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
+import type { LevelDatabase, OpenDatabase } from "../../cluster/kv/level-store.ts";
+import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { BulkTable } from "./bulk-table.ts";
 import {
   closeDatabase,
@@ -38,6 +38,8 @@ const INDEX_OPTIONS = {
 } as const;
 
 export interface PartitionOptions {
+  readonly vfs: Vfs;
+  readonly openDatabase: OpenDatabase;
   readonly directory: string;
   /** A partition is sealed once its blobs have this size. */
   readonly partitionBytes: number;
@@ -52,28 +54,30 @@ export interface PartitionOptions {
   readonly beforeRepair: (problem: string) => Promise<void>;
 }
 
-export async function openIndexDatabase(options: PartitionOptions): Promise<LevelStore> {
-  const { create, verifyAll } = options;
+export async function openIndexDatabase(options: PartitionOptions): Promise<LevelDatabase> {
+  const { vfs, openDatabase, create, verifyAll } = options;
   const directory = join(options.directory, INDEX_DIRECTORY);
   const beforeRepair = (problem: string) => options.beforeRepair(`index ${problem}`);
   const common = { directory, beforeRepair, ...INDEX_OPTIONS };
-  if (!verifyAll) return await openLevelStore({ create, ...common }).catch(adviseRepair);
-  return await openLevelStore({ create, ...common, verifyFiles: "all" }).catch(async (error) => {
-    const names = await readdir(options.directory).catch(() => undefined);
+  if (!verifyAll) return await openDatabase({ create, ...common }).catch(adviseRepair);
+  return await openDatabase({ create, ...common, verifyFiles: "all" }).catch(async (error) => {
+    const names = await vfs.readdir(options.directory).catch(() => undefined);
     if (!isClusterError(error, "STORE_CORRUPT") || names === undefined) throw error;
     await beforeRepair("is missing or damaged");
-    await removeDirectory(directory);
-    return await openLevelStore({ create: true, ...common });
+    await removeDirectory(directory, vfs);
+    return await openDatabase({ create: true, ...common });
   });
 }
 
 export class PartitionRecovery {
   readonly #options: PartitionOptions;
   readonly #index: PartitionIndex;
+  readonly #vfs: Vfs;
 
   constructor(options: PartitionOptions, index: PartitionIndex) {
     this.#options = options;
     this.#index = index;
+    this.#vfs = options.vfs;
   }
 
   /** Returns all partitions, sealed and from the oldest to the newest. */
@@ -89,7 +93,10 @@ export class PartitionRecovery {
     const partitions: Partition[] = [];
     for (const name of [...names].sort()) {
       // A partition gets its record before its first blob. With neither, it was being created.
-      if (records.has(name) || (await hasNonEmptyFile(this.#pathOf(name), /\.(?:ldb|log)$/)))
+      if (
+        records.has(name) ||
+        (await hasNonEmptyFile(this.#pathOf(name), /\.(?:ldb|log)$/, this.#vfs))
+      )
         partitions.push(await this.#recover(name, records.get(name)));
       else await this.remove(name);
     }
@@ -110,14 +117,17 @@ export class PartitionRecovery {
       return isDamaged || isUnlisted || hasBadManifest ? await this.reindex(name) : record;
     }
     const isOpen = record !== undefined;
-    if (table === undefined && (isOpen || (await hasNonEmptyFile(this.#pathOf(name), /\.log$/))))
+    if (
+      table === undefined &&
+      (isOpen || (await hasNonEmptyFile(this.#pathOf(name), /\.log$/, this.#vfs)))
+    )
       await this.replayLog(name);
     return await this.reindex(name, !isOpen);
   }
 
   async #findBulkTable(name: string): Promise<BulkTable | undefined> {
-    const table = new BulkTable(this.#pathOf(name));
-    return (await exists(table.path)) ? table : undefined;
+    const table = new BulkTable(this.#pathOf(name), this.#vfs);
+    return (await exists(table.path, this.#vfs)) ? table : undefined;
   }
 
   /** Has LevelDB move the records in a partition's log to a table, even without a manifest. */
@@ -126,7 +136,10 @@ export class PartitionRecovery {
     const beforeRepair = (problem: string) => this.#options.beforeRepair(`${name} ${problem}`);
     const options = { directory, beforeRepair, ...EXTENT_STORE_OPTIONS };
     try {
-      await closeDatabase(await openLevelStore({ verifyFiles: "all", ...options }), directory);
+      await closeDatabase(
+        await this.#options.openDatabase({ verifyFiles: "all", ...options }),
+        directory,
+      );
     } catch (error) {
       if (!isClusterError(error, "STORE_CORRUPT")) throw error;
       await beforeRepair(`cannot be opened: ${error.message}`);
@@ -137,19 +150,20 @@ export class PartitionRecovery {
   /** Replays a partition's logs in a new database, and moves the resulting tables back. */
   async #salvageLogs(name: string): Promise<void> {
     const directory = this.#pathOf(name);
-    const staging = this.#pathOf(createPartitionName(numberOfName(name))) + STAGING_SUFFIX;
+    const staging =
+      this.#pathOf(createPartitionName(numberOfName(name), this.#vfs)) + STAGING_SUFFIX;
     const options = { directory: staging, ...EXTENT_STORE_OPTIONS };
-    await (await openLevelStore({ create: true, ...options })).close();
-    const files = await readdir(directory);
+    await (await this.#options.openDatabase({ create: true, ...options })).close();
+    const files = await this.#vfs.readdir(directory);
     for (const log of files.filter((file) => file.endsWith(".log")))
-      await copyFile(join(directory, log), join(staging, log));
-    await closeDatabase(await openLevelStore(options), staging);
+      await this.#vfs.copyFile(join(directory, log), join(staging, log));
+    await closeDatabase(await this.#options.openDatabase(options), staging);
     const lastNumber = Math.max(0, ...files.map((file) => numberOfName(file) || 0));
     for (const table of await listTables(staging)) {
       const unused = tableName(lastNumber + numberOfName(table.name));
-      await renameDurably(join(staging, table.name), join(directory, unused));
+      await renameDurably(join(staging, table.name), join(directory, unused), this.#vfs);
     }
-    await removeDirectory(staging);
+    await removeDirectory(staging, this.#vfs);
   }
 
   /** Derives a closed partition's entries from its verified tables. */
@@ -163,10 +177,17 @@ export class PartitionRecovery {
     return this.#index.seal(name, contents);
   }
 
+  /** Marks partitions without live blobs as obsolete. */
+  async retire(names: readonly string[]): Promise<void> {
+    // A discarded copy must not reappear beside an obsolete record, which would commit it.
+    await syncDirectory(this.#options.directory, this.#vfs);
+    await this.#index.retire(names);
+  }
+
   /** The records go last, because a directory without a record counts as live. */
   async remove(name: string): Promise<void> {
-    await removeDirectory(this.#pathOf(name));
-    await syncDirectory(this.#options.directory);
+    await removeDirectory(this.#pathOf(name), this.#vfs);
+    await syncDirectory(this.#options.directory, this.#vfs);
     await this.#index.remove(name);
   }
 
@@ -186,15 +207,15 @@ export class PartitionRecovery {
   /** Completes or discards an interrupted cleaning. Returns the names of the partitions on disk. */
   async #resolveStaging(records: ReadonlyMap<string, Partition>): Promise<Set<string>> {
     const names = new Set<string>();
-    for (const entry of await readdir(this.#options.directory)) {
+    for (const entry of await this.#vfs.readdir(this.#options.directory)) {
       if (PARTITION_NAME.test(entry)) names.add(entry);
       if (!entry.endsWith(STAGING_SUFFIX)) continue;
       const name = entry.slice(0, -STAGING_SUFFIX.length);
       // An obsolete source also proves the commit, in case the copy's own record is damaged.
       if (records.has(name) || [...records.values()].some(({ state }) => state === "obsolete")) {
-        await renameDurably(this.#pathOf(entry), this.#pathOf(name));
+        await this.#vfs.rename(this.#pathOf(entry), this.#pathOf(name));
         names.add(name);
-      } else await removeDirectory(this.#pathOf(entry));
+      } else await removeDirectory(this.#pathOf(entry), this.#vfs);
     }
     return names;
   }
@@ -210,9 +231,9 @@ function adviseRepair(cause: unknown): never {
   throw new ClusterError("STORE_CORRUPT", message, { cause });
 }
 
-async function hasNonEmptyFile(directory: string, pattern: RegExp): Promise<boolean> {
-  for (const name of await readdir(directory)) {
-    if (pattern.test(name) && (await stat(join(directory, name))).size > 0) return true;
+async function hasNonEmptyFile(directory: string, pattern: RegExp, vfs: Vfs): Promise<boolean> {
+  for (const name of await vfs.readdir(directory)) {
+    if (pattern.test(name) && (await vfs.stat(join(directory, name))).size > 0) return true;
   }
   return false;
 }
@@ -226,18 +247,16 @@ export async function convertExtentDatabase(
   options: PartitionOptions,
   onProgress?: (percent: number) => void,
 ): Promise<void> {
-  const { beforeRepair, partitionBytes } = options;
+  const { vfs, openDatabase, beforeRepair, partitionBytes } = options;
   onProgress?.(0);
-  await (
-    await openLevelStore({ directory: source, beforeRepair, ...EXTENT_STORE_OPTIONS })
-  ).close();
+  await (await openDatabase({ directory: source, beforeRepair, ...EXTENT_STORE_OPTIONS })).close();
   const groups = groupTables(
     [...(await readDatabaseFiles(source)).tables.values()],
     partitionBytes,
   );
   const lastKeys = groups.map((tables) => tables.at(-1)?.largest).sort();
   const staging = options.directory + STAGING_SUFFIX;
-  await removeDirectory(staging);
+  await removeDirectory(staging, vfs);
   const database = await openIndexDatabase({ ...options, directory: staging, create: true });
   try {
     const index = await PartitionIndex.open(database);
@@ -245,19 +264,20 @@ export async function convertExtentDatabase(
     const percentOf = (count: number) => Math.floor((100 * count) / groups.length);
     for (const [position, tables] of groups.entries()) {
       await repairTables(source, tables, beforeRepair);
-      const name = createPartitionName(lastKeys.indexOf(tables.at(-1)?.largest));
+      const name = createPartitionName(lastKeys.indexOf(tables.at(-1)?.largest), vfs);
       const directory = join(staging, name);
-      await mkdir(directory, { mode: 0o700 });
-      for (const table of tables) await link(join(source, table.name), join(directory, table.name));
-      await syncDirectory(directory);
+      await vfs.mkdir(directory, { mode: 0o700 });
+      for (const table of tables)
+        await vfs.link(join(source, table.name), join(directory, table.name));
+      await syncDirectory(directory, vfs);
       await index.seal(name, await scanner.scan(directory, tables));
       if (percentOf(position + 1) > percentOf(position)) onProgress?.(percentOf(position + 1));
     }
   } finally {
     await database.close();
   }
-  await syncDirectory(staging);
-  await renameDurably(staging, options.directory);
+  await syncDirectory(staging, vfs);
+  await renameDurably(staging, options.directory, vfs);
 }
 
 /** Groups adjacent tables of each level, in the order in which LevelDB would search them. */

@@ -13,7 +13,6 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { isSystemError } from "../../cluster/base/operation-error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
-import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import { BulkWriter } from "./bulk-writer.ts";
@@ -91,7 +90,7 @@ export class PartitionedBlobStore implements BlobStore {
     this.#options = options;
     this.#index = index;
     this.isLegacyFormat = options.isLegacyFormat;
-    this.files = new FileReader(options.maxReads);
+    this.files = new FileReader(options.vfs, options.maxReads);
     this.#recovery = new PartitionRecovery(options, index);
   }
 
@@ -295,7 +294,8 @@ export class PartitionedBlobStore implements BlobStore {
   async #createPartition(): Promise<OpenPartition> {
     const newest = this.#active?.partition ?? this.#sealed.newest;
     const sequence = newest === undefined ? 1 : numberOfName(newest.name) + 1;
-    const name = createPartitionName(sequence, this.receivesOldBlobs && !this.isLegacyFormat);
+    const mixed = this.receivesOldBlobs && !this.isLegacyFormat;
+    const name = createPartitionName(sequence, this.#options.vfs, mixed);
     const writer = await this.#createWriter(this.#pathOf(name));
     try {
       const created = { partition: await this.#index.add(name), writer };
@@ -309,7 +309,7 @@ export class PartitionedBlobStore implements BlobStore {
 
   #createWriter(directory: string): Promise<PartitionWriter> {
     if (this.isLegacyFormat) return LegacyWriter.create(directory);
-    return BulkWriter.create(directory, this.files);
+    return BulkWriter.create(directory, this.files, this.#options.vfs);
   }
 
   /** Merging keeps the number of partitions proportional to the live data. */
@@ -345,7 +345,7 @@ export class PartitionedBlobStore implements BlobStore {
       if (error !== undefined) return error;
     } else {
       await this.#withIndexLock(async () => {
-        await this.#index.retire(sources);
+        await this.#recovery.retire(sources);
         this.#forget(sources);
       });
     }
@@ -372,7 +372,9 @@ export class PartitionedBlobStore implements BlobStore {
     blobs: readonly SealedBlob[],
     { onCopied }: CleanOptions,
   ): Promise<ClusterError | undefined> {
-    const name = createPartitionName(Math.max(...sources.map(numberOfName)), sources.some(isMixed));
+    const { vfs } = this.#options;
+    const sequence = Math.max(...sources.map(numberOfName));
+    const name = createPartitionName(sequence, vfs, sources.some(isMixed));
     const staging = this.#pathOf(name) + STAGING_SUFFIX;
     const copy = await this.#createWriter(staging);
     this.#copy = copy;
@@ -385,7 +387,7 @@ export class PartitionedBlobStore implements BlobStore {
         const found = await Promise.all(batch.map(read)).catch(asReadError);
         if (found instanceof ClusterError) {
           await copy.close();
-          await removeDirectory(staging);
+          await removeDirectory(staging, vfs);
           return found;
         }
         this.#requireOpen();
@@ -403,7 +405,8 @@ export class PartitionedBlobStore implements BlobStore {
       await this.#withIndexLock(async () => {
         const deleted = await this.#findDeleted(blobs);
         const partition = await this.#index.replace(sources, name, contents, deleted);
-        await renameDurably(staging, this.#pathOf(name));
+        // Until the removal of a source has synced this rename, a start repeats it.
+        await vfs.rename(staging, this.#pathOf(name));
         this.#forget(sources);
         this.#setSealed(partition);
       });

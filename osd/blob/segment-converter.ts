@@ -2,7 +2,6 @@
  * Serves the blobs that an older build kept in segment files (`--blob-store files`), and moves them
  * to the partitions, one segment at a time (invariant R7). New blobs go to the partitions.
  */
-import { rm } from "node:fs/promises";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
@@ -123,7 +122,7 @@ export class SegmentConverter implements BlobStore {
       this.#damaged.add(segment);
       return options.log.warn(`keeping ${path} until a deep scrub repairs its objects`, { error });
     }
-    await rm(path, { force: true });
+    await this.index.vfs.rm(path, { force: true });
     await this.#partitions.files.close(path);
     this.index.sizes.delete(segment);
     this.index.units.delete(segment);

@@ -7,11 +7,11 @@
  *   "s" | u64 segment | u64 blob    empty; derived from the locations
  *   "u" | u64 segment               live and total bytes; derived from the locations
  */
-import { readdir, stat } from "node:fs/promises";
 import { concatBytes, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { verifyChecksum } from "../../cluster/kv/record-checksum.ts";
 import type { Write } from "../../cluster/kv/store.ts";
+import type { Vfs } from "../../cluster/kv/vfs.ts";
 import {
   type Codec,
   decode,
@@ -44,12 +44,14 @@ export class SegmentIndex {
   readonly sizes = new Map<number, number>();
   readonly units = new UsageTable<number>();
   readonly store: ChecksummedStore;
+  readonly vfs: Vfs;
   readonly #directory: string;
   /** Whether the derived records may be incomplete. */
   needsRebuild = false;
 
-  constructor(store: ChecksummedStore, directory: string) {
+  constructor(store: ChecksummedStore, directory: string, vfs: Vfs) {
     this.store = store;
+    this.vfs = vfs;
     this.#directory = directory;
   }
 
@@ -61,12 +63,12 @@ export class SegmentIndex {
   async load(files: FileReader): Promise<void> {
     const stored = await this.#read(keyOf("c"), logPosition);
     const from = stored === "corrupt" ? undefined : stored;
-    for (const segment of await listSegments(this.#directory)) {
+    for (const segment of await listSegments(this.#directory, this.vfs)) {
       const found = await this.#read(keyOf("u", segment), usageRecord);
       const usage = found === "corrupt" ? undefined : found;
       const isIndexed = from !== undefined && segment < from.segment;
       const knownSize = isIndexed ? usage?.diskBytes : undefined;
-      const size = knownSize || (await stat(this.pathOf(segment))).size;
+      const size = knownSize || (await this.vfs.stat(this.pathOf(segment))).size;
       this.sizes.set(segment, size);
       this.#setUsage(segment, usage?.liveBytes ?? 0);
       const isNew = from !== undefined && segment > from.segment;
@@ -169,8 +171,8 @@ export class SegmentIndex {
   }
 }
 
-export async function listSegments(directory: string): Promise<number[]> {
-  const names = (await readdir(directory)).filter((name) => /^\d{10}\.seg$/.test(name));
+export async function listSegments(directory: string, vfs: Vfs): Promise<number[]> {
+  const names = (await vfs.readdir(directory)).filter((name) => /^\d{10}\.seg$/.test(name));
   return names.sort().map((name) => Number.parseInt(name, 10));
 }
 

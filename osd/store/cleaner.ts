@@ -13,6 +13,7 @@
 
 import type { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
 import { garbageShare, type Usage } from "../blob/usage-table.ts";
+import { MAX_PARTITION_BYTES } from "./disk-space.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 
 const MIB = 1 << 20;
@@ -28,8 +29,8 @@ export const BURST_BYTES = 16 * MIB;
 
 /** The lowest share of garbage at which a unit is cleaned. */
 const MIN_SHARE = { busy: 0.9, normal: 0.12, urgent: 0.02 } as const;
-/** A smaller gain does not repay the syncs of a cleaning. */
-const MIN_GAIN_BYTES = { busy: 16 * MIB, normal: MIB, urgent: MIB / 4 } as const;
+/** The smallest gain that repays the syncs of a cleaning, as a share of the largest partition. */
+const MIN_GAIN = { busy: 1 / 4, normal: 1 / 64, urgent: 1 / 256 } as const;
 type Mode = keyof typeof MIN_SHARE;
 
 export interface CleanerSpace {
@@ -46,13 +47,15 @@ export class Cleaner {
   readonly pacer = new WritePacer();
   readonly #store: CleanableStore;
   readonly #space: CleanerSpace;
+  readonly #maxPartitionBytes: number;
   /** Live bytes of each unit that could not be read. It is tried again when they change. */
   readonly #unreadable = new Map<string, number>();
   #spareBytes = 0;
 
-  constructor(store: CleanableStore, space: CleanerSpace) {
+  constructor(store: CleanableStore, space: CleanerSpace, maxPartitionBytes = MAX_PARTITION_BYTES) {
     this.#store = store;
     this.#space = space;
+    this.#maxPartitionBytes = maxPartitionBytes;
   }
 
   /** Cleans until no unit is worth cleaning or fits on the disk. Calls must not overlap. */
@@ -91,10 +94,11 @@ export class Cleaner {
   }
 
   #select(mode: Mode, maxLiveBytes: number): Candidate | undefined {
+    const minGainBytes = MIN_GAIN[mode] * this.#maxPartitionBytes;
     for (const [unit, usage] of this.#store.units.byGarbageShare(MIN_SHARE[mode])) {
       const { liveBytes, garbageBytes } = usage;
       if (liveBytes > maxLiveBytes || this.#unreadable.get(unit) === liveBytes) continue;
-      if (garbageBytes < MIN_GAIN_BYTES[mode] && (liveBytes > 0 || mode === "busy")) continue;
+      if (garbageBytes < minGainBytes && (liveBytes > 0 || mode === "busy")) continue;
       return { unit, ...usage };
     }
     return undefined;

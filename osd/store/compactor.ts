@@ -10,6 +10,7 @@ import type { ReclaimOptions } from "./object-store.ts";
 
 export interface CompactionTarget extends MetaCompactionTarget {
   readonly extents: CleanableStore;
+  readonly maxPartitionBytes: number;
   readonly segments?: SegmentConverter | undefined;
   /** Free space for extents, including the reserve. May release the ballast file. */
   readonly freeBytes: (neededBytes: number) => Promise<number>;
@@ -28,7 +29,7 @@ export class Compactor {
     const spareBytes = async () => Math.max(0, (await freeBytes(0)) - SPARE_BYTES);
     this.#target = target;
     this.#meta = new MetaCompactor(target);
-    this.cleaner = new Cleaner(extents, { hasSpaceFor, spareBytes });
+    this.cleaner = new Cleaner(extents, { hasSpaceFor, spareBytes }, target.maxPartitionBytes);
   }
 
   /** Runs one pass. Does not touch the databases if nothing has changed since the last pass. */

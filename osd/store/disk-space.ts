@@ -5,11 +5,10 @@
  * the OSD can do both on a disk that has filled up. It is released only for those two purposes,
  * because a program that is filling the disk would otherwise take that space too.
  */
-import { randomBytes } from "node:crypto";
-import { appendFile, readFile, rm, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { nodeVfs, type Vfs } from "../../cluster/kv/vfs.ts";
 import type { StoreSpace } from "./object-store.ts";
 
 /**
@@ -39,9 +38,11 @@ interface DiskUsage {
 export class DiskSpace {
   readonly #directory: string;
   readonly #ballastPath: string;
+  readonly #vfs: Vfs;
   #isGrowing = false;
 
-  constructor(directory: string) {
+  constructor(directory: string, vfs = nodeVfs) {
+    this.#vfs = vfs;
     this.#directory = directory;
     this.#ballastPath = join(directory, "ballast");
   }
@@ -60,7 +61,7 @@ export class DiskSpace {
 
   /** Throws if the file system has shut down after an error. `statfs` would still succeed. */
   async requireOnline(file: string): Promise<void> {
-    await readFile(join(this.#directory, file)).catch((cause: NodeJS.ErrnoException) => {
+    await this.#vfs.readFile(join(this.#directory, file)).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EIO") throw new ClusterError("STORE_FAILED", cause.message, { cause });
     });
   }
@@ -75,8 +76,8 @@ export class DiskSpace {
   }
 
   /** Returns the size of a partition: small enough that the ballast has room for a copy. */
-  async choosePartitionBytes(): Promise<number> {
-    return Math.min(MAX_PARTITION_BYTES, Math.floor((await this.readUsage()).reserveBytes / 8));
+  async choosePartitionBytes(maxBytes: number): Promise<number> {
+    return Math.min(maxBytes, Math.floor((await this.readUsage()).reserveBytes / 8));
   }
 
   /** Call this before opening the store. */
@@ -91,24 +92,26 @@ export class DiskSpace {
     if (bytes <= 0 || freeBytes - bytes < reserveBytes || this.#isGrowing) return;
     this.#isGrowing = true;
     // The file system may compress zeros. After an error, the next measurement tries again.
-    await appendFile(this.#ballastPath, randomBytes(bytes)).catch(() => undefined);
+    const filler = this.#vfs.randomBytes(bytes);
+    await this.#vfs.writeFile(this.#ballastPath, filler, { flag: "a" }).catch(() => undefined);
     this.#isGrowing = false;
   }
 
   async #release(): Promise<void> {
-    await rm(this.#ballastPath, { force: true });
+    await this.#vfs.rm(this.#ballastPath, { force: true });
     // ext4 reuses the blocks only once the removal has been committed.
-    await syncDirectory(this.#directory);
+    await syncDirectory(this.#directory, this.#vfs);
   }
 
   async #ballastBytes(): Promise<number> {
-    return (await stat(this.#ballastPath).catch(() => undefined))?.size ?? 0;
+    return (await this.#vfs.stat(this.#ballastPath).catch(() => undefined))?.size ?? 0;
   }
 
   async readUsage(): Promise<DiskUsage> {
-    const { blocks, bavail, bfree, bsize } = await statfs(this.#directory).catch((cause: Error) => {
+    const stats = await this.#vfs.statfs(this.#directory).catch((cause: Error) => {
       throw new ClusterError("STORE_FAILED", cause.message, { cause });
     });
+    const { blocks, bavail, bfree, bsize } = stats;
     const [usedBytes, freeBytes] = [(blocks - bfree) * bsize, bavail * bsize];
     const shareBytes = Math.floor((usedBytes + freeBytes) * MAX_RESERVE_SHARE);
     const reserveBytes = Math.min(MAX_RESERVE_BYTES, shareBytes);

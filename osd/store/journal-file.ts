@@ -10,24 +10,22 @@
  *
  * Entries use direct I/O where possible. It is cheaper, and never reads an evicted block from disk.
  */
-import { randomBytes } from "node:crypto";
-import { constants } from "node:fs";
-import { type FileHandle, open, stat } from "node:fs/promises";
+
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { ignoreMissing, needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readDamagedFile } from "../../cluster/kv/level-check.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
+import { O_DSYNC, O_RDWR, type Vfs, type VfsFile } from "../../cluster/kv/vfs.ts";
 import { allocateAligned, openDirect, writeDirect } from "../blob/direct-io.ts";
 
 /** Journal alignment. A multiple of the sector size, so a write cannot tear earlier entries. */
 export const BLOCK_BYTES = 4096;
-/** Journal size, much larger than the data that is normally waiting to be applied. */
-const JOURNAL_BYTES = 16 << 20;
 /** Larger entries are rare, and go through the page cache. */
 const MAX_DIRECT_BYTES = 1 << 20;
-const SYNC_FLAGS = constants.O_RDWR | constants.O_DSYNC;
+const SYNC_FLAGS = O_RDWR | O_DSYNC;
 const SIZE_OFFSET = 8;
 /** The mark has its own sector. Its second half is the complement of the first. */
 const MARK_OFFSET = 512;
@@ -40,7 +38,7 @@ export interface JournalFile {
   readonly id: bigint;
   /** Size in bytes, a multiple of BLOCK_BYTES. */
   readonly size: number;
-  /** The commit mark when the file was opened, if it had one. */
+  /** The commit mark when the file was opened, or 0. A journal in memory has none. */
   readonly commitMark?: number | undefined;
   /** Sets the commit mark in the background. */
   markCommitted?(sequence: number): void;
@@ -54,11 +52,21 @@ export interface JournalFile {
   close(): Promise<void>;
 }
 
+export interface JournalOptions {
+  readonly vfs: Vfs;
+  readonly clock: Clock;
+  readonly create: boolean;
+  /** Size of a new journal. */
+  readonly journalBytes: number;
+}
+
 /** Throws STORE_CORRUPT if the file is truncated, or is missing and `create` is not set. */
-export async function openJournalFile(path: string, { create = false } = {}): Promise<JournalFile> {
+export async function openJournalFile(path: string, options: JournalOptions): Promise<JournalFile> {
+  const { vfs, create } = options;
   try {
-    if (create && (await ignoreMissing(stat(path))) === undefined) await createFile(path);
-    const handle = await ignoreMissing(open(path, SYNC_FLAGS));
+    if (create && (await ignoreMissing(vfs.stat(path))) === undefined)
+      await createFile(path, options);
+    const handle = await ignoreMissing(vfs.open(path, SYNC_FLAGS));
     if (handle === undefined) throw new ClusterError("STORE_CORRUPT", "the file is missing");
     try {
       const header = new DataView(new ArrayBuffer(BLOCK_BYTES));
@@ -67,9 +75,9 @@ export async function openJournalFile(path: string, { create = false } = {}): Pr
       // Truncation would silently drop committed entries.
       if ((await handle.stat()).size !== BLOCK_BYTES + size)
         throw new ClusterError("STORE_CORRUPT", SIZE_MISMATCH);
-      const markHandle = await open(path, "r+");
-      const directHandle = await openDirect(path, SYNC_FLAGS);
-      return new DiskFile(path, { handle, markHandle, directHandle }, header);
+      const markHandle = await vfs.open(path, "r+");
+      const directHandle = await openDirect(path, SYNC_FLAGS, vfs);
+      return new DiskFile(path, { handle, markHandle, directHandle }, header, options);
     } catch (error) {
       await handle.close();
       throw error;
@@ -84,23 +92,24 @@ export function roundUpToBlock(size: number): number {
 }
 
 interface JournalHandles {
-  readonly handle: FileHandle;
+  readonly handle: VfsFile;
   /** Opened without O_DSYNC. */
-  readonly markHandle: FileHandle;
-  readonly directHandle: FileHandle | undefined;
+  readonly markHandle: VfsFile;
+  readonly directHandle: VfsFile | undefined;
 }
 
 class DiskFile implements JournalFile {
   readonly id: bigint;
   readonly size: number;
-  readonly commitMark: number | undefined;
+  readonly commitMark: number = 0;
   readonly #path: string;
-  readonly #handle: FileHandle;
-  readonly #markHandle: FileHandle;
-  readonly #directHandle: FileHandle | undefined;
+  readonly #options: JournalOptions;
+  readonly #handle: VfsFile;
+  readonly #markHandle: VfsFile;
+  readonly #directHandle: VfsFile | undefined;
   #directBuffer: Uint8Array | undefined;
   #committed = 0;
-  #markTimer: NodeJS.Timeout | undefined;
+  #markTimer: Timer | undefined;
   /**
    * Runs one write at a time. The mark can share a cached page with entries, so writing it during a
    * direct write could restore their old contents.
@@ -111,8 +120,10 @@ class DiskFile implements JournalFile {
     path: string,
     { handle, markHandle, directHandle }: JournalHandles,
     header: DataView,
+    options: JournalOptions,
   ) {
     this.#path = path;
+    this.#options = options;
     this.#handle = handle;
     this.#markHandle = markHandle;
     this.#directHandle = directHandle;
@@ -131,7 +142,8 @@ class DiskFile implements JournalFile {
       if ((error as NodeJS.ErrnoException).code !== "EIO")
         throw fileError(error, "read", this.#path);
       // A bad sector matters only if it holds an unapplied entry, which replay then reports.
-      return (await readDamagedFile(this.#path, BLOCK_BYTES + this.size)).subarray(BLOCK_BYTES);
+      const file = await readDamagedFile(this.#path, BLOCK_BYTES + this.size, this.#options.vfs);
+      return file.subarray(BLOCK_BYTES);
     }
   }
 
@@ -141,7 +153,7 @@ class DiskFile implements JournalFile {
 
   markCommitted(sequence: number): void {
     this.#committed = sequence;
-    this.#markTimer ??= setTimeout(() => this.#writeMark(), MARK_DELAY_MS).unref();
+    this.#markTimer ??= this.#options.clock.after(MARK_DELAY_MS, () => this.#writeMark());
   }
 
   async close(): Promise<void> {
@@ -173,7 +185,7 @@ class DiskFile implements JournalFile {
   }
 
   #writeMark(): void {
-    clearTimeout(this.#markTimer);
+    this.#markTimer?.cancel();
     this.#markTimer = undefined;
     const mark = Buffer.alloc(MARK_SIZE);
     mark.writeBigInt64BE(BigInt(this.#committed));
@@ -182,16 +194,17 @@ class DiskFile implements JournalFile {
   }
 }
 
-function createFile(path: string): Promise<void> {
-  return writeDurableFile(path, async (file) => {
-    const header = randomBytes(SIZE_OFFSET + 4);
-    header.writeUInt32BE(JOURNAL_BYTES, SIZE_OFFSET);
+function createFile(path: string, { vfs, journalBytes }: JournalOptions): Promise<void> {
+  const initialize = async (file: VfsFile) => {
+    const header = vfs.randomBytes(SIZE_OFFSET + 4);
+    header.writeUInt32BE(journalBytes, SIZE_OFFSET);
     await file.writeFile(header);
-    await file.truncate(BLOCK_BYTES + JOURNAL_BYTES);
-  });
+    await file.truncate(BLOCK_BYTES + journalBytes);
+  };
+  return writeDurableFile(path, initialize, { vfs });
 }
 
-async function readFully(handle: FileHandle, into: Uint8Array, from: number): Promise<void> {
+async function readFully(handle: VfsFile, into: Uint8Array, from: number): Promise<void> {
   for (let done = 0; done < into.byteLength; ) {
     const remainingBytes = into.byteLength - done;
     const { bytesRead } = await handle.read(into, done, remainingBytes, from + done);

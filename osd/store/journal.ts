@@ -126,12 +126,19 @@ export interface OpenedJournal {
 
 /** `released` is the sequence number of the last entry that has been applied. */
 export async function openJournal(file: JournalFile, released: number): Promise<OpenedJournal> {
-  const found = findEntries(await file.read(), file.id);
+  const bytes = await file.read();
+  const found = findEntries(bytes, file.id);
   const newest = Math.max(found.at(-1)?.sequence ?? 0, file.commitMark ?? 0);
   const entries = found.filter(({ sequence }) => sequence > released);
   const retained = found.filter(({ sequence }) => sequence >= released);
   const journal = new Journal(file, Math.max(newest, released), retained);
-  return { journal, entries, problem: checkForLostEntries(newest, released, entries.length) };
+  const problem = checkForLostEntries(newest, released, entries.length);
+  const last = entries.at(-1);
+  // An entry whose sync failed can be readable without being durable. Applying it would put the
+  // store ahead of its journal. A second sync would skip its pages, so it is written again.
+  if (problem === undefined && last !== undefined && last.sequence > (file.commitMark ?? newest))
+    await file.write(last.from, bytes.subarray(last.from, last.end));
+  return { journal, entries, problem };
 }
 
 function checkForLostEntries(newest: number, released: number, count: number): string | undefined {

@@ -8,8 +8,6 @@
  * guard, and each extent against the record that references it (invariant R4).
  */
 
-import { readFile, rm, stat } from "node:fs/promises";
-import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -17,23 +15,19 @@ import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { exists, ignoreMissing, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { GuardedStore } from "../../cluster/kv/guarded-store.ts";
-import {
-  type LevelStore,
-  type LevelStoreOptions,
-  openLevelStore,
-} from "../../cluster/kv/level-store.ts";
+import type { LevelDatabase, LevelStoreOptions } from "../../cluster/kv/level-store.ts";
+import { nodeVfs, type Vfs } from "../../cluster/kv/vfs.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import { removeDirectory } from "../blob/partition-files.ts";
 import { convertExtentDatabase, openIndexDatabase } from "../blob/partition-recovery.ts";
 import { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
 import { SegmentConverter } from "../blob/segment-converter.ts";
 import { listSegments, SegmentIndex } from "../blob/segment-index.ts";
-import { detectDeviceClass } from "./device-class.ts";
-import { probeDirectory } from "./disk-probe.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
 import { advanceGeneration, GENERATION_FILE, locateMetadata } from "./metadata-device.ts";
+import { nodePlatform, type StorePlatform } from "./store-platform.ts";
 
 /**
  * LevelDB maps at most 1,000 tables per process, and copies the index and filter of any further one
@@ -85,6 +79,7 @@ export interface LevelObjectStoreOptions {
   /** Called with a description of each damaged file before it is repaired. */
   readonly onRepair?: ((problem: string) => void) | undefined;
   readonly log?: Log | undefined;
+  readonly platform?: StorePlatform;
   readonly memory?: StoreMemory;
   /** Writes only what a build without the feature "bulk-load" can read. */
   readonly isLegacyFormat: boolean;
@@ -95,14 +90,14 @@ export interface LevelObjectStoreOptions {
 export interface LevelStores {
   /** Holds the journal and the metadata. It differs from the store's directory on a second device. */
   readonly metadataDirectory: string;
-  readonly meta: LevelStore;
-  readonly guards: LevelStore;
+  readonly meta: LevelDatabase;
+  readonly guards: LevelDatabase;
   /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
   readonly blobs: BlobStore;
   readonly extents: PartitionedBlobStore;
   readonly segments: SegmentConverter | undefined;
   readonly journal: JournalFile;
-  readonly databases: readonly LevelStore[];
+  readonly databases: readonly LevelDatabase[];
   readonly fileRepairCount: number;
 }
 
@@ -119,9 +114,10 @@ async function openWith<T>(
   options: LevelObjectStoreOptions,
   finish: (stores: LevelStores) => Promise<T>,
 ): Promise<T> {
-  const directory = await locateMetadata(options.directory);
+  const { vfs, detectDeviceClass } = options.platform ?? nodePlatform;
+  const directory = await locateMetadata(options.directory, vfs);
   for (const each of [options.directory, directory])
-    await new DiskSpace(each).releaseBallastIfFull();
+    await new DiskSpace(each, vfs).releaseBallastIfFull();
   const allowSyncReads = (await detectDeviceClass(directory)) !== "hdd";
   for (let attempt = 1; ; attempt++) {
     const maxStartupChecks =
@@ -145,8 +141,9 @@ function findTableFailure({ databases }: Pick<LevelStores, "databases">): Cluste
 
 /** Keeps track of the components that it has opened, to close them after a failure. */
 class StoreOpener {
-  readonly databases: LevelStore[] = [];
+  readonly databases: LevelDatabase[] = [];
   readonly #options: LevelObjectStoreOptions;
+  readonly #platform: StorePlatform;
   readonly #others: { close(): Promise<void> }[] = [];
   /** Options of all metadata databases, with their parent directory. */
   readonly #metadata: LevelStoreOptions;
@@ -154,10 +151,12 @@ class StoreOpener {
   constructor(options: LevelObjectStoreOptions, metadata: LevelStoreOptions) {
     this.#metadata = metadata;
     this.#options = options;
+    this.#platform = options.platform ?? nodePlatform;
   }
 
   async open(): Promise<LevelStores> {
     const { directory, memory, create = false } = this.#options;
+    const { vfs } = this.#platform;
     const writeBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
     // The directory of the guard database is part of the on-disk format.
     const guards = await this.#openMetadata("witness", {
@@ -172,11 +171,11 @@ class StoreOpener {
     await advanceGeneration(directory, metadataDirectory);
     const extents = await this.#openPartitions();
     const journal = this.#track(
-      await openJournalFile(join(metadataDirectory, "journal"), { create }),
+      await openJournalFile(join(metadataDirectory, "journal"), { create, ...this.#platform }),
     );
     const segments = await this.#openSegments(extents);
     const { databases } = this;
-    const fileRepairCount = await readRepairCount(directory);
+    const fileRepairCount = await readRepairCount(directory, vfs);
     const blobs = segments ?? extents;
     return {
       metadataDirectory,
@@ -199,7 +198,7 @@ class StoreOpener {
    * New guards would confirm any damage, and the records that a repair drops would look deleted.
    * A store without guards is therefore verified in full, and only fsck repairs it.
    */
-  async #openMeta(writeBufferBytes: number, hasGuards: boolean): Promise<LevelStore> {
+  async #openMeta(writeBufferBytes: number, hasGuards: boolean): Promise<LevelDatabase> {
     const options = { ...META_STORE_OPTIONS, writeBufferBytes };
     if (hasGuards || this.#options.verifyAll) return await this.#openMetadata("meta", options);
     const verified = { ...options, verifyFiles: "all", beforeRepair: undefined } as const;
@@ -212,62 +211,71 @@ class StoreOpener {
 
   async #openPartitions(): Promise<PartitionedBlobStore> {
     const { directory, create, verifyAll, onRepair, isLegacyFormat, log } = this.#options;
+    const { vfs, openDatabase, detectDeviceClass, maxPartitionBytes } = this.#platform;
     const options = {
+      vfs,
+      openDatabase,
       directory: join(directory, "partitions"),
-      partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
+      partitionBytes: await new DiskSpace(directory, vfs).choosePartitionBytes(maxPartitionBytes),
       maxReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
       create,
       verifyAll,
       isLegacyFormat,
       log,
       async beforeRepair(problem: string) {
-        await countRepair(directory);
+        await countRepair(directory, vfs);
         onRepair?.(`partition ${problem}`);
       },
     };
     const unpartitioned = join(directory, "extent");
-    if ((await exists(unpartitioned)) && !(await exists(options.directory))) {
+    if ((await exists(unpartitioned, vfs)) && !(await exists(options.directory, vfs))) {
       await convertExtentDatabase(unpartitioned, options, (percent) =>
         log?.info(`converting the store in ${directory}: ${percent}% (a restart begins again)`),
       );
     }
     // Only a completed conversion has an index, so it must not be created beside the old database.
-    const isConverted = await exists(unpartitioned);
+    const isConverted = await exists(unpartitioned, vfs);
     const index = await openIndexDatabase(
       isConverted ? { ...options, create: false, verifyAll: false } : options,
     );
     this.databases.push(index);
-    await removeDirectory(unpartitioned);
+    await removeDirectory(unpartitioned, vfs);
     return this.#track(await PartitionedBlobStore.open(index, options));
   }
 
   async #openSegments(extents: PartitionedBlobStore): Promise<SegmentConverter | undefined> {
     const { directory } = this.#options;
+    const { vfs } = this.#platform;
     const path = join(directory, SEGMENTS);
-    const segments = await ignoreMissing(listSegments(path));
-    if (segments === undefined && (await exists(join(this.#metadata.directory, SEGMENT_INDEX))))
+    const segments = await ignoreMissing(listSegments(path, vfs));
+    if (
+      segments === undefined &&
+      (await exists(join(this.#metadata.directory, SEGMENT_INDEX), vfs))
+    )
       throw new ClusterError("STORE_CORRUPT", `${path} is missing`);
     if (!segments?.length) return undefined;
     const database = await this.#openMetadata(SEGMENT_INDEX, SEGMENT_INDEX_OPTIONS);
-    const hasRepairedFiles = (await readRepairCount(directory)) > 0;
+    const hasRepairedFiles = (await readRepairCount(directory, vfs)) > 0;
     const text = { name: database.directory, remedy: "recover this OSD from its peers" };
     const store = await openChecksummedStore(database, { hasRepairedFiles, ...text });
-    const index = new SegmentIndex(store, path);
+    const index = new SegmentIndex(store, path, vfs);
     index.needsRebuild = hasRepairedFiles;
-    const remove = () => removeSegmentDirectories(directory, this.#metadata.directory);
+    const remove = () => removeSegmentDirectories(directory, this.#metadata.directory, vfs);
     const converter = this.#track(new SegmentConverter(index, extents, remove));
     await index.load(extents.files);
     return converter;
   }
 
-  async #openMetadata(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
+  async #openMetadata(name: string, options: Partial<LevelStoreOptions>): Promise<LevelDatabase> {
     const { directory, create, verifyAll, onRepair } = this.#options;
+    const { vfs, openDatabase } = this.#platform;
     const beforeRepair = async (problem: string): Promise<void> => {
-      await countRepair(directory);
-      if (name === SEGMENT_INDEX) await writeDurableFile(join(directory, REBUILD_FILE), "");
+      await countRepair(directory, vfs);
+      if (name === SEGMENT_INDEX)
+        await writeDurableFile(join(directory, REBUILD_FILE), "", { vfs });
       onRepair?.(`${name} ${problem}`);
     };
-    const database = await openLevelStore({
+    const database = await openDatabase({
       ...this.#metadata,
       directory: join(this.#metadata.directory, name),
       create,
@@ -286,23 +294,23 @@ class StoreOpener {
 }
 
 /** The empty directory goes last, because it proves that the index is no longer needed. */
-async function removeSegmentDirectories(store: string, metadata: string): Promise<void> {
-  if (!(await exists(join(store, SEGMENTS)))) return;
-  await syncDirectory(join(store, SEGMENTS));
-  await removeDirectory(join(metadata, SEGMENT_INDEX));
-  await syncDirectory(metadata);
-  await rm(join(store, REBUILD_FILE), { force: true });
-  await removeDirectory(join(store, SEGMENTS));
+async function removeSegmentDirectories(store: string, metadata: string, vfs: Vfs): Promise<void> {
+  if (!(await exists(join(store, SEGMENTS), vfs))) return;
+  await syncDirectory(join(store, SEGMENTS), vfs);
+  await removeDirectory(join(metadata, SEGMENT_INDEX), vfs);
+  await syncDirectory(metadata, vfs);
+  await vfs.rm(join(store, REBUILD_FILE), { force: true });
+  await removeDirectory(join(store, SEGMENTS), vfs);
 }
 
-export async function countRepair(directory: string): Promise<void> {
-  const count = (await readRepairCount(directory)) + 1;
-  await writeDurableFile(join(directory, REPAIRS_FILE), `${count}\n`);
+export async function countRepair(directory: string, vfs = nodeVfs): Promise<void> {
+  const count = (await readRepairCount(directory, vfs)) + 1;
+  await writeDurableFile(join(directory, REPAIRS_FILE), `${count}\n`, { vfs });
 }
 
 /** A damaged counter still proves that there has been a repair. */
-async function readRepairCount(directory: string): Promise<number> {
-  const text = await ignoreMissing(readFile(join(directory, REPAIRS_FILE), "latin1"));
+async function readRepairCount(directory: string, vfs: Vfs): Promise<number> {
+  const text = await ignoreMissing(vfs.readFile(join(directory, REPAIRS_FILE)).then(String));
   if (text === undefined) return 0;
   return /^\d{1,9}\n$/.test(text) ? Number(text) : 1;
 }
@@ -313,11 +321,13 @@ export async function closeLevelStores(stores: LevelStores): Promise<void> {
 }
 
 export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<KvObjectStore> {
-  const { directory, memory } = options;
+  const { directory, memory, platform = nodePlatform } = options;
+  const { vfs, identifyDisk, probeDirectory, maxPartitionBytes } = platform;
   return openWith(options, async (stores) => {
-    const disk = new DiskSpace(directory);
+    const disk = new DiskSpace(directory, vfs);
     const { meta, guards, journal, metadataDirectory, extents, segments } = stores;
-    const metadataDisk = metadataDirectory === directory ? disk : new DiskSpace(metadataDirectory);
+    const metadataDisk =
+      metadataDirectory === directory ? disk : new DiskSpace(metadataDirectory, vfs);
     const diskId = await identifyDisk(directory);
     return await openObjectStore({
       ...stores,
@@ -326,7 +336,8 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       async upgradeFormat() {
         await options.beforeUpgrade?.();
         await extents.enableBulkLoad();
-        if (segments === undefined) await removeSegmentDirectories(directory, metadataDirectory);
+        if (segments === undefined)
+          await removeSegmentDirectories(directory, metadataDirectory, vfs);
       },
       async probeDisk() {
         const devices = new Set([directory, metadataDirectory]);
@@ -349,17 +360,13 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       },
       compaction: {
         ...stores,
+        vfs,
+        maxPartitionBytes,
         freeBytes: (neededBytes) => disk.makeRoom(neededBytes),
         metaFreeBytes: (neededBytes) => metadataDisk.makeRoom(neededBytes),
       },
     });
   });
-}
-
-/** Identifies the file system by device number and kernel boot ID, which containers share. */
-async function identifyDisk(directory: string): Promise<string> {
-  const kernel = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => hostname());
-  return `${kernel.trim()}:${(await stat(directory)).dev}`;
 }
 
 /** Returns the disk space of the databases and segment files, without the overhead of each extent. */

@@ -5,16 +5,16 @@
  * so a restart neither starts nor repeats the scan of a large database.
  */
 
-import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import {
   END_KEY,
-  type LevelStore,
+  type LevelDatabase,
   TABLE_RECORD_OVERHEAD_BYTES,
 } from "../../cluster/kv/level-store.ts";
+import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { asReadError } from "../blob/file-reader.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 import { MAX_INLINE_VALUE_BYTES } from "./omap-values.ts";
@@ -49,9 +49,10 @@ const ANCHORS_PER_WINDOW = 128;
 const MAX_ATTEMPTS = 3;
 
 export interface MetaCompactionTarget {
-  readonly meta: LevelStore;
+  readonly vfs: Vfs;
+  readonly meta: LevelDatabase;
   /** Has the same keys as `meta`, and is compacted with it. */
-  readonly guards: LevelStore;
+  readonly guards: LevelDatabase;
   /** Free space on the databases' file system. May release its ballast file. */
   readonly metaFreeBytes: (neededBytes: number) => Promise<number>;
 }
@@ -96,7 +97,7 @@ export class MetaCompactor {
   }
 
   async run(options: ReclaimOptions): Promise<void> {
-    const { meta } = this.#target;
+    const { meta, vfs } = this.#target;
     this.#state ??= await this.#loadState();
     const state = this.#state;
     const before = JSON.stringify(state);
@@ -117,7 +118,8 @@ export class MetaCompactor {
       state.cursor = window && window.to !== END_KEY ? toHex(window.to) : undefined;
     }
     const after = JSON.stringify(state);
-    if (after !== before) await writeDurableFile(this.#statePath, after).catch(() => undefined);
+    if (after !== before)
+      await writeDurableFile(this.#statePath, after, { vfs }).catch(() => undefined);
   }
 
   /** The saved write count may be too low, so a database that takes one run is always scanned. */
@@ -126,7 +128,7 @@ export class MetaCompactor {
       return newScan();
     try {
       const { cursor, recordCount, writeCount } = JSON.parse(
-        await readFile(this.#statePath, "utf8"),
+        String(await this.#target.vfs.readFile(this.#statePath)),
       );
       const hasCounts = [recordCount, writeCount].every(Number.isSafeInteger);
       const hasCursor = cursor === undefined || typeof cursor === "string";
@@ -195,7 +197,7 @@ function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): nu
 
 /** Scans the metadata database from `from` until it has seen `windowBytes` of live records. */
 async function measureMetaWindow(
-  meta: LevelStore,
+  meta: LevelDatabase,
   from: Uint8Array,
   windowBytes: number,
 ): Promise<MetaWindow> {

@@ -7,7 +7,7 @@
  * the device is missing or another one is mounted. Both sides also count the store's starts in the
  * file `generation`, which reveals an outdated copy of either.
  */
-import { lstat, readFile, readlink, rm, symlink } from "node:fs/promises";
+import { readFile, readlink, rm, symlink } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { ClusterError, configError } from "../../cluster/base/error.ts";
 import {
@@ -17,6 +17,7 @@ import {
   syncDirectory,
 } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { nodeVfs } from "../../cluster/kv/vfs.ts";
 
 const LINK = "metadata";
 export const GENERATION_FILE = "generation";
@@ -42,11 +43,11 @@ export async function linkMetadata(store: string, target: string, isNew: boolean
 }
 
 /** Returns the directory of the journal and metadata, which is `store` without a second device. */
-export async function locateMetadata(store: string): Promise<string> {
+export async function locateMetadata(store: string, vfs = nodeVfs): Promise<string> {
   const link = join(store, LINK);
-  const entry = await ignoreMissing(lstat(link));
+  const entry = await ignoreMissing(vfs.lstat(link));
   if (entry === undefined) {
-    if (!(await exists(join(store, GENERATION_FILE)))) return store;
+    if (!(await exists(join(store, GENERATION_FILE), vfs))) return store;
     throw configError(`the link ${link} is missing; start the OSD with --metadata-dir`);
   }
   // A scratch copy has a directory in place of the link.

@@ -9,7 +9,7 @@
 
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../harness/run-options.ts";
-import { cluster } from "./cluster/cluster.ts";
+import { cluster, clusterOnFiles } from "./cluster/cluster.ts";
 import { grayFailure } from "./cluster/gray-failure.ts";
 import { controllers } from "./controller/controllers.ts";
 import { INJECTED_BUGS } from "./demo/protocol.ts";
@@ -44,6 +44,7 @@ const SCENARIOS: readonly Scenario[] = [
   monitors({ reconfigures: true }),
   controllers(),
   cluster(),
+  clusterOnFiles(),
   cluster({ hasSplits: true }),
   cluster({ hasSplits: true, isErasureCoded: true }),
   erasureInMemory(),

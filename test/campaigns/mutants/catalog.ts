@@ -63,6 +63,7 @@ import { SITE_MUTANTS } from "./catalog/sites.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { STRIPE_MUTANTS } from "./catalog/stripes.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
+import { SYNC_MUTANTS } from "./catalog/syncs.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
 import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
@@ -125,6 +126,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SITE_MUTANTS,
   ...REPLICATOR_MUTANTS,
   ...SWIFT_MUTANTS,
+  ...SYNC_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,
   ...LOSS_MUTANTS,

@@ -1,6 +1,6 @@
 /** Deliberate bugs, which prove that the campaign detects a missing sync. */
 import { constants, promises } from "node:fs";
-import { syncBuiltinESMExports } from "node:module";
+import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 
 /** The ending of the paths that each control opens without O_DSYNC. */
 export const CONTROLS = { journal: "/journal", table: ".ldb" } as const;
@@ -19,4 +19,5 @@ promises.open = (path, flags, mode) => {
   const isUnsynced = ending && `${path}`.endsWith(ending) && typeof flags === "number";
   return open(path, isUnsynced ? flags & ~constants.O_DSYNC : flags, mode);
 };
-syncBuiltinESMExports();
+// A daemon's bundle loads later, and so takes the replaced function by itself.
+nodeVfs.open = promises.open;

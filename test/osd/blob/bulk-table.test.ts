@@ -2,6 +2,7 @@ import { mkdir, open, readFile, symlink, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { Level } from "level";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 import { crc32c } from "../../../cluster/wire/crc.ts";
 import type { NumberedBlob } from "../../../osd/blob/blob-store.ts";
 import { BLOCK_OVERHEAD, BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
@@ -27,9 +28,9 @@ function blobOf(number: number, length = 5000) {
 }
 
 async function createTable(appends: readonly NumberedBlob[][] = APPENDS) {
-  const directory = join(temporaryDirectory(), createPartitionName(1));
-  const reader = new FileReader();
-  const writer = await BulkWriter.create(directory, reader);
+  const directory = join(temporaryDirectory(), createPartitionName(1, nodeVfs));
+  const reader = new FileReader(nodeVfs);
+  const writer = await BulkWriter.create(directory, reader, nodeVfs);
   onTestFinished(() => reader.close().then(() => writer.close()));
   for (const blobs of appends) await writer.write(blobs, DURABLE);
   const path = join(directory, BULK_TABLE);
@@ -40,7 +41,7 @@ async function createTable(appends: readonly NumberedBlob[][] = APPENDS) {
 
 /** Also checks that LevelDB and the returned entries agree on the bytes of each blob. */
 async function recover(directory: string, wasSealed: boolean) {
-  const table = new BulkTable(directory);
+  const table = new BulkTable(directory, nodeVfs);
   const beforeRepair = vi.fn(async () => {});
   const { entries } = await table.recover(wasSealed, beforeRepair);
   const [stored, bytes] = [await readWithLevel(directory), await readFile(table.path)];
@@ -112,7 +113,7 @@ describe("an unsealed table", () => {
       const { directory, edit } = await createTable([[blobOf(1, 5000)]]);
       const entry = { number: 9, table: 1, offset: 2 * PAGE + 22, length: 10 };
       const blocks = (await readFile(forged.path)).subarray(0, PAGE);
-      await new BulkTable(forged.directory).seal([entry], 3 * PAGE);
+      await new BulkTable(forged.directory, nodeVfs).seal([entry], 3 * PAGE);
       const end = (await readFile(forged.path)).subarray(3 * PAGE);
       await edit((table) => Buffer.concat([table, blocks, end]));
       expect(await recover(directory, seemsSealed)).toEqual({
@@ -166,7 +167,7 @@ test.each<[string, (table: Buffer) => Buffer, number[]]>([
   const { directory, writer, edit } = await createTable();
   await writer.finish();
   await edit(change);
-  expect(await new BulkTable(directory).isIntact(6)).toBe(false);
+  expect(await new BulkTable(directory, nodeVfs).isIntact(6)).toBe(false);
   expect(await recover(directory, true)).toEqual({ numbers, repairs: 1 });
   expect(await recover(directory, true)).toEqual({ numbers, repairs: 0 });
 });

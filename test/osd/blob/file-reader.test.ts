@@ -5,12 +5,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 import { FileReader } from "../../../osd/blob/file-reader.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test("concurrent reads get their own ranges, and only one beyond the end fails", async () => {
   const directory = await mkdtemp(join(tmpdir(), "kelp-reader-"));
-  const reader = new FileReader();
+  const reader = new FileReader(nodeVfs);
   onTestFinished(() => reader.close().then(() => rm(directory, { recursive: true })));
   const path = join(directory, "file");
   await writeFile(path, "abcdefg");
@@ -27,7 +28,7 @@ test("concurrent reads get their own ranges, and only one beyond the end fails",
 async function countReads(offsets: readonly number[]) {
   const [path, bytes] = [join(temporaryDirectory(), "file"), randomBytes(5 << 20)];
   await writeFile(path, bytes);
-  const reader = new FileReader(3);
+  const reader = new FileReader(nodeVfs, 3);
   onTestFinished(() => reader.close());
   await reader.read(path, 0, 1);
   const counts = { total: 0, peak: 0 };
@@ -60,7 +61,7 @@ test("limits concurrent reads", async () => {
 });
 
 test("a failed read frees its slot", async () => {
-  const [reader, directory] = [new FileReader(1), temporaryDirectory()];
+  const [reader, directory] = [new FileReader(nodeVfs, 1), temporaryDirectory()];
   for (const path of [join(directory, "missing"), directory, directory])
     await expect(reader.read(path, 0, 1)).rejects.toMatchObject({ code: "STORE_FAILED" });
 });

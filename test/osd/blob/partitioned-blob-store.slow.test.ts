@@ -1,4 +1,7 @@
-/** These tests run on real LevelDB, with tiny partitions. */
+/**
+ * These tests run on real LevelDB, with tiny partitions. A copy of their files keeps unsynced changes,
+ * so power losses are tested on the simulated file system (../store/power-loss.crash.test.ts).
+ */
 import { cpSync, existsSync } from "node:fs";
 import { mkdir, open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,8 +11,9 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
+import { type LevelDatabase, LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
+import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 import { BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
 import { FileReader } from "../../../osd/blob/file-reader.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
@@ -21,7 +25,7 @@ import {
 } from "../../../osd/blob/partition-files.ts";
 import { convertExtentDatabase, openIndexDatabase } from "../../../osd/blob/partition-recovery.ts";
 import { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.ts";
-import { recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
+import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { readWithLevel } from "./stock-level.ts";
@@ -42,13 +46,15 @@ class Fixture {
   readonly repairs: string[] = [];
   readonly options;
   readonly root: string;
-  index!: LevelStore;
+  index!: LevelDatabase;
   store!: PartitionedBlobStore;
 
   constructor(root = temporaryDirectory()) {
     const beforeRepair = async (problem: string) => void this.repairs.push(problem);
     this.root = root;
     this.options = {
+      vfs: nodeVfs,
+      openDatabase: openLevelStore,
       directory: join(root, "partitions"),
       partitionBytes: 200 * BLOB_BYTES,
       beforeRepair,
@@ -77,7 +83,7 @@ class Fixture {
     return this;
   }
 
-  /** Returns the files that a crash of the process would leave now. */
+  /** Returns the files that killing the process would leave now. */
   copy(): Fixture {
     const image = new Fixture();
     cpSync(this.root, image.root, { recursive: true });
@@ -136,7 +142,7 @@ class Fixture {
   }
 
   /** Copies the files before each directory sync and after each database batch of `work`. */
-  async recordCrashes(work: () => Promise<unknown>): Promise<Fixture[]> {
+  async recordKills(work: () => Promise<unknown>): Promise<Fixture[]> {
     const images: Fixture[] = [];
     const record = async () => void images.push(this.copy());
     const { batch } = LevelStore.prototype;
@@ -308,26 +314,22 @@ test("a flush that fails silently loses nothing", async () => {
   await fixture.expectExactly([1, 2]);
 });
 
-test.each(FORMATS)(
-  "$format: a crash at any step of creating, sealing and cleaning loses and leaks nothing",
+test(
+  "legacy: a kill at any step of creating, sealing and cleaning loses and leaks nothing",
   SLOW,
-  async ({ create }) => {
-    const fixture = await create([1, 2, 3]);
+  async () => {
+    const fixture = await Fixture.createLegacy([1, 2, 3]);
     await fixture.store.write([4, 5].map(blobOf));
     await fixture.store.delete([2, 4]);
-    const images = await fixture.recordCrashes(async () => {
+    const images = await fixture.recordKills(async () => {
       await fixture.cleanAll();
       await fixture.store.write([blobOf(6)]);
     });
     for (const image of images) {
       await image.restart();
-      if (create === Fixture.create)
-        expect(await image.listWithLevel()).toEqual(expect.arrayContaining([1, 3, 5]));
       await image.cleanAll();
       // The legacy writer's batch records the last state a second time.
-      const expected = images.slice(create === Fixture.create ? -1 : -2).includes(image)
-        ? [1, 3, 5, 6]
-        : [1, 3, 5];
+      const expected = images.slice(-2).includes(image) ? [1, 3, 5, 6] : [1, 3, 5];
       await image.expectExactly(expected);
       expect([image.store.units.liveBytes, image.repairs]).toEqual([
         expected.length * BLOB_BYTES,
@@ -345,7 +347,7 @@ test("a start removes the partitions whose creation was interrupted", async () =
   const fixture = await Fixture.create([1]);
   const names = await fixture.names();
   for (const files of [[], ["CURRENT"], [BULK_TABLE], ["MANIFEST-000001", "000003.log"]]) {
-    const directory = join(fixture.options.directory, createPartitionName(2));
+    const directory = join(fixture.options.directory, createPartitionName(2, nodeVfs));
     await mkdir(directory);
     for (const file of files) await writeFile(join(directory, file), "");
   }
@@ -433,7 +435,11 @@ describe("damage", () => {
     const manifest = (await readdir(directory)).find((name) => name.startsWith("MANIFEST"));
     await rm(join(directory, `${manifest}`));
     await writeFile(join(directory, "000099.ldb"), "");
+    const isSalvaging = async () =>
+      (await readdir(fixture.options.directory)).some((name) => name.endsWith(".tmp"));
+    const { syncs } = await recordSyncs(isSalvaging);
     await fixture.restart();
+    expect(syncs).toContainEqual({ inode: await inodeOf(directory), observed: true });
     expect(fixture.repairs).toHaveLength(2);
     await fixture.expectExactly([1, 2, 3]);
   });
@@ -467,7 +473,25 @@ describe("damage", () => {
   });
 });
 
-test("converts a single extent database without copying it, despite crashes", SLOW, async () => {
+test("syncs converted partitions before the rename that commits them", async () => {
+  const fixture = new Fixture();
+  const { root, options } = fixture;
+  const directory = join(root, "extent");
+  const old = new KvBlobStore(
+    await openLevelStore({ directory, create: true, ...EXTENT_STORE_OPTIONS }),
+  );
+  await old.write([blobOf(1)]);
+  await old.close();
+  const { syncs } = await recordSyncs(async () => existsSync(options.directory));
+  await convertExtentDatabase(directory, options);
+  expect(syncs.slice(-3)).toEqual([
+    { inode: await inodeOf(await fixture.pathOf(0)), observed: false },
+    { inode: await inodeOf(options.directory), observed: false },
+    { inode: await inodeOf(root), observed: true },
+  ]);
+});
+
+test("converts a single extent database without copying it, despite kills", SLOW, async () => {
   const fixture = new Fixture();
   const directory = join(fixture.root, "extent");
   const database = await openLevelStore({ directory, create: true, ...EXTENT_STORE_OPTIONS });
@@ -483,7 +507,7 @@ test("converts a single extent database without copying it, despite crashes", SL
   const percents: number[] = [];
   const convert = ({ root, options }: Fixture) =>
     convertExtentDatabase(join(root, "extent"), options, (percent) => percents.push(percent));
-  const images = await fixture.recordCrashes(() => convert(fixture));
+  const images = await fixture.recordKills(() => convert(fixture));
   expect(percents).toEqual([0, 20, 40, 60, 80, 100]);
   expect((await stat((await largestFile(directory, ".ldb")).path)).nlink).toBe(2);
   const live = [448, ...range(0, 450).filter(isOdd)];

@@ -7,6 +7,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { openLevelStores } from "../../../osd/store/level-object-store.ts";
+import { nodePlatform } from "../../../osd/store/store-platform.ts";
 import {
   changeOf,
   expectBytes,
@@ -26,7 +27,7 @@ async function fillStore({ count = 24, size = MIB } = {}) {
   const open = async () => {
     const levels = await openLevelStores(directory, { create: true, isLegacyFormat: false });
     const freeBytes = async () => disk.freeBytes;
-    const compaction = { ...levels, freeBytes, metaFreeBytes: freeBytes };
+    const compaction = { ...nodePlatform, ...levels, freeBytes, metaFreeBytes: freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
     const store = await openObjectStore({ ...levels, space, compaction });
     return { levels, store };

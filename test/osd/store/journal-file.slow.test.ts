@@ -4,10 +4,11 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
+import { nodePlatform } from "../../../osd/store/store-platform.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
-const CREATE = { create: true };
+const CREATE = { create: true, ...nodePlatform };
 
 let directory: string;
 let path: string;

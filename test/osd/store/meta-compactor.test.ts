@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
+import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 import { MetaCompactor } from "../../../osd/store/meta-compactor.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -19,7 +20,7 @@ test("a restart resumes a scan, and starts one only if the saved state is lost",
     const meta = await openLevelStore(options);
     const scan = vi.spyOn(meta, "iterate");
     const compactor = new MetaCompactor(
-      { meta, guards: meta, metaFreeBytes: async () => 0 },
+      { vfs: nodeVfs, meta, guards: meta, metaFreeBytes: async () => 0 },
       WINDOW_BYTES,
     );
     await compactor.run({

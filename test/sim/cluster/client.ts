@@ -23,12 +23,14 @@ import { type ModelOperation, type ModelOutcome, objectModel } from "./object-mo
 import {
   findWriter,
   type LastSeen,
+  randomExtentWrite,
   randomImmutableOperation,
   randomOperation,
 } from "./random-operation.ts";
 
 const SHORT_TIMEOUT_CHANCE = 0.05;
 const SHORT_TIMEOUT_MS_MEAN = 2_000;
+const EXTENT_CHANCE = 0.25;
 const POOL_POLL_MS = 100;
 
 export interface ClientOptions {
@@ -36,6 +38,8 @@ export interface ClientOptions {
   readonly poolName: string;
   readonly isErasureCoded?: boolean;
   readonly objects: readonly string[];
+  /** Otherwise almost all data is small enough to be stored inline. */
+  readonly writesExtents?: boolean;
   readonly workerCount: number;
   readonly thinkMsMean: number;
   readonly history: ObjectHistory;
@@ -144,7 +148,8 @@ class ClientWorkload {
     const { prng } = this.#env;
     this.#count += 1;
     const lastSeen = this.#lastSeen.get(object) ?? { version: undefined, writer: undefined };
-    const draw = this.#options.isErasureCoded ? randomImmutableOperation : randomOperation;
+    let draw = this.#options.isErasureCoded ? randomImmutableOperation : randomOperation;
+    if (this.#options.writesExtents && randomChance(prng, EXTENT_CHANCE)) draw = randomExtentWrite;
     const operation = draw(prng, `${this.#tokenPrefix}.${this.#count}`, lastSeen);
     const hasShortTimeout = randomChance(prng, SHORT_TIMEOUT_CHANCE);
     const timeout = hasShortTimeout

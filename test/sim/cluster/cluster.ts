@@ -9,6 +9,9 @@
  * - no stale primary serves reads (primary-checker.ts);
  * - after healing, every PG becomes active and clean, with identical replicas (audit.ts).
  *
+ * With even seeds, and with all seeds of `cluster-files`, the OSDs run the on-disk store on a
+ * simulated file system. Otherwise their extents and journal are in a KvStore.
+ *
  * In the `splits` scenario, the operator also raises pg_num several times. The `erasure` scenario
  * does the same with an erasure-coded pool.
  */
@@ -16,6 +19,7 @@
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
+import { countActivities } from "../../osd/store/sim-platform.ts";
 import { poolCreateCommand, startMonitors } from "../controller/daemons.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
@@ -28,6 +32,7 @@ import {
   CONTROLLER,
   CONTROLLER_SETTINGS,
   type OsdNode,
+  openFileStore,
   startController,
   startOsds,
 } from "./daemons.ts";
@@ -56,7 +61,19 @@ export function cluster({ hasSplits = false, isErasureCoded = false } = {}): Sce
     intervalMs: { min: hasSplits ? 3_000 : 1_000, max: 12_000 },
     // The 10% margin on read leases is designed for clock rates that differ by at most 2%.
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => new Cluster(simulation, hasSplits, isErasureCoded),
+    build: (simulation) => {
+      const hasFiles = !hasSplits && simulation.seed % 2 === 0;
+      return new Cluster(simulation, { hasSplits, isErasureCoded, hasFiles });
+    },
+  };
+}
+
+export function clusterOnFiles(): Scenario {
+  return {
+    ...cluster(),
+    name: "cluster-files",
+    description: "a full cluster whose OSDs always run the on-disk store",
+    build: (simulation) => new Cluster(simulation, { hasFiles: true }),
   };
 }
 
@@ -71,9 +88,13 @@ class Cluster implements Workload {
   readonly #osdNodes: ReadonlyMap<OsdNode, SimNode>;
   readonly #nemesis: OsdNemesis;
   readonly #clients: ClientGroup;
+  readonly #activities = new Map<string, number>();
   #isAudited = false;
 
-  constructor(simulation: Simulation, hasSplits: boolean, isErasureCoded: boolean) {
+  constructor(
+    simulation: Simulation,
+    { hasSplits = false, isErasureCoded = false, hasFiles = false },
+  ) {
     this.#hasSplits = hasSplits;
     this.#simulation = simulation;
     const { reportViolation } = simulation;
@@ -96,7 +117,9 @@ class Cluster implements Workload {
     // not injected.
     const size = simulation.choose("replicas", 1, 3) === 1 ? 2 : 3;
     const kinds = this.#drawOsdFaults(size === 2 && !isErasureCoded);
-    this.#osdNodes = this.#startOsds(kinds);
+    this.#osdNodes = this.#startOsds(kinds, hasFiles);
+    if (hasFiles)
+      for (const { disk } of this.#osdNodes.values()) countActivities(disk.files, this.#activities);
     this.#durability = new DurabilityChecker(this.#osdNodes, reportViolation);
     const clientCount = simulation.choose("clients", 1, 3);
     const clients = Array.from({ length: clientCount }, (_, index) => `client.${index + 1}`);
@@ -112,7 +135,7 @@ class Cluster implements Workload {
     const pool = poolCreateCommand(POOL, simulation.choose("PGs", 1, hasSplits ? 3 : 8), size);
     const erasure = isErasureCoded && { k: 2, m: simulation.choose("m", 1, 2) };
     this.#startOperator(erasure ? { ...pool, size: undefined, minSize: undefined, erasure } : pool);
-    this.#startClients(clients, isErasureCoded);
+    this.#startClients(clients, isErasureCoded, hasFiles);
   }
 
   finish(): void {
@@ -136,6 +159,8 @@ class Cluster implements Workload {
       `${this.#primaries.splitCount} splits served`,
       `${this.#durability.checkCount} durability checks`,
       `${this.#nemesis.tornWriteCount} torn writes`,
+      `${this.#nemesis.interruptedStartCount} interrupted starts`,
+      ...[...this.#activities].map(([name, count]) => `${count} ${name}`),
       `${this.#nemesis.rotCount} corruptions`,
       `${Number(this.#nemesis.hasReplaced)} replaced`,
     ]);
@@ -154,10 +179,11 @@ class Cluster implements Workload {
     return kinds;
   }
 
-  #startOsds(kinds: readonly OsdFault[]): ReadonlyMap<OsdNode, SimNode> {
+  #startOsds(kinds: readonly OsdFault[], hasFiles: boolean): ReadonlyMap<OsdNode, SimNode> {
     return startOsds(this.#simulation, {
       streams: this.#streams,
       coordinator: this.#coordinator,
+      ...(hasFiles && { openStore: openFileStore }),
       scrubInterval: kinds.includes("rot") || this.#hasSplits ? SCRUB_INTERVAL_MS : 0,
       wrapHandler: (osdNode, handler) =>
         this.#primaries.wrapHandler(osdNode, this.#durability.checkResponses(osdNode, handler)),
@@ -193,7 +219,7 @@ class Cluster implements Workload {
     );
   }
 
-  #startClients(clients: readonly string[], isErasureCoded: boolean): void {
+  #startClients(clients: readonly string[], isErasureCoded: boolean, writesExtents: boolean): void {
     const simulation = this.#simulation;
     const objectCount = simulation.choose("objects", this.#hasSplits ? 8 : 2, 24);
     const objects = Array.from({ length: objectCount }, (_, index) => `object${index}`);
@@ -204,6 +230,7 @@ class Cluster implements Workload {
       coordinator: this.#coordinator,
       poolName: POOL,
       isErasureCoded,
+      writesExtents,
       objects,
       history: this.#history,
     };

@@ -3,6 +3,7 @@
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, osdId, peerName } from "../../../cluster/base/ids.ts";
+import { isSystemError } from "../../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { Messenger } from "../../../cluster/net/messenger.ts";
@@ -10,13 +11,16 @@ import type { Connectivity, Transport, TransportHandler } from "../../../cluster
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ControllerSettings } from "../../../controller/core/controller-state.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
+import { fileError } from "../../../osd/blob/file-reader.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { Osd } from "../../../osd/daemon/osd.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
+import { GUARDS, META, STORE_PATH, simPlatform } from "../../osd/store/sim-platform.ts";
 import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";
 import {
   addressOf,
@@ -40,8 +44,6 @@ export const DATA_PORT = 6801;
 const DISK_BYTES = 2 ** 40;
 const RETRY_MS = 300;
 /** Key prefixes that divide the simulated disk among the OSD's stores. */
-export const META = utf8("m");
-export const GUARDS = utf8("w");
 export const EXTENTS = utf8("x");
 export const JOURNAL = utf8("j");
 
@@ -51,6 +53,8 @@ export interface OsdNode {
   readonly host: string;
   /** Number of times that the disk has been replaced. Each disk has its own store UUID. */
   diskCount: number;
+  /** The value of `diskCount` when `openFileStore` last succeeded. */
+  initializedDisk?: number;
   /** The utilization that the store reports. */
   usedRatio: number;
   running: { readonly osd: Osd; readonly store: ObjectStore } | undefined;
@@ -168,6 +172,36 @@ export async function openStore(
       }),
     });
   } catch (error) {
+    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+    onCorruptStore(osdNode, error);
+    return undefined;
+  }
+}
+
+/** Opens the on-disk store, with its partitions and journal on the simulated file system. */
+export async function openFileStore(
+  env: SimEnv<never>,
+  { osdNode, onCorruptStore }: OsdNodeOptions,
+): Promise<ObjectStore | undefined> {
+  const vfs = env.mountFiles();
+  vfs.statfs = async () => {
+    const free = Math.ceil(DISK_BYTES * (1 - osdNode.usedRatio));
+    return { bsize: 1, blocks: DISK_BYTES, bfree: free, bavail: free };
+  };
+  const detectDeviceClass = async () => (osdNode.osd % 2 === 1 ? "ssd" : "hdd");
+  try {
+    const store = await openLevelObjectStore({
+      directory: STORE_PATH,
+      platform: simPlatform({ vfs, clock: env.clock, store: env.store }, { detectDeviceClass }),
+      create: osdNode.initializedDisk !== osdNode.diskCount,
+      isLegacyFormat: false,
+      log: env.log,
+      onRepair: (problem) => env.log.warn(`repairing the store: ${problem}`),
+    });
+    osdNode.initializedDisk = osdNode.diskCount;
+    return store;
+  } catch (error) {
+    if (isSystemError(error)) throw fileError(error, "open the store in", STORE_PATH);
     if (!isClusterError(error, "STORE_CORRUPT")) throw error;
     onCorruptStore(osdNode, error);
     return undefined;

@@ -28,15 +28,20 @@ import { storedLogEntry } from "../../../osd/pg/state/pg-log.ts";
 import { decodeHead, type StoredHead } from "../../../osd/store/head-record.ts";
 import { allocatorState } from "../../../osd/store/id-allocator.ts";
 import { findEntries } from "../../../osd/store/journal.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import { ALLOCATOR_KEY, callerKey, objectKey } from "../../../osd/store/meta-keys.ts";
 import { listExtents } from "../../../osd/store/object-data.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import { entryBody } from "../../../osd/store/write-ahead-log.ts";
 import type { LogEntry, ObjectRef } from "../../../osd/types/log-entry.ts";
+import { JOURNAL_PATH, listDurableTables, META } from "../../osd/store/sim-platform.ts";
 import { JOURNAL_BYTES } from "../../osd/store/stored-journal-file.ts";
+import type { SimDisk } from "../engine/disk.ts";
 import type { DiskImage } from "../engine/disk-image.ts";
+import type { SimFileSystem } from "../engine/file-system.ts";
+import { FileInode } from "../engine/inodes.ts";
 import type { SimNode } from "../engine/process.ts";
-import { EXTENTS, JOURNAL, journalOffsetOf, META, type OsdNode } from "./daemons.ts";
+import { EXTENTS, JOURNAL, journalOffsetOf, type OsdNode } from "./daemons.ts";
 
 /** A message between OSDs about one interval of a PG. */
 type PgMessage = Extract<OsdMessage, { readonly since: Epoch }>;
@@ -54,7 +59,7 @@ export class DurabilityChecker {
   constructor(osds: ReadonlyMap<OsdNode, SimNode>, reportViolation: (reason: string) => void) {
     this.#reportViolation = reportViolation;
     for (const [{ osd }, { disk }] of osds) {
-      this.#disks.set(osd, new DurableState(disk.image));
+      this.#disks.set(osd, new DurableState(disk));
     }
   }
 
@@ -289,13 +294,18 @@ interface JournalRecord {
  */
 class DurableState {
   readonly #image: DiskImage;
+  readonly #files: SimFileSystem | undefined;
   readonly #journalImage = new Uint8Array(JOURNAL_BYTES);
   /** Decoded journal records by sequence number, valid for `#revision` of the disk. */
   #records = new Map<number, JournalRecord>();
   #revision = -1;
 
-  constructor(image: DiskImage) {
-    this.#image = image;
+  constructor(disk: SimDisk) {
+    this.#image = disk.image;
+    this.#files = disk.hasFiles ? disk.files : undefined;
+    this.#files?.observers.add((kind) => {
+      if (kind === "sync") this.#revision = -1;
+    });
   }
 
   info(pg: PgId): PgInfo | undefined {
@@ -317,6 +327,8 @@ class DurableState {
 
   hasExtent(number: number): boolean {
     if (this.#unappliedRecords().some(({ extents }) => extents.has(number))) return true;
+    if (this.#files !== undefined)
+      return this.#files.hasRot || hasDurableBlock(this.#files, number);
     return this.#image.synced.get(concatBytes(EXTENTS, blobKey(number))) !== undefined;
   }
 
@@ -345,10 +357,7 @@ class DurableState {
     const records = new Map<number, JournalRecord>();
     const position = decodeValue(allocatorState, this.#readDatabase(ALLOCATOR_KEY));
     if (position === undefined) return records;
-    const image = this.#journalImage.fill(0);
-    for (const [key, bytes] of this.#image.synced.entries(JOURNAL_RANGE)) {
-      image.set(bytes, journalOffsetOf(key));
-    }
+    const image = this.#readJournalImage();
     for (const { sequence, body } of findEntries(image, position.journalId)) {
       // Records after a gap cannot be replayed.
       if (sequence !== position.appliedSequence + records.size + 1) continue;
@@ -357,6 +366,25 @@ class DurableState {
     }
     return records;
   }
+
+  #readJournalImage(): Uint8Array {
+    const file = this.#files?.find(JOURNAL_PATH, "durable");
+    if (file instanceof FileInode) return file.durable.subarray(BLOCK_BYTES);
+    const image = this.#journalImage.fill(0);
+    for (const [key, bytes] of this.#image.synced.entries(JOURNAL_RANGE)) {
+      image.set(bytes, journalOffsetOf(key));
+    }
+    return image;
+  }
+}
+
+/** Searches the synced tables for an extent's key, which includes the salt in the partition's name. */
+function hasDurableBlock(files: SimFileSystem, number: number): boolean {
+  return listDurableTables(files).some(({ name, table }) =>
+    table.durable.includes(
+      Buffer.from(`${toHex(blobKey(number))}01${name.split(/[-.]/)[1]}`, "hex"),
+    ),
+  );
 }
 
 type StoredValue = Uint8Array | "corrupt" | undefined;

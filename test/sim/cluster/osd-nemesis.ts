@@ -16,10 +16,12 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import { randomExponential } from "../../harness/exponential.ts";
+import { listDurableTables, META } from "../../osd/store/sim-platform.ts";
+import type { CallKind } from "../engine/file-system.ts";
 import type { SimNode } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { EXTENTS, journalOffsetOf, META, type OsdNode } from "./daemons.ts";
+import { EXTENTS, journalOffsetOf, type OsdNode } from "./daemons.ts";
 import { drawGrayFault } from "./gray-faults.ts";
 
 /** Mean interval between faults of each kind. */
@@ -48,6 +50,7 @@ const FAULT_MS = 3_500;
 /** Number of consecutive crashes of a flapping OSD. */
 const FLAPS = 4;
 const REBOOT_MS = 300;
+const FILE_CHANGES: readonly CallKind[] = ["create", "write", "rename", "unlink"];
 const FULL_RATIO = 0.97;
 /** Key prefixes of object heads and omap entries. */
 const OBJECT_PREFIXES = [concatBytes(META, utf8("o")), concatBytes(META, utf8("r"))];
@@ -70,6 +73,7 @@ export class OsdNemesis {
   hasReplaced = false;
   rotCount = 0;
   tornWriteCount = 0;
+  interruptedStartCount = 0;
 
   constructor(options: OsdNemesisOptions) {
     this.#options = options;
@@ -144,7 +148,11 @@ export class OsdNemesis {
         this.#start(second, FAULT_MS);
       });
     },
-    tornWrite: () => this.#crashDuringJournalWrite(this.#randomOsd()),
+    tornWrite: () => {
+      const osdNode = this.#randomOsd();
+      if (this.#processOf(osdNode).disk.hasFiles) this.#crashDuringFileChange(osdNode);
+      else this.#crashDuringJournalWrite(osdNode);
+    },
     full: () => {
       const osdNode = this.#randomOsd();
       osdNode.usedRatio = FULL_RATIO;
@@ -154,7 +162,12 @@ export class OsdNemesis {
     },
     rot: () => {
       const prefix = randomPick(this.#options.simulation.prng, SCRUBBED_PREFIXES);
-      if (this.#processOf(this.faultyOsd).disk.rotValueWithPrefix(prefix)) this.rotCount += 1;
+      const { disk } = this.#processOf(this.faultyOsd);
+      const isDamaged =
+        prefix === EXTENTS && disk.hasFiles
+          ? disk.files.rot(listDurableTables(disk.files).map(({ table }) => table))
+          : disk.rotValueWithPrefix(prefix);
+      if (isDamaged) this.rotCount += 1;
     },
     lostRecord: () => {
       const prefix = randomPick(this.#options.simulation.prng, OBJECT_PREFIXES);
@@ -181,6 +194,26 @@ export class OsdNemesis {
         this.#start(osdNode, REBOOT_MS);
       });
     };
+  }
+
+  /** Crashes at one of the next changes to a file, and sometimes again during the recovery. */
+  #crashDuringFileChange(osdNode: OsdNode): void {
+    const { simulation } = this.#options;
+    const { prng } = simulation;
+    const process = this.#processOf(osdNode);
+    const { observers } = process.disk.files;
+    const observe = (kind: CallKind): void => {
+      if (!FILE_CHANGES.includes(kind) || simulation.isHealed() || !randomChance(prng, 0.2)) return;
+      observers.delete(observe);
+      simulation.scheduler.after(0, () => {
+        this.tornWriteCount += 1;
+        if (osdNode.running === undefined) this.interruptedStartCount += 1;
+        process.crash(randomPick(prng, ["reset", "silence"]));
+        this.#start(osdNode, REBOOT_MS);
+        if (randomChance(prng, 0.5)) this.#crashDuringFileChange(osdNode);
+      });
+    };
+    observers.add(observe);
   }
 
   #flap(osdNode: OsdNode, remainingFlaps: number): void {

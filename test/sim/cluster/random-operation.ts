@@ -87,6 +87,13 @@ export function randomOperation(prng: Prng, token: string, lastSeen: LastSeen): 
   return { steps, payload: payload.join(""), isMutation: true };
 }
 
+/** Returns a write above the inline data limit. A few are too large for the journal. */
+export function randomExtentWrite(prng: Prng, token: string): ModelOperation {
+  const length = randomChance(prng, LARGE_CHANCE) ? 140_000 : randomBetween(prng, 1_100, 9_000);
+  const steps: ObjectStep[] = [{ type: randomPick(prng, ["writeFull", "append"]), length }];
+  return { steps, payload: "".padEnd(length, `<${token}>`), isMutation: true };
+}
+
 /** Extracts the "writer" attribute from step results, if it is present. */
 export function findWriter(results: readonly string[]): string | undefined {
   for (const result of results) {

@@ -1,11 +1,12 @@
 /**
- * Counts the syncs and written bytes of this process, at Node's file handles and at LevelDB's
+ * Counts the syncs and written bytes of this process's stores, at `nodeVfs` and at LevelDB's
  * binding. It does not see LevelDB's background compactions, or the framing of its log.
  */
-import { constants, promises } from "node:fs";
-import { createRequire, syncBuiltinESMExports } from "node:module";
+import { constants } from "node:fs";
+import { createRequire } from "node:module";
 import { basename } from "node:path";
 import { onTestFinished } from "vitest";
+import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: the wrapped functions have unrelated signatures.
 type Observer = (args: any[], result: any) => void;
@@ -18,21 +19,20 @@ export class DiskMeter {
   /** Counts until the end of the current test. */
   constructor() {
     const binding = createRequire(import.meta.url)("classic-level/binding.js");
-    const [originalBinding, { open, writeFile }] = [{ ...binding }, promises];
+    const [originalBinding, { open, writeFile }] = [{ ...binding }, nodeVfs];
     onTestFinished(() => {
       Object.assign(binding, originalBinding);
-      Object.assign(promises, { open, writeFile });
-      syncBuiltinESMExports();
+      Object.assign(nodeVfs, { open, writeFile });
     });
     for (const name of Object.keys(binding)) this.#observe(binding, name, () => {});
     this.#observe(binding, "batch_do", ([, operations, { sync }]) => {
       for (const { key, value } of operations) this.#count(key.length + (value?.length ?? 0));
       this.#count(0, sync);
     });
-    this.#observe(promises, "writeFile", ([, data, options]) =>
+    this.#observe(nodeVfs, "writeFile", ([, data, options]) =>
       this.#count(data.length, options?.flush),
     );
-    this.#observe(promises, "open", ([path, flags], handle) => {
+    this.#observe(nodeVfs, "open", ([path, flags], handle) => {
       const isSynced = typeof flags === "number" && (flags & constants.O_DSYNC) !== 0;
       // The journal writes its commit mark through this handle, from a timer in real time.
       if (flags === "r+" && basename(path) === "journal") return;
@@ -42,7 +42,6 @@ export class DiskMeter {
       for (const name of ["sync", "datasync"])
         this.#observe(handle, name, () => this.#count(0, true));
     });
-    syncBuiltinESMExports();
   }
 
   /** Whether any file or database operation is in flight. */

@@ -20,14 +20,23 @@ export class DiskFixture {
 
   /** Runs virtual time until the promise settles. */
   async waitFor<T>(promise: Promise<T>): Promise<T> {
+    const isSettled = await this.runEvents(Number.POSITIVE_INFINITY, promise);
+    if (!isSettled) throw new Error("deadlock: the promise is pending and no event is scheduled");
+    return promise;
+  }
+
+  /** Runs at most `count` events. Returns whether the work has finished, or throws its error. */
+  async runEvents(count: number, work: Promise<unknown>): Promise<boolean> {
+    const { scheduler } = this;
+    const end = scheduler.eventCount + count;
     let isSettled = false;
     const settled = (): void => {
       isSettled = true;
     };
-    promise.then(settled, settled);
-    await this.scheduler.run(() => isSettled, Number.POSITIVE_INFINITY);
-    if (!isSettled) throw new Error("deadlock: the promise is pending and no event is scheduled");
-    return promise;
+    work.then(settled, settled);
+    await scheduler.run(() => isSettled || scheduler.eventCount >= end, Number.POSITIVE_INFINITY);
+    if (isSettled) await work;
+    return isSettled;
   }
 
   /** Keeps virtual time running until the returned function is called. */

@@ -21,6 +21,7 @@ import {
 } from "../../../cluster/kv/store.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import { applyWrite, DiskImage, flipBit, type LogRecord } from "./disk-image.ts";
+import { SimFileSystem } from "./file-system.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { TraceSink } from "./trace.ts";
 
@@ -386,6 +387,7 @@ export class SimDisk {
   /** No I/O completes before this time. */
   #stalledUntilMs = 0;
   #store: SimStore | undefined;
+  #files: SimFileSystem | undefined;
   /** The previous store failed, so the next recovery treats its unsynced batches as in a crash. */
   #hadWriteError = false;
   /** Incremented by each crash, to cancel an `open` that is in progress. */
@@ -404,6 +406,16 @@ export class SimDisk {
     this.#trace = options.trace;
     this.#faults = options.faults;
     this.#name = options.name;
+  }
+
+  /** The file system beside the KvStore. Only a run that uses it draws random numbers for it. */
+  get files(): SimFileSystem {
+    this.#files ??= new SimFileSystem(this);
+    return this.#files;
+  }
+
+  get hasFiles(): boolean {
+    return this.#files !== undefined;
   }
 
   get faults(): DiskFaults {
@@ -439,6 +451,18 @@ export class SimDisk {
    * torn.
    */
   crash(): void {
+    this.crashProcess();
+    this.dropPageCache();
+  }
+
+  /** Applies a power loss to the files. */
+  dropPageCache(): void {
+    this.#files?.losePower();
+  }
+
+  /** Like `crash`, but the files keep their unsynced changes. */
+  crashProcess(): void {
+    this.#files?.crashProcess();
     this.#incarnation += 1;
     this.#store?.crash();
     this.#store = undefined;
@@ -450,6 +474,7 @@ export class SimDisk {
   wipe(): void {
     assert(this.#store === undefined && !this.#isOpening, `${this.#name}'s disk is in use`);
     this.image.wipe();
+    this.#files?.wipe();
     this.#hadWriteError = false;
     this.record("fault", "disk replaced");
   }

@@ -13,6 +13,7 @@ import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { Log, LogFields } from "../../../cluster/base/log.ts";
 import { forkPrng, type Prng } from "../../../cluster/base/prng.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
+import type { Vfs } from "../../../cluster/kv/vfs.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import type { Transport, TransportHandler } from "../../../cluster/net/transport.ts";
 import { randomExponential } from "../../harness/exponential.ts";
@@ -36,6 +37,8 @@ export interface SimEnv<Message> {
   readonly log: Log;
   /** Byte streams, for processes that run a real messenger or server. */
   readonly streams: StreamNetwork;
+  /** Opens the file system of the process's disk. */
+  mountFiles(): Vfs;
   /** Joins the message network. Call it at most once per incarnation. */
   attach(handler: TransportHandler<Message>): Transport<Message>;
   /** Terminates the process, as a daemon does on a fatal error. */
@@ -118,9 +121,12 @@ export class SimProcess<Message extends TypedMessage> implements SimNode {
   }
 
   crash(mode: CrashMode): void {
-    if (this.#incarnation === undefined) return;
-    this.#record("crash", mode);
-    this.#tearDown(this.#incarnation, mode);
+    if (this.#incarnation !== undefined) {
+      this.#record("crash", mode);
+      this.#tearDown(this.#incarnation, mode);
+    }
+    // A silent crash is a power loss, which also hits the files of a process that has exited.
+    if (mode === "silence") this.disk.dropPageCache();
   }
 
   stop(): void {
@@ -151,6 +157,7 @@ export class SimProcess<Message extends TypedMessage> implements SimNode {
       store: bindStoreToIncarnation(incarnation, store),
       prng: forkPrng(this.#options.prng),
       log: this.#log({}),
+      mountFiles: () => this.disk.files.mount((callback) => incarnation.run(callback)),
       get streams() {
         return assertDefined(streams, "the process's stream network");
       },
@@ -196,7 +203,7 @@ export class SimProcess<Message extends TypedMessage> implements SimNode {
     this.#isRunning = false;
     this.#options.network?.detach(this.name, mode);
     this.#options.streams?.crash(this.name, mode);
-    this.disk.crash();
+    this.disk.crashProcess();
   }
 
   #log(context: LogFields): Log {

@@ -80,7 +80,7 @@ export class Simulation {
   readonly trace: Trace;
   /** Reserved for the scenario's own random choices. */
   readonly prng: Prng;
-  readonly #seed: number;
+  readonly seed: number;
   readonly #scenario: Scenario;
   readonly #config: SwarmConfig;
   readonly #networkPrng: Prng;
@@ -97,7 +97,7 @@ export class Simulation {
       Number.isSafeInteger(seed) && seed >= 0,
       `seed must be a non-negative integer, got ${seed}`,
     );
-    this.#seed = seed;
+    this.seed = seed;
     this.#scenario = scenario;
     const root = createPrng(seed);
     this.trace = new Trace(options);
@@ -225,7 +225,7 @@ export class Simulation {
       outcome: this.#failure?.outcome ?? "passed",
       reason: this.#failure?.reason ?? "",
       scenario: this.#scenario.name,
-      seed: this.#seed,
+      seed: this.seed,
       choices: [`sizes    ${this.#parameters.join(", ")}`, ...describeSwarm(this.#config)],
       digest: this.trace.digest(),
       eventCount: this.scheduler.eventCount,

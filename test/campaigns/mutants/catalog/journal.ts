@@ -177,8 +177,8 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     name: "journal/reopened-without-dsync",
     invariant: "Writes to a reopened journal file are synchronous.",
     file: "osd/store/journal-file.ts",
-    find: "constants.O_RDWR | constants.O_DSYNC",
-    replace: "constants.O_RDWR",
+    find: "O_RDWR | O_DSYNC",
+    replace: "O_RDWR",
     killedBy: {
       test: "test/osd/store/journal-file.slow.test.ts",
       title: "reopened journal are synchronous",

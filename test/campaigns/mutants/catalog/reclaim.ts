@@ -73,9 +73,9 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/discards-committed-copy",
     invariant: "R13: a start completes a cleaning that the index has committed.",
     file: "osd/blob/partition-recovery.ts",
-    find: "await renameDurably(this.#pathOf(entry), this.#pathOf(name));\n        names.add(name);",
-    replace: "await removeDirectory(this.#pathOf(entry));",
-    killedBy: { test: PARTITION_TEST, title: "a crash at any step" },
+    find: "await this.#vfs.rename(this.#pathOf(entry), this.#pathOf(name));\n        names.add(name);",
+    replace: "await removeDirectory(this.#pathOf(entry), this.#vfs);",
+    killedBy: { test: PARTITION_TEST, title: "a kill at any step" },
   },
   {
     name: "reclaim/drops-intact-log",

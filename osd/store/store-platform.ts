@@ -1,0 +1,40 @@
+/** What the on-disk store needs from its host. The simulator supplies its own, at a smaller scale. */
+import { readFile, stat } from "node:fs/promises";
+import { hostname } from "node:os";
+import type { Clock } from "../../cluster/base/clock.ts";
+import { type OpenDatabase, openLevelStore } from "../../cluster/kv/level-store.ts";
+import { nodeVfs, type Vfs } from "../../cluster/kv/vfs.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { type DeviceClass, detectDeviceClass } from "./device-class.ts";
+import { probeDirectory } from "./disk-probe.ts";
+import { MAX_PARTITION_BYTES } from "./disk-space.ts";
+
+export interface StorePlatform {
+  readonly vfs: Vfs;
+  readonly clock: Clock;
+  readonly openDatabase: OpenDatabase;
+  readonly detectDeviceClass: (directory: string) => Promise<DeviceClass | undefined>;
+  readonly probeDirectory: (directory: string) => Promise<number>;
+  readonly identifyDisk: (directory: string) => Promise<string>;
+  /** Size of a new journal. */
+  readonly journalBytes: number;
+  readonly maxPartitionBytes: number;
+}
+
+export const nodePlatform: StorePlatform = {
+  vfs: nodeVfs,
+  clock: realClock,
+  openDatabase: openLevelStore,
+  detectDeviceClass,
+  probeDirectory,
+  identifyDisk,
+  // Much larger than the data that is normally waiting to be applied.
+  journalBytes: 16 << 20,
+  maxPartitionBytes: MAX_PARTITION_BYTES,
+};
+
+/** Identifies the file system by device number and kernel boot ID, which containers share. */
+async function identifyDisk(directory: string): Promise<string> {
+  const kernel = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => hostname());
+  return `${kernel.trim()}:${(await stat(directory)).dev}`;
+}
