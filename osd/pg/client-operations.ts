@@ -38,7 +38,7 @@ import type { ActiveContext } from "./recovery/recovery.ts";
 import { isRolledBack, mayHaveBeenDiscarded } from "./recovery/unfound.ts";
 import { confirmVersion } from "./recovery/version-vote.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
-import type { MissingObject } from "./state/missing-set.ts";
+import { type MissingObject, objectsWithin } from "./state/missing-set.ts";
 
 /** Polling period while waiting for a read lease. */
 const LEASE_POLL_MS = 10;
@@ -50,6 +50,8 @@ const UNFOUND_GRACE_MS = 15_000;
 const UNFOUND_RETRY_MS = 250;
 /** Writes wait this long for a read-only interval to end, because an OSD may only be restarting. */
 const READ_ONLY_GRACE_MS = 5_000;
+/** A head that is still corrupt after this many rounds of repair is listed, because it may exist. */
+const MAX_LISTING_REPAIRS = 4;
 
 type OsdResponse = OutboundMessage<OsdMessage>;
 type WritePlan = Extract<BackendPlan, { readonly type: "change" }>;
@@ -92,7 +94,7 @@ export class ClientOperations {
     mark: Mark,
   ): Promise<OsdMessageOf<"objectList">> {
     const { host, local, interval, replication } = this.#context;
-    const missing = local.missing.within(range);
+    const missing = objectsWithin(await this.#snapshotMissing(), range);
     const found = await host.store.listMarked({ pool: local.pg.pool, limit, ...range }, mark);
     const entries = found.map(({ name, ...rest }) => ({ key: { name }, size: 0, ...rest }));
     const listed = withUnfound(entries, missing, limit);
@@ -106,34 +108,11 @@ export class ClientOperations {
     };
   }
 
-  /** Lists one page of objects. It reflects every write acknowledged before the request. */
+  /** Lists one page of objects. It reflects every earlier acknowledged write (invariant O17). */
   async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"objectList">> {
-    const { host, local, interval, locks, recovery, replication } = this.#context;
-    const { pool } = local.pg;
-    const { from } = range;
-    let { until } = range;
-    const hadMissing = local.missing.size > 0;
-    let found = await host.store.list({ pool, from, until, limit });
-    const corrupt = recovery.isAtUnfoundLimit ? [] : findCorruptHeads(found);
-    for (const object of corrupt) {
-      await locks.acquire(object.object, true);
-      await recovery.markCorrupt(object).finally(() => locks.release(object.object));
-    }
-    let needsRecovery = hadMissing || local.missing.size > 0 || corrupt.length > 0;
-    do {
-      if (needsRecovery) {
-        // Recover missing objects first, or the listing would omit them. Only this page's range
-        // matters.
-        until = nextCursor(found, limit) ?? until;
-        await recovery.recoverRange({ from, until });
-        found = await host.store.list({ pool, from, until, limit });
-      }
-      found = await this.#context.backend.withObjectSizes(found);
-      // An object that a scrub has marked meanwhile may turn out not to exist.
-      const missing = local.missing.within({ from, until });
-      needsRecovery = missing.some(({ object }) => !recovery.unfound.has(object));
-    } while (needsRecovery);
-    const listed = withUnfound(found, local.missing.within({ from, until }), limit);
+    const { interval, backend, replication } = this.#context;
+    const { found, unfound, until } = await this.#scanRecovered(range, limit);
+    const listed = withUnfound(await backend.withObjectSizes(found), unfound, limit);
     await replication.untilAllCommitted();
     await waitForLease(this.#context);
     interval.throwIfEnded();
@@ -142,6 +121,40 @@ export class ClientOperations {
       objects: listed.map(({ key: { name }, size }) => ({ name, size })),
       cursor: nextCursor(listed, limit) ?? (until === range.until ? undefined : until),
     };
+  }
+
+  /**
+   * Scans the range of one page until it has nothing left to recover. Only recovery can tell whether
+   * an object with a corrupt head, or one that a scrub has marked missing, exists.
+   */
+  async #scanRecovered({ from, until }: PositionRange, limit: number) {
+    const { host, local, locks, recovery } = this.#context;
+    const isRecoverable = ({ object }: ObjectRef): boolean => !recovery.unfound.has(object);
+    for (let round = 0; ; round++) {
+      const allMissing = await this.#snapshotMissing();
+      const found = await host.store.list({ pool: local.pg.pool, from, until, limit });
+      until = nextCursor(found, limit) ?? until;
+      const missing = objectsWithin(allMissing, { from, until });
+      const canRepair = round < MAX_LISTING_REPAIRS && !recovery.isAtUnfoundLimit;
+      const corrupt = canRepair ? findCorruptHeads(found) : [];
+      if (![...missing, ...corrupt].some(isRecoverable)) return { found, unfound: missing, until };
+      for (const object of corrupt) {
+        await locks.acquire(object.object, true);
+        await recovery.markCorrupt(object).finally(() => locks.release(object.object));
+      }
+      await recovery.recoverRange({ from, until });
+    }
+  }
+
+  /**
+   * Returns the objects that a scan of the store may lack from now on. An object leaves the missing
+   * set when its transaction is submitted, but a scan sees it only once that is durable.
+   */
+  async #snapshotMissing(): Promise<Iterable<MissingObject>> {
+    const { local, writer, replication } = this.#context;
+    const missing = [...local.missing];
+    await Promise.all([writer.untilSubmittedDurable(), replication.untilAllCommitted()]);
+    return missing;
   }
 }
 

@@ -39,6 +39,7 @@ export class PgWriter {
   readonly #fail: (error: unknown) => void;
   /** Resolves when all earlier transactions have been submitted to the store. */
   #submitted: Promise<void> = Promise.resolve();
+  #lastCommit: Promise<void> = Promise.resolve();
   #waitingCount = 0;
 
   constructor(store: ObjectStore, local: LocalPg, fail: (error: unknown) => void) {
@@ -109,6 +110,7 @@ export class PgWriter {
     for (const object of objects) object.close();
     // Report the failure even if the caller's interval has ended.
     durable.catch(this.#fail);
+    this.#lastCommit = durable;
     return durable;
   }
 
@@ -158,6 +160,11 @@ export class PgWriter {
       onCorrupt();
       return this.#store.openForReplace(key);
     });
+  }
+
+  /** Waits for the transactions that have reached the store. Unlike `flush`, it writes nothing. */
+  untilSubmittedDurable(): Promise<void> {
+    return this.#lastCommit;
   }
 
   /** Resolves when all queued transactions are durable. */

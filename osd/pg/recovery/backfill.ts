@@ -265,8 +265,10 @@ export class Backfill {
   }
 
   async #listChunk(chunk: PositionRange, remote: readonly ScannedObject[]): Promise<ChunkListing> {
-    const { host, local } = this.#context;
+    const { host, local, writer } = this.#context;
     const missing = local.missing.within(chunk);
+    // A read may just have recovered an object, which a scan sees only once it is durable (O17).
+    await writer.untilSubmittedDurable();
     const own: ListedObject[] = [];
     const range = { pool: local.pg.pool, until: chunk.until, limit: MAX_WINDOW_OBJECTS };
     let from: Position | undefined = chunk.from;

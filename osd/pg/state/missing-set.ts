@@ -36,6 +36,14 @@ export function isUndecided(missing: MissingObject | undefined): boolean {
   return missing?.need.number === 0;
 }
 
+export function objectsWithin(
+  objects: Iterable<MissingObject>,
+  range: PositionRange,
+): MissingObject[] {
+  const isInRange = createRangeFilter(range);
+  return [...objects].filter(({ object, hash }) => isInRange(hash, object));
+}
+
 export class MissingSet {
   readonly #objects = new Map<string, MissingObject>();
 
@@ -56,8 +64,7 @@ export class MissingSet {
   }
 
   within(range: PositionRange): MissingObject[] {
-    const isInRange = createRangeFilter(range);
-    return [...this].filter(({ object, hash }) => isInRange(hash, object));
+    return objectsWithin(this, range);
   }
 
   set(object: MissingObject): void {

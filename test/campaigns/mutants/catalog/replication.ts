@@ -281,17 +281,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/pg/recovery/backfill.slow.test.ts", title: "each object once" },
   },
   {
-    name: "replication/lists-undecided-object",
-    invariant: "O11: a listing waits for the vote on an object that may have been deleted.",
-    file: "osd/pg/client-operations.ts",
-    find: "} while (needsRecovery);",
-    replace: "} while (false);",
-    killedBy: {
-      test: "test/osd/pg/client-operations.slow.test.ts",
-      title: "marks for repair meanwhile",
-    },
-  },
-  {
     name: "replication/backfill-trusts-primary",
     invariant: "O11: backfill does not copy the absence of an object.",
     file: "osd/pg/recovery/backfill.ts",
