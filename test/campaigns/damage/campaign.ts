@@ -4,12 +4,13 @@ import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { forkPrng, type Prng, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import type { Daemon } from "../../harness/cluster/daemon.ts";
 import { deepScrub } from "../../harness/cluster/scrub.ts";
 import { type OsdProcess, TestCluster } from "../../harness/cluster/test-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
 import { type FaultName, injectFault } from "./faults.ts";
-import { Workload } from "./workload.ts";
+import { PG_COUNT, Workload } from "./workload.ts";
 
 /** More exits than this after one fault are a crash loop. */
 const MAX_EXITS = 3;
@@ -29,6 +30,8 @@ export class Campaign {
   readonly #pool: PoolId;
   readonly #victim: OsdProcess;
   readonly #prng: Prng;
+  /** The damaged OSD's processes that have exited during the current round. */
+  #exited: Daemon[] = [];
 
   private constructor(cluster: TestCluster, client: ClusterClient, pool: PoolId, prng: Prng) {
     this.workload = new Workload(client, pool, forkPrng(prng));
@@ -56,7 +59,7 @@ export class Campaign {
       const env = { NODE_OPTIONS: `--import ${compiledPath("test/campaigns/damage/preload.js")}` };
       const victim = await cluster.addOsd({ env });
       const redundancy = isErasureCoded ? { erasure: { k: 2, m: 2 } } : { size: 3, minSize: 2 };
-      const pool = await cluster.createPool({ name: "data", pgNum: 4, ...redundancy });
+      const pool = await cluster.createPool({ name: "data", pgNum: PG_COUNT, ...redundancy });
       const campaign = new Campaign(cluster, await cluster.client(), pool, prng);
       for (let pass = 0; pass < 4; pass++) await campaign.workload.write(1);
       await campaign.#addTablesAndLogs();
@@ -73,6 +76,7 @@ export class Campaign {
     const [victim, prng, { workload }] = [this.#victim, this.#prng, this];
     const outcome: Outcome = { verdict: "healed", detail: "" };
     const store = storeDirectory(victim.directory);
+    this.#exited = [];
     // A restart also empties the caches, which would hide the damage.
     await victim.kill(randomPick(prng, ["SIGTERM", "SIGKILL"] as const));
     if (!isLive) outcome.detail = injectFault(prng, store, name);
@@ -99,7 +103,10 @@ export class Campaign {
       await workload.verify();
       await this.#addTablesAndLogs();
     }).catch((cause: unknown) => {
-      const logs = [...this.#cluster.osds.values()].map(({ daemon }) => daemon.outputTail);
+      const others = [...this.#cluster.osds.values()].filter((osd) => osd !== victim);
+      const logs = others.map(({ daemon }) => daemon.outputTail);
+      for (const { stdout, stderr } of new Set([...this.#exited, victim.daemon]))
+        logs.push(stdout, stderr);
       throw new Error(`${name} in ${outcome.detail}\n${logs.join("\n")}`, { cause });
     });
     return outcome;
@@ -124,6 +131,7 @@ export class Campaign {
         );
         while (victim.isRunning && !isDone) await delay(10);
         if (victim.isRunning) return;
+        this.#exited.push(victim.daemon);
         const { stderr } = await victim.daemon.waitForExit();
         if (outcome.verdict === "healed") outcome.verdict = "restarted";
         if (hasStarted || !REPLACEMENT_ADVICE.test(stderr)) continue;

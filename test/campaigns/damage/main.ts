@@ -35,8 +35,6 @@ async function runShare(first: number): Promise<void> {
         name = randomPick(prng, NAMES);
         const isLive = index % 3 === 0;
         const { verdict, detail } = await campaign.runFault(name, isLive);
-        const { wrongReads } = campaign.workload;
-        if (wrongReads.length > 0) throw new Error(`${name} in ${detail}: ${wrongReads}`);
         results.push({ name, verdict });
         print(`${index} ${verdict}: ${name}${isLive ? " while running" : ""} in ${detail}`);
       }

@@ -1,7 +1,9 @@
 /** Changes the data and omaps of a set of objects, and compares every read with a model. */
 
 import type { ClusterClient } from "../../../client/cluster-client.ts";
+import type { ListCursor } from "../../../client/list-page.ts";
 import { decodeUtf8Lossy, EMPTY_BYTES, equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
+import { messageOf } from "../../../cluster/base/error.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import {
   type Prng,
@@ -12,6 +14,8 @@ import {
 } from "../../../cluster/base/prng.ts";
 import type { ObjectStep, StepResult } from "../../../cluster/message/osd-op.ts";
 
+export const PG_COUNT = 4;
+const PAGE_SIZES = [3, 1_000];
 const NAMES = Array.from({ length: 32 }, (_, index) => `object-${index}`);
 const OMAP_KEYS = Array.from({ length: 16 }, (_, index) => `key-${index}`);
 /** Inline, journaled, and written directly to the blob store. */
@@ -68,12 +72,9 @@ export class Workload {
     );
   }
 
-  /** Lists the pool and reads every name, including those that must not exist. */
+  /** Lists the pool and reads every name, including deleted ones. Rejects if a result is wrong. */
   async verify(): Promise<void> {
-    const { objects } = await this.#client.list(this.#pool);
-    const listed = objects.map(({ name }) => name).sort();
-    const stored = [...this.#model.keys()].sort();
-    this.#record(`${listed}` === `${stored}`, `listing: ${listed} instead of ${stored}`);
+    await this.#verifyListing();
     await Promise.all(
       NAMES.map(async (object) => {
         const expected = this.#model.get(object);
@@ -91,6 +92,29 @@ export class Workload {
         this.#record(isSame, `${object}: wrong content`);
       }),
     );
+    if (this.wrongReads.length > 0) throw new Error(this.wrongReads.join("\n"));
+  }
+
+  async #verifyListing(): Promise<void> {
+    const limit = randomPick(this.#prng, PAGE_SIZES);
+    const report = [`${new Date().toISOString()} listing in pages of ${limit}`];
+    const listed: string[] = [];
+    let cursor: ListCursor | undefined;
+    do {
+      const page = await this.#client.list(this.#pool, { limit, ...(cursor && { cursor }) });
+      const entries = page.objects.map(({ name, size }) => `${name} (${size} bytes)`);
+      report.push(`${new Date().toISOString()} page: ${entries.join(", ")}`);
+      listed.push(...page.objects.map(({ name }) => name));
+      cursor = page.cursor;
+    } while (cursor !== undefined);
+    const omitted = [...this.#model.keys()].filter((name) => !listed.includes(name));
+    const deleted = listed.filter((name) => !this.#model.has(name));
+    const repeated = listed.filter((name, index) => listed.indexOf(name) < index);
+    const isCorrect = omitted.length + deleted.length + repeated.length === 0;
+    report.push(`omitted [${omitted}], deleted [${deleted}], repeated [${repeated}]`);
+    for (let seed = 0; !isCorrect && seed < PG_COUNT; seed++)
+      report.push(await this.#client.describePg({ pool: this.#pool, seed }).catch(messageOf));
+    this.#record(isCorrect, report.join("\n"));
   }
 
   /** Names are reused here, but one damaged OSD cannot supply all fragments of an old version. */
