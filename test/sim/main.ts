@@ -27,6 +27,7 @@ import { fileSystemSnapshots } from "./fs/snapshots.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { history, historyOnCluster } from "./gateway/history/history.ts";
+import { listings } from "./listings/listings.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { plainSites, sites } from "./sites/sites.ts";
@@ -48,6 +49,7 @@ const SCENARIOS: readonly Scenario[] = [
   cluster({ hasSplits: true }),
   cluster({ hasSplits: true, isErasureCoded: true }),
   erasureInMemory(),
+  listings(),
   grayFailure(),
   gateway(),
   gatewayInMemory(),

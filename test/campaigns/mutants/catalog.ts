@@ -38,6 +38,7 @@ import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
+import { LISTING_MUTANTS } from "./catalog/listing.ts";
 import { LOSS_MUTANTS } from "./catalog/losses.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
@@ -129,6 +130,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SYNC_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,
+  ...LISTING_MUTANTS,
   ...LOSS_MUTANTS,
   ...BACKUP_MUTANTS,
   ...BACKUP_TREES_MUTANTS,

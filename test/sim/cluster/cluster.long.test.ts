@@ -8,6 +8,7 @@ const SEEDS = IS_LONG_RUN ? 40 : 12;
 const MIN_COUNTS = {
   operations: 8_000,
   "durability checks": 20_000,
+  listings: 100,
   activate: 500,
   push: 100,
   backfillProgress: 50,

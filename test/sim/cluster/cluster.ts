@@ -4,6 +4,7 @@
  *
  * - the history of each object is linearizable, including responses from partitioned primaries
  *   (object-history.ts);
+ * - listings agree with that history (lister.ts);
  * - no acknowledged write or delete is lost, because the history ends with a read of every object;
  * - each acknowledgement is backed by synced data when it is sent (durability.ts);
  * - no stale primary serves reads (primary-checker.ts);
@@ -37,6 +38,7 @@ import {
   startOsds,
 } from "./daemons.ts";
 import { DurabilityChecker } from "./durability.ts";
+import { allowUnfoundInListings, runLister } from "./lister.ts";
 import { ObjectHistory } from "./object-history.ts";
 import { runOperator } from "./operator.ts";
 import { type OsdFault, OsdNemesis } from "./osd-nemesis.ts";
@@ -156,6 +158,7 @@ class Cluster implements Workload {
       `${callCount} operations, ${unknownCount} unknown`,
       ...[...errorCounts].map(([code, count]) => `${count} ${code}`),
       ...COUNTED_REQUESTS.map((type) => `${this.#primaries.requestCounts.get(type) ?? 0} ${type}`),
+      `${this.#history.listingCount} listings`,
       `${this.#primaries.splitCount} splits served`,
       `${this.#durability.checkCount} durability checks`,
       `${this.#nemesis.tornWriteCount} torn writes`,
@@ -185,8 +188,13 @@ class Cluster implements Workload {
       coordinator: this.#coordinator,
       ...(hasFiles && { openStore: openFileStore }),
       scrubInterval: kinds.includes("rot") || this.#hasSplits ? SCRUB_INTERVAL_MS : 0,
-      wrapHandler: (osdNode, handler) =>
-        this.#primaries.wrapHandler(osdNode, this.#durability.checkResponses(osdNode, handler)),
+      wrapHandler: (osdNode, handler) => {
+        const inner = allowUnfoundInListings(this.#history, osdNode, handler);
+        return this.#primaries.wrapHandler(
+          osdNode,
+          this.#durability.checkResponses(osdNode, inner),
+        );
+      },
       onSend: (osdNode, message) => this.#durability.checkSent(osdNode, message),
       onCorruptStore: (osdNode, error) => this.#onCorruptStore(osdNode, error),
     });
@@ -238,6 +246,12 @@ class Cluster implements Workload {
     for (const client of clients) {
       this.#clients.start(client, (env, onFinished) =>
         runClient(env, { ...shared, workerCount, thinkMsMean, isOver, onFinished }),
+      );
+    }
+    // A listing applies the primary's journal, which leaves less to replay after a crash.
+    if (simulation.choose("listers", 0, 1) === 1) {
+      this.#clients.start("client.lister", (env, onFinished) =>
+        runLister(env, { ...shared, isOver, onFinished }),
       );
     }
     const boot = (env: SimEnv<never>): Promise<void> =>

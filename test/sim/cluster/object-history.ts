@@ -5,6 +5,8 @@
  * effect before that client's later operations on the same object. Reads and conditional writes are
  * exempt: a read or failed write leaves no log entry, so it runs again if its response is lost,
  * possibly after later operations.
+ *
+ * A listing counts as one read of each object's existence, at any time during the listing.
  */
 
 import type { OperationResult } from "../../../client/pg-queue.ts";
@@ -25,6 +27,14 @@ const NO_EFFECT_ERRORS = new Set(["FULL", "UNFOUND"]);
  */
 const MAX_CONFIGURATIONS = 500_000;
 const REVERT: ModelOperation = { steps: [], payload: "", isMutation: true };
+/** Models a listing's view of one object. The step that fails tells whether the object exists. */
+const PROBE: ModelOperation = {
+  steps: [{ type: "assertExists" }, { type: "assertAbsent" }],
+  payload: "",
+  isMutation: false,
+};
+const OMITTED: ModelOutcome = { type: "failed", code: "NOT_FOUND", step: 0 };
+const LISTED: ModelOutcome = { type: "failed", code: "EXISTS", step: 1 };
 const UNCONDITIONAL_STEPS = new Set([
   "write",
   "writeFull",
@@ -41,6 +51,11 @@ export class ObjectHistory {
   readonly errorCounts = new Map<string, number>();
   /** The object of each call that is still waiting for a response. */
   readonly #pendingCalls = new Map<number, string>();
+  /** The object of each write that has no outcome, and may never have one. */
+  readonly #unsettledWrites = new Map<number, string>();
+  /** For each listing in progress, the objects that it may include even if they do not exist. */
+  readonly #listings = new Set<Set<string>>();
+  listingCount = 0;
   callCount = 0;
   unknownCount = 0;
 
@@ -52,7 +67,41 @@ export class ObjectHistory {
     this.callCount += 1;
     const call = this.#history.invoke({ client, key: object, operation });
     this.#pendingCalls.set(call, object);
+    if (operation.isMutation) {
+      this.#unsettledWrites.set(call, object);
+      this.allowInListings(object);
+    }
     return call;
+  }
+
+  /**
+   * Runs and records a listing of a pool that can contain only `objects`. It may include an object
+   * whose create is later rolled back, but nothing excuses an omission (invariant O17).
+   */
+  async recordListing(
+    client: string,
+    objects: readonly string[],
+    list: () => Promise<readonly string[]>,
+  ): Promise<void> {
+    const allowed = new Set(this.#unsettledWrites.values());
+    this.#listings.add(allowed);
+    const probes = new Map(
+      objects.map((key) => [key, this.#history.invoke({ client, key, operation: PROBE })]),
+    );
+    const names = await list().finally(() => this.#listings.delete(allowed));
+    this.listingCount += 1;
+    if (new Set(names).size < names.length || names.some((name) => !probes.has(name)))
+      this.#reportViolation(`a listing has a repeated or unknown name: ${names.join(" ")}`);
+    for (const [object, call] of probes) {
+      if (!names.includes(object)) this.#history.complete(call, OMITTED);
+      else if (allowed.has(object)) this.#history.discard(call);
+      else this.#history.complete(call, LISTED);
+    }
+  }
+
+  /** Lets the listings in progress include the object, whether or not it exists. */
+  allowInListings(object: string): void {
+    for (const allowed of this.#listings) allowed.add(object);
   }
 
   /**
@@ -78,6 +127,7 @@ export class ObjectHistory {
       return undefined;
     }
     this.#history.complete(call, outcome);
+    this.#unsettledWrites.delete(call);
     if (result.type === "failed" && UNEXPECTED_ERRORS.has(result.failure.code)) {
       const { code, detail } = result.failure;
       this.#reportViolation(`a valid operation failed with ${code}: ${detail}`);
