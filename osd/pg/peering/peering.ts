@@ -25,7 +25,12 @@ import type { PgHost } from "../backend/pg-host.ts";
 import type { Duplicate } from "../state/duplicates.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import type { AuthoritativeLog } from "../state/merge-log.ts";
-import { buildPriorSet, findLostOsds, type PriorSetInput } from "../state/past-intervals.ts";
+import {
+  buildPriorSet,
+  findLostOsds,
+  type LostOsds,
+  type PriorSetInput,
+} from "../state/past-intervals.ts";
 import type { LostLog } from "../state/pg-damage.ts";
 import { EMPTY_PG_INFO, mergeHistory, type PgInfo } from "../state/pg-info.ts";
 import {
@@ -82,7 +87,7 @@ export async function runPeering(
     let collected = await collectInfos(context, onBlocked);
     let authoritativeOsd = findAuthoritativeOsd(collected.infos, host.self);
     if (authoritativeOsd === undefined) {
-      const { hasLostOsd, down } = findLostOsds(priorSetInput(context));
+      const { hasLostOsd, down } = findLostMembers(context);
       if (!hasLostOsd || down.size > 0) {
         const isDown = hasLostOsd || [...down].some((osd) => context.lostLogs.has(osd));
         onBlocked(isDown ? { type: "down", blockedBy: down } : { type: "incomplete" });
@@ -92,7 +97,7 @@ export async function runPeering(
       // Query every OSD that is up: an old stray may have more data than the current members.
       collected = await collectInfos({ ...context, extraOsds: new Set(upOsds(host)) }, onBlocked);
       // A former member that went down in the meantime was skipped, and may have the best copy.
-      if (findLostOsds(priorSetInput(context)).down.size > 0) continue;
+      if (findLostMembers(context).down.size > 0) continue;
       authoritativeOsd = await chooseSurvivor(context, collected.infos);
       if (authoritativeOsd === undefined) continue;
     }
@@ -126,6 +131,12 @@ export async function runPeering(
     }
     return { choice, ...collected, ...assignment };
   }
+}
+
+/** A copy that was created from one with a lost PG info has no past intervals (invariant O12). */
+function findLostMembers(context: PeeringState): LostOsds {
+  const input = priorSetInput(context);
+  return findLostOsds(input, { areMembersUnknown: input.intervals.length === 0 });
 }
 
 /**

@@ -144,18 +144,20 @@ export interface LostOsds {
 }
 
 /** Used to decide whether an incomplete PG may continue with the data that is left. */
-export function findLostOsds(input: PriorSetInput): LostOsds {
+export function findLostOsds(input: PriorSetInput, { areMembersUnknown = false } = {}): LostOsds {
   // An OSD may have lost its past intervals together with its log.
   const forgotten = [...(input.lostLogs ?? [])]
     .filter(([, { epoch }]) => epoch >= input.history.lastIntervalClean)
     .map(([osd, { epoch }]) => ({ first: epoch, last: epoch, acting: [osd], primary: osd }));
   const intervals = [...input.intervals, ...forgotten];
   const down = new Set<OsdId>();
-  // Any OSD may have been a member of a forgotten interval.
-  for (const [osd, { up, downAt, lostAt }] of forgotten.length > 0 ? input.map.osds : []) {
-    if (!up && lostAt < downAt) down.add(osd);
-  }
   let hasLostOsd = false;
+  // Any OSD may have been a member of a forgotten interval.
+  const possibleMembers = areMembersUnknown || forgotten.length > 0 ? input.map.osds : [];
+  for (const [osd, { up, downAt, lostAt }] of possibleMembers) {
+    if (!up && lostAt < downAt) down.add(osd);
+    else if (!up && lostAt > 0) hasLostOsd ||= areMembersUnknown;
+  }
   for (const interval of intervals) {
     for (const osd of interval.acting) {
       const state = classifyMember(input, osd, interval);

@@ -307,6 +307,43 @@ describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log
   },
 );
 
+test("O12: a copy that inherits a lost history continues once all down OSDs are lost", async () => {
+  const { cluster, osds } = await start({ size: 2, minSize: 1 });
+  const [damaged, other] = osds;
+  const spare = [...cluster.osds.keys()].find((osd) => !osds.includes(osd)) as OsdId;
+  await damageLog(cluster, damaged);
+  cluster.stop(other);
+  await restart(cluster, [damaged]);
+  cluster.remap([spare, damaged]);
+  await cluster.until("a copy on the spare OSD", () => cluster.pgOn(spare) !== undefined);
+  cluster.stop(damaged);
+  cluster.markLost(damaged);
+  await cluster.advance(5_000);
+  expect(cluster.primary?.phase).toBe("peering");
+  cluster.markLost(other);
+  await cluster.until("an active PG", () => cluster.primary?.phase === "active");
+});
+
+test("O12: a scrub finds the objects that a partial copy lacks if the lost OSD returns", async () => {
+  const { cluster, osds } = await start({ size: 2, minSize: 1 });
+  const [lost, partial] = osds;
+  cluster.stop(partial);
+  await cluster.put("b", "two");
+  await cluster.overflowLog();
+  cluster.publish((map) => ({ ...map, flags: new Set(["nobackfill"]) }));
+  await cluster.restart(partial);
+  await cluster.until("a backfill target", () => cluster.primary?.peers[0]?.isComplete === false);
+  cluster.stop(lost);
+  cluster.markLost(lost);
+  expect(await cluster.get("b")).toBe("NOT_FOUND");
+  await cluster.restart(lost);
+  await cluster.untilClean();
+  await scrub(cluster, "scrub");
+  expect(pgStatus(cluster).states).toContain("inconsistent");
+  await scrub(cluster, "repair");
+  expect(await cluster.copiesOf("b")).toEqual(["two", "two"]);
+});
+
 describe.each(["lost", "trimmed"])("O12: with no shared entry because a log was %s", (cause) => {
   test.each([
     [0, "returned"],
