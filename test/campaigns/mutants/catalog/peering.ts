@@ -1,5 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
+const EXPLORER = "test/osd/pg/peering/exploration.slow.test.ts";
+
 export const PEERING_MUTANTS: readonly Mutant[] = [
   {
     name: "peering/skips-lease-wait",
@@ -26,18 +28,15 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/peering.ts",
     find: " && !priorSet.probe.has(osd)",
     replace: "",
-    killedBy: {
-      test: "test/sim/invariants/osd-peering.test.ts",
-      title: "while it is being queried",
-    },
+    killedBy: { test: EXPLORER, title: "a PG that moves" },
   },
   {
     name: "peering/skips-former-member-that-fails",
     invariant: "A PG with lost OSDs waits for a former member that goes down before it responds.",
     file: "osd/pg/peering/peering.ts",
-    find: "if (findLostOsds(priorSetInput(context)).down.size > 0) continue;",
+    find: "if (findLostMembers(context).down.size > 0) continue;",
     replace: "",
-    killedBy: { test: "test/osd/pg/peering/peering.test.ts", title: "while it is queried" },
+    killedBy: { test: EXPLORER, title: "a PG that moves" },
   },
   {
     name: "peering/activation-acked-before-sync",
@@ -173,5 +172,45 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "storeLoss.epoch >= need.epoch",
     replace: "false",
     killedBy: { test: "test/sim/invariants/osd-images.slow.test.ts", title: "never written" },
+  },
+  {
+    name: "peering/lost-log-used-before-down-osds",
+    invariant: "O12: a copy that lost its log is used only once no down OSD can return.",
+    file: "osd/pg/state/past-intervals.ts",
+    find: "areMembersUnknown || forgotten.length > 0 ?",
+    replace: "areMembersUnknown && forgotten.length === 0 ?",
+    killedBy: { test: EXPLORER, title: "corruption after a write" },
+  },
+  {
+    name: "peering/lost-history-blocks-forever",
+    invariant: "O12: a copy without past intervals continues once all down OSDs are marked lost.",
+    file: "osd/pg/peering/peering.ts",
+    find: "input.intervals.length === 0",
+    replace: "false",
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "inherits a lost history" },
+  },
+  {
+    name: "peering/lost-log-rewound-past-its-tail",
+    invariant: "O12: a log that begins after the authoritative one ends is not merged.",
+    file: "osd/pg/peering/authoritative-log.ts",
+    find: "if (info !== undefined && !canRecoverFromLog(authoritativeInfo, info)) return false;",
+    replace: "",
+    killedBy: { test: EXPLORER, title: "a corrupt log" },
+  },
+  {
+    name: "peering/unrelated-empty-log-merged",
+    invariant: "O12: a copy whose log was restarted is backfilled from an older log.",
+    file: "osd/pg/peering/unrelated-logs.ts",
+    find: "if (isUnrelated) result",
+    replace: "if (isUnrelated && !isSameVersion(info.logTail, info.lastUpdate)) result",
+    killedBy: { test: EXPLORER, title: "a corrupt log" },
+  },
+  {
+    name: "peering/unrelated-written-log-merged",
+    invariant: "O12: if both sides of a loss have accepted writes, one is backfilled.",
+    file: "osd/pg/peering/unrelated-logs.ts",
+    find: "if (isUnrelated) result",
+    replace: "if (isUnrelated && isSameVersion(info.logTail, info.lastUpdate)) result",
+    killedBy: { test: EXPLORER, title: "diverging logs" },
   },
 ];
