@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const ELIGIBILITY = "test/agent/address/eligibility.test.ts";
-const KEEPER = "test/agent/address/keeper.cluster.test.ts";
+const KEEPER = "test/agent/address/keeper.critical.test.ts";
 const SERVERS = "test/fs/server/server.slow.test.ts";
 
 export const ADDRESS_MUTANTS: readonly Mutant[] = [

@@ -3,8 +3,8 @@ import type { Mutant } from "../mutant.ts";
 const TLS_POLICY = "test/cluster/auth/tls-policy.slow.test.ts";
 const TLS_PEER = "test/cluster/net/tls-peer.slow.test.ts";
 const PERMISSIONS = "test/cluster/auth/permissions.test.ts";
-const ROLES = "test/cluster/auth/roles.cluster.test.ts";
-const COMMANDS = "test/cli/commands/auth/auth.cluster.test.ts";
+const ROLES = "test/cluster/auth/roles.critical.test.ts";
+const COMMANDS = "test/cli/commands/auth/auth.critical.test.ts";
 
 export const AUTH_MUTANTS: readonly Mutant[] = [
   {

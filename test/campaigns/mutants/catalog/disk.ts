@@ -74,7 +74,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/dispatcher.ts",
     find: "priority, bytes)",
     replace: "priority, 0 * bytes)",
-    killedBy: { test: "test/osd/daemon/backfill-space.long.test.ts", title: "older primary" },
+    killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "older primary" },
   },
   {
     name: "disk/backfill-space-reserved-twice",
@@ -82,7 +82,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/reservations.ts",
     find: "sum + holder.bytes",
     replace: "sum + 0 * holder.bytes",
-    killedBy: { test: "test/osd/daemon/backfill-space.long.test.ts", title: "holds its bytes" },
+    killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "holds its bytes" },
   },
   {
     name: "disk/backfill-ignores-usage",
@@ -90,7 +90,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/backfill-space.ts",
     find: "pendingBytes() >= this.#roomBytes",
     replace: "pendingBytes() < 0",
-    killedBy: { test: "test/osd/daemon/backfill-space.long.test.ts", title: "another program" },
+    killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "another program" },
   },
   {
     name: "disk/rebuild-limit-repeated",

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/restore/operations.cluster.test.ts";
+const test = "test/admin/restore/operations.critical.test.ts";
 const OPERATIONS = "admin/restore/operations.ts";
 
 export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const JOIN = "test/agent/host/join.cluster.test.ts";
+const JOIN = "test/agent/host/join.critical.test.ts";
 const ADMISSION = "agent/host/admission.ts";
 const READMISSION = "agent/host/readmission.ts";
 const CLIENT = "agent/host/join-client.ts";
