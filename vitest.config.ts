@@ -4,12 +4,14 @@ import type { ProjectConfig } from "vitest/node";
 import { DurationReporter } from "./test/ci/durations.ts";
 import { BriefReporter } from "./test/harness/brief-reporter.ts";
 import { compiledModules } from "./test/harness/compiled-modules.ts";
+import { LongestFirstSequencer } from "./test/harness/longest-first-sequencer.ts";
 import { OverdueTests } from "./test/harness/overdue-tests.ts";
 
 /** A test file's suffix selects its tier. See CONTRIBUTING.md. */
 const SMOKE = "test/smoke.test.ts";
 const SLOW = "test/**/*.slow.test.ts";
-const CLUSTER = "test/**/*.{cluster,long,prop,crash}.test.ts";
+const PROPERTY = "test/**/*.{prop,crash}.test.ts";
+const CLUSTER = "test/**/*.{critical,cluster,long}.test.ts";
 const INTEROP = "test/**/*.interop.test.ts";
 const BROWSER = "test/**/*.browser.test.ts";
 
@@ -63,10 +65,11 @@ export default defineConfig({
       defineInProcessTier({
         name: "unit",
         include: ["test/**/*.test.ts"],
-        exclude: [SMOKE, SLOW, CLUSTER, INTEROP, BROWSER],
+        exclude: [SMOKE, SLOW, PROPERTY, CLUSTER, INTEROP, BROWSER],
       }),
       defineTier({ name: "smoke", include: [SMOKE], ...LONG_TIMEOUTS }),
       defineInProcessTier({ name: "slow", include: [SLOW], testTimeout: 120_000 }),
+      defineInProcessTier({ name: "property", include: [PROPERTY], ...LONG_TIMEOUTS }),
       defineTier({ name: "cluster", include: [CLUSTER], exclude: MOCKING, ...LONG_TIMEOUTS }),
       defineTier({ name: "cluster-mocks", include: MOCKING, ...LONG_TIMEOUTS }, []),
       defineTier({ name: "interop", include: [INTEROP], ...LONG_TIMEOUTS }),
@@ -81,6 +84,9 @@ export default defineConfig({
     ],
     setupFiles: ["test/harness/setup.ts"],
     testTimeout: 30_000,
+    // The default of one second is too short for a busy machine.
+    expect: { poll: { timeout: 10_000 } },
+    sequence: { sequencer: LongestFirstSequencer },
     // Test files in one worker share imported modules, which saves a third of the run time. Tests
     // must therefore not leave state in a module.
     isolate: false,

@@ -42,6 +42,14 @@ stage_slow() {
   run_tests test:slow
 }
 
+stage_property() {
+  run_tests test:property "$@"
+}
+
+stage_critical() {
+  stage_cluster "$@"
+}
+
 stage_simulations() {
   # A simulation uses one core. xargs fails if any of them does.
   printf '%s\n' "$@" | xargs --max-lines=1 --max-procs="$(nproc)" node build/test/sim/main.js
@@ -105,6 +113,10 @@ stage_vm() {
 stage_locks() {
   install_debian_packages system linux-guest vm nbd-clients
   run_tests test:interop "$@" --no-file-parallelism
+}
+
+stage_failover() {
+  stage_locks "$@"
 }
 
 stage_interop() {

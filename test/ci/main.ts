@@ -11,10 +11,11 @@ import { planDefaultRun, planShards, predictSteps, type Step, sumSeconds } from 
 import { selectResults } from "./results.ts";
 import { type FinishedStep, OUT, runPlan } from "./runner.ts";
 import { FULL_SHARDS, listSuites, type Suite, selectSuites } from "./suites.ts";
+import { computeKillerShares } from "./tiers.ts";
 
 const USAGE = `usage: .ci/run [plan] [--since COMMIT]
        .ci/run [plan] [full] [--shard K/N] [gate | STAGE | SUITE]...
-       .ci/run record`;
+       .ci/run record | killers`;
 /** Ends a default run in which several steps hang. */
 const MAX_DEFAULT_RUN_SECONDS = 87 * 60;
 const LEFT_OUT = `${OUT}/left-out`;
@@ -71,6 +72,12 @@ async function main(): Promise<number> {
   if (positionals.join() === "record") {
     const all = [...listSuites(inventory, false), ...listSuites(inventory, true)];
     refreshDurations(all.map(({ name }) => name));
+    return 0;
+  }
+  if (positionals.join() === "killers") {
+    const { npmTest, gate } = computeKillerShares(inventory);
+    print(`Share of the ${inventory.mutants.length} mutants whose killer runs in`);
+    print(`  npm test  ${npmTest.toFixed(1)} %`, `  the gate  ${gate.toFixed(1)} %`);
     return 0;
   }
   const isFull = positionals.includes("full");

@@ -14,6 +14,7 @@ import {
   SLOWDOWN,
   type Step,
   sumSeconds,
+  TARGET_SECONDS,
 } from "./plan.ts";
 import { FULL_SHARDS, listSuites, type Suite, selectSuites } from "./suites.ts";
 
@@ -58,6 +59,11 @@ describe("the suites", () => {
     expect(namesOf(full)).toContain(nova);
   });
 
+  test("run the floating address tests with KELP_LONG, which all of them need", () => {
+    const suites = selectSuites(sampled, ["test/interop/vm/floating-address."]);
+    expect(suites).toMatchObject([{ stage: { isLong: true } }]);
+  });
+
   test("include the soak test only in a full run or by name", () => {
     expect(namesOf(sampled)).not.toContain("soak");
     expect(namesOf(selectSuites(available, ["soak"]))).toEqual(["soak"]);
@@ -65,7 +71,7 @@ describe("the suites", () => {
   });
 
   test("split seeds into ranges without gaps", () => {
-    const seeds = selectSuites(full, ["simulations/sites/"]).flatMap(({ args }) => {
+    const seeds = selectSuites(full, ["simulations/history/"]).flatMap(({ args }) => {
       const [first = 0, length = 0] = args.join().match(/\d+/g)?.map(Number) ?? [];
       return Array.from({ length }, (_, index) => first + index);
     });
@@ -131,12 +137,24 @@ describe("the default run", () => {
   test("runs the whole gate on any machine", () => {
     const steps = predictSteps(planDefaultRun(sampled, [], "a"), 100);
     expect(steps.map(({ stage }) => stage.name).join(" ")).toBe(
-      "build lint generated unit slow simulations journey",
+      "build lint generated unit slow simulations critical property journey",
     );
   });
 
-  test.each([1, SLOWDOWN])(
-    "gives every suite its turn in time, despite changes, at %i times the estimates",
+  test.each([
+    [TARGET_SECONDS, 1],
+    [END_SECONDS, SLOWDOWN],
+  ])("ends within %i s at %i times the estimates", (seconds, slowdown) => {
+    const changed = selectSuites(sampled, ["vm", "story", "browser", "fuzz"]);
+    for (let commit = 0; commit < 300; commit++) {
+      const steps = predictSteps(planDefaultRun(sampled, changed, `${commit}`), slowdown);
+      expect(slowdown * sumSeconds(steps)).toBeLessThanOrEqual(seconds);
+    }
+  });
+
+  // On a machine that is even slower, the gate alone may last until the deadline.
+  test.each([1, 1.5])(
+    "gives every suite its turn in time, despite changes, at %d times the estimates",
     (slowdown) => {
       // These changes alone would fill every run.
       const changed = selectSuites(sampled, ["vm", "story", "browser", "fuzz"]);

@@ -11,6 +11,8 @@ import type { Stage, Suite } from "./suites.ts";
 
 /** No batch of changed or rotating suites starts after this. */
 export const DEADLINE_SECONDS = 30 * 60;
+/** A run ends by this time if the estimates hold. */
+export const TARGET_SECONDS = 40 * 60;
 /** A run ends by this time, even if its last batch takes SLOWDOWN times its estimate. */
 export const END_SECONDS = 60 * 60;
 export const SLOWDOWN = 2;
@@ -99,6 +101,10 @@ function findLatestStart({ seconds }: Batch, endSeconds = END_SECONDS): number {
   return Math.min(DEADLINE_SECONDS, endSeconds - SLOWDOWN * seconds);
 }
 
+function findLatestStartOnTarget(batch: Batch): number {
+  return Math.min(findLatestStart(batch), TARGET_SECONDS - batch.seconds);
+}
+
 function toStep(batch: Batch, reason: Step["reason"], latestStartSeconds = Infinity): Step {
   return { ...batch, reason, latestStartSeconds };
 }
@@ -120,7 +126,7 @@ export function planDefaultRun(
   const planWith = (batches: Batch[]) => [
     ...gateSteps,
     ...batches.map((batch) =>
-      toStep(batch, "changed", findLatestStart(batch, findLatestStart(turn))),
+      toStep(batch, "changed", findLatestStart(batch, findLatestStartOnTarget(turn))),
     ),
   ];
   const chosen = takeWithinBudget(
@@ -137,7 +143,10 @@ export function planDefaultRun(
     .filter((batch) => batch.suites.length > 0);
   return [
     ...planWith(formBatches(chosen)),
-    ...rotation.map((batch) => toStep(batch, "rotation", findLatestStart(batch))),
+    // On a slow machine, the first batch of the rotation matters more than the target.
+    ...rotation.map((batch, index) =>
+      toStep(batch, "rotation", index === 0 ? findLatestStart(batch) : findLatestStartOnTarget(batch)),
+    ),
   ];
 }
 

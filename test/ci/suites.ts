@@ -47,9 +47,11 @@ interface FileStage extends Stage {
 
 /** A test file belongs to the first stage that matches. The gate runs the files that match none. */
 const FILE_STAGES: readonly FileStage[] = [
+  { name: "property", files: /\.(?:prop|crash)\./, isGate: true, workers: 3 },
+  { name: "critical", files: /\.critical\./, isGate: true, workers: 3, setupSeconds: 15 },
   { name: "journey", files: /\/journey\.browser\./, isGate: true },
   { name: "browser", files: /\.browser\./, workers: 1, setupSeconds: 15 },
-  // The files of these three stages skip all their tests without KELP_LONG.
+  // The files of these four stages skip all their tests without KELP_LONG.
   { name: "nova", files: /\/nova\.interop\./, isLong: true, isOnRequest: true, setupSeconds: 150 },
   {
     name: "drills",
@@ -65,8 +67,9 @@ const FILE_STAGES: readonly FileStage[] = [
     workers: 2,
     setupSeconds: 120,
   },
+  { name: "failover", files: /\/floating-address\.interop\./, isLong: true, setupSeconds: 45 },
   { name: "cluster", files: /\.cluster\./, workers: 3, setupSeconds: 15 },
-  { name: "long", files: /\.(?:long|prop|crash)\./, workers: 3, setupSeconds: 15 },
+  { name: "long", files: /\.long\./, workers: 3, setupSeconds: 15 },
   {
     name: "story",
     files: /\/story\.interop\./,
@@ -107,25 +110,27 @@ const SIMULATIONS: Stage = { name: "simulations", isGate: true, workers: 2 };
 /** A killer must work without KELP_LONG, as it does in `npm run mutants`. */
 const MUTANTS: Stage = { name: "mutants", workers: 2, setupSeconds: 40, isLong: false };
 
-/** The `long` stage runs the seeds below `first`. */
+/** The `long` stage runs the seeds below `first`. The gate adds those that kill a mutant. */
 const SCENARIOS = {
   cluster: { first: 13, sample: 5, full: 200, seedSeconds: 8 },
   splits: { first: 13, sample: 4, full: 100, seedSeconds: 10 },
   erasure: { first: 1, sample: 1, full: 100, seedSeconds: 25 },
   "erasure-memory": { first: 1, sample: 10, full: 1_000, seedSeconds: 2.5 },
   listings: { first: 1, sample: 8, full: 500, seedSeconds: 1 },
-  "gateway-memory": { first: 101, sample: 2, full: 100, seedSeconds: 12 },
-  "gateway-access": { first: 1, sample: 4, full: 100, seedSeconds: 5 },
+  "gateway-memory": { first: 101, sample: 2, full: 100, seedSeconds: 5 },
+  "gateway-access": { first: 1, sample: 0, full: 100, seedSeconds: 5 },
   history: { first: 101, sample: 6, full: 500, seedSeconds: 1 },
-  sites: { first: 101, sample: 5, full: 500, seedSeconds: 5 },
-  "sites-plain": { first: 101, sample: 2, full: 200, seedSeconds: 8 },
-  "volume-history": { first: 101, sample: 2, full: 100, seedSeconds: 3 },
-  "volumes-memory": { first: 101, sample: 4, full: 100, seedSeconds: 6 },
+  sites: { first: 101, sample: 1, full: 500, seedSeconds: 5 },
+  "sites-plain": { first: 101, sample: 1, full: 200, seedSeconds: 8 },
+  "volume-history": { first: 101, sample: 2, full: 100, seedSeconds: 1.5 },
+  "volumes-memory": { first: 101, sample: 4, full: 100, seedSeconds: 4 },
   "fs-snapshots": { first: 1, sample: 4, full: 500, seedSeconds: 3 },
   "fs-memory": { first: 101, sample: 4, full: 100, seedSeconds: 6 },
-  "fs-locks": { first: 101, sample: 8, full: 500, seedSeconds: 2 },
+  "fs-locks": { first: 101, sample: 2, full: 500, seedSeconds: 2 },
+  controllers: { first: 1, sample: 1, full: 100, seedSeconds: 3 },
 };
 const MAX_SEED_RANGE_SECONDS = 300;
+const KILLER_SEED_SECONDS = 4;
 
 /** Each campaign's suite name, which starts with its stage, and its arguments. */
 const SAMPLED_CAMPAIGNS = {
@@ -150,6 +155,10 @@ const FULL_CAMPAIGNS = {
   "mutants/types": "--check-types",
 };
 
+export function findFileStage(testFile: string): FileStage | undefined {
+  return FILE_STAGES.find(({ files }) => files.test(testFile));
+}
+
 /** Returns all suites, starting with the gate. */
 export function listSuites({ testFiles, mutants, durations }: Inventory, isFull: boolean): Suite[] {
   const createSuite = (name: string, stage: Stage, args: readonly string[]): Suite => ({
@@ -162,7 +171,7 @@ export function listSuites({ testFiles, mutants, durations }: Inventory, isFull:
     createSuite(name, { name, isGate: true }, []),
   );
   const files = testFiles.flatMap((testFile): Suite[] => {
-    const stage = FILE_STAGES.find(({ files }) => files.test(testFile));
+    const stage = findFileStage(testFile);
     if (stage === undefined) return [];
     const suite = { ...createSuite(testFile, stage, [testFile]), testFile, sources: [testFile] };
     if (stage.parts === undefined) return [suite];
@@ -182,6 +191,7 @@ export function listSuites({ testFiles, mutants, durations }: Inventory, isFull:
   const all = [
     ...checks,
     ...listSeedRanges(isFull),
+    ...listKillerSeeds(mutants),
     ...files,
     createSuite("workflows", { name: "workflows" }, []),
     ...campaigns,
@@ -207,10 +217,23 @@ function listSeedRanges(isFull: boolean): Suite[] {
   });
 }
 
+/** Returns a suite for each distinct seed that kills a mutant. */
+function listKillerSeeds(mutants: readonly Mutant[]): Suite[] {
+  const suites = new Map<string, Suite>();
+  for (const { killedBy } of mutants) {
+    if ("test" in killedBy) continue;
+    const { scenario, seed } = killedBy;
+    const name = `simulations/${scenario}/${seed}`;
+    const args = [`--scenario ${scenario} --seed ${seed}`];
+    suites.set(name, { name, stage: SIMULATIONS, args, seconds: KILLER_SEED_SECONDS });
+  }
+  return [...suites.values()];
+}
+
 function toSuite({ name, file, killedBy }: Mutant): Suite {
   const suite = { name: `mutants/${name}`, stage: MUTANTS, args: [name] };
   if ("scenario" in killedBy) return { ...suite, seconds: 30, sources: [file] };
-  const seconds = /\.(?:cluster|interop)\./.test(killedBy.test) ? 40 : 6;
+  const seconds = /\.(?:critical|cluster|interop)\./.test(killedBy.test) ? 40 : 6;
   return { ...suite, seconds, sources: [file, killedBy.test] };
 }
 

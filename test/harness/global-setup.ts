@@ -4,7 +4,7 @@ import type { TestProject } from "vitest/node";
 
 export function setup(project: TestProject): void {
   const targets = ["modules"];
-  if (!["unit", "slow"].includes(project.name)) targets.push("bundles");
+  if (!["unit", "slow", "property"].includes(project.name)) targets.push("bundles");
   if (project.name === "browser") targets.push("dashboard");
   const build = () => {
     execFileSync(process.execPath, ["deploy/build/main.mjs", ...targets], { stdio: "inherit" });

@@ -159,7 +159,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "token.create": ["token create", { stub: { id: "a", token: SECRET, roles: ["osd"] } }],
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
   "cluster-key.check": "auth check-key ~/saved",
-  // These need a cluster of their own. See cluster-key.cluster.test.ts.
+  // These need a cluster of their own. See cluster-key.critical.test.ts.
   "cluster-key.rotate": "",
   "cluster-key.rekey-host": "",
   "credential.create": "auth create one --role admin --out ~/key",
