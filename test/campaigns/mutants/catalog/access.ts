@@ -61,7 +61,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/buckets.ts",
     find: '["cors", "tags", "website",',
     replace: '["cors", "tags", "website", "lifecycle",',
-    killedBy: { scenario, seed: 2 },
+    killedBy: { scenario, seed: 7 },
   },
   {
     name: "lifecycle/trusts-osd-clock",

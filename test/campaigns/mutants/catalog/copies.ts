@@ -53,7 +53,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/copies.ts",
     find: "revision < oldRevision",
     replace: "false",
-    killedBy: { scenario, seed: 25 },
+    killedBy: { scenario, seed: 31 },
   },
   {
     name: "copies/retention-shortened",
@@ -85,7 +85,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: 'status === "PENDING" || ',
     replace: "",
-    killedBy: { scenario, seed: 4 },
+    killedBy: { scenario, seed: 7 },
   },
   {
     name: "copies/merged-lock-dropped",
