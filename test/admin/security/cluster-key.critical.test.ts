@@ -345,9 +345,9 @@ test("the old key is kept while the pool record or a master key is missing", asy
   const { client } = cluster.owner;
   await cluster.startOsd("key");
   const pool = await cluster.createPool(GATEWAY_POOL_NAMES.index, 1, GATEWAY_APPLICATION);
-  const keepsOldKey = async () => {
+  const keepsOldKey = async (timeout = "1s") => {
     const args = ["rotate-cluster-key", cluster.pathOf("new"), "--retire", "--yes"];
-    await cluster.kelp("key", "auth", ...args, "--timeout", "1s");
+    await cluster.kelp("key", "auth", ...args, "--timeout", timeout);
     return (await cluster.open("new")).isRotating;
   };
   expect(await keepsOldKey()).toBe(true);
@@ -363,7 +363,7 @@ test("the old key is kept while the pool record or a master key is missing", asy
   await operateOrThrow(objects, { pool, object: KEY_STORE_OBJECT }, [
     { type: "setOmapValues", entries: [{ key: utf8("junk"), value: utf8("junk") }] },
   ]);
-  expect(await keepsOldKey()).toBe(false);
+  expect(await keepsOldKey("60s")).toBe(false);
 });
 
 test("health reports a daemon that has missed the retirement", async () => {

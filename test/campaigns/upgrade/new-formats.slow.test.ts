@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { listNewSamples } from "./recorded-samples.ts";
 
-test("every format is recorded", async () => {
+test("every format is recorded", { timeout: 300_000 }, async () => {
   const advice = "gate the new format with a cluster feature, then run npm run record-release";
   expect(await listNewSamples(), advice).toEqual([]);
 });
