@@ -2,7 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.test.ts", title });
 const afterLoss = (title: string) => ({ test: "test/block/check/checker.slow.test.ts", title });
-const withClones = (title: string) => ({ test: "test/block/volume/clones.test.ts", title });
+const withClones = (title: string) => ({ test: "test/block/volume/clones.slow.test.ts", title });
 
 export const VOLUME_MUTANTS: readonly Mutant[] = [
   {

@@ -84,7 +84,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/core/monitor-core.ts",
     find: "isOverdue ? 3 * ageMs : 0",
     replace: "isOverdue ? ageMs : 0",
-    killedBy: { test: "test/sim/invariants/timeouts.test.ts", title: "a third of its timeout" },
+    killedBy: { test: "test/sim/invariants/timeouts.slow.test.ts", title: "a third of its timeout" },
   },
   {
     name: "zookeeper/connection-outlives-session",
@@ -92,7 +92,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/zookeeper/server-core.ts",
     find: "MAX_UNCONFIRMED_SHARE = 0.6",
     replace: "MAX_UNCONFIRMED_SHARE = 1",
-    killedBy: { test: "test/sim/invariants/timeouts.test.ts", title: "before its session expires" },
+    killedBy: { test: "test/sim/invariants/timeouts.slow.test.ts", title: "before its session expires" },
   },
   {
     name: "zookeeper/election-timeout-fixed",
@@ -100,7 +100,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/paxos/state.ts",
     find: "(MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS)",
     replace: "(MIN_ELECTION_TIMEOUT_MS, MIN_ELECTION_TIMEOUT_MS)",
-    killedBy: { test: "test/sim/invariants/timeouts.test.ts", title: "keeps stalling" },
+    killedBy: { test: "test/sim/invariants/timeouts.slow.test.ts", title: "keeps stalling" },
   },
   {
     name: "zookeeper/read-only-serves-any-client",
