@@ -10,6 +10,7 @@ import { fileSystemsInMemory } from "./fs/file-systems.ts";
 import { fileSystemSnapshots } from "./fs/snapshots.ts";
 import { gatewayInMemory } from "./gateway/gateway.ts";
 import { history } from "./gateway/history/history.ts";
+import { listings } from "./listings/listings.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { plainSites, sites } from "./sites/sites.ts";
 import { volumeHistory, volumesInMemory } from "./volumes/volumes.ts";
@@ -19,6 +20,7 @@ test.each([
   { scenario: cluster(), seed: 3, faultMs: 3_000 },
   { scenario: cluster({ hasSplits: true }), seed: 3, faultMs: 3_000 },
   { scenario: erasureInMemory(), seed: 1, faultMs: 12_000 },
+  { scenario: listings(), seed: 1, faultMs: 5_000 },
   { scenario: gatewayInMemory(), seed: 1, faultMs: 4_000 },
   { scenario: history(), seed: 1, faultMs: 30_000 },
   { scenario: sites(), seed: 1, faultMs: 20_000 },
