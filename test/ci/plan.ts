@@ -145,7 +145,11 @@ export function planDefaultRun(
     ...planWith(formBatches(chosen)),
     // On a slow machine, the first batch of the rotation matters more than the target.
     ...rotation.map((batch, index) =>
-      toStep(batch, "rotation", index === 0 ? findLatestStart(batch) : findLatestStartOnTarget(batch)),
+      toStep(
+        batch,
+        "rotation",
+        index === 0 ? findLatestStart(batch) : findLatestStartOnTarget(batch),
+      ),
     ),
   ];
 }

@@ -7,7 +7,10 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { readDurations } from "../ci/durations.ts";
 
 /** Files of the unit and slow tiers have no recorded durations. These are much longer than the rest. */
-const LONG_FILES = ["test/sim/scenarios.test.ts", "test/campaigns/upgrade/new-formats.slow.test.ts"];
+const LONG_FILES = [
+  "test/sim/scenarios.test.ts",
+  "test/campaigns/upgrade/new-formats.slow.test.ts",
+];
 
 export class LongestFirstSequencer extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

@@ -84,7 +84,10 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/core/monitor-core.ts",
     find: "isOverdue ? 3 * ageMs : 0",
     replace: "isOverdue ? ageMs : 0",
-    killedBy: { test: "test/sim/invariants/timeouts.slow.test.ts", title: "a third of its timeout" },
+    killedBy: {
+      test: "test/sim/invariants/timeouts.slow.test.ts",
+      title: "a third of its timeout",
+    },
   },
   {
     name: "zookeeper/connection-outlives-session",
@@ -92,7 +95,10 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/zookeeper/server-core.ts",
     find: "MAX_UNCONFIRMED_SHARE = 0.6",
     replace: "MAX_UNCONFIRMED_SHARE = 1",
-    killedBy: { test: "test/sim/invariants/timeouts.slow.test.ts", title: "before its session expires" },
+    killedBy: {
+      test: "test/sim/invariants/timeouts.slow.test.ts",
+      title: "before its session expires",
+    },
   },
   {
     name: "zookeeper/election-timeout-fixed",
