@@ -19,7 +19,9 @@ test.for(KELP_LONG ? [...SHORT, ...FULL] : SHORT)(
   async (bounds, { annotate }) => {
     const { states, runs, outcomes } = await explore(bounds);
     await annotate(`${states} states, ${runs} runs`);
-    const expected = ["down", "backfill", "in flight write is absent", "present write is absent"];
+    // A sole survivor cannot activate with a min_size of 2, so clients never see the loss.
+    const afterLoss = bounds.minSize === 1 ? "present write is absent" : "peered";
+    const expected = ["down", "backfill", "in flight write is absent", afterLoss];
     expect([...outcomes]).toEqual(expect.arrayContaining(expected));
   },
 );
