@@ -25,7 +25,7 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { isInState } from "../../cluster/map/pg-state.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
-import { type OperationContext, type WaitOptions, waitUntil } from "../core/context.ts";
+import { type OperationContext, type WaitOptions } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { previewDrain } from "./hosts.ts";
@@ -92,15 +92,13 @@ async function remove(context: OperationContext, name: string, options: RemovalO
   context.caller.signal?.throwIfAborted();
   await context.audit(`started removing host ${name}`);
   const hint = `Check kelp status, then run kelp host rm ${name} again.`;
-  const wait = { ...context.caller, timeoutMs, hint };
+  const wait = { timeoutMs, hint };
   if (osds.length > 0) await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
   // Replace the monitor first: recovery can take hours, and another failure would end the quorum.
   if (host !== undefined) await retireMonitor(context, name, host, wait);
   if (osds.length > 0) {
     context.caller.progress?.printLine(`waiting until no data depends on ${name}`);
-    await waitUntil(
-      context.clock,
-      () => whyRejected(context, { type: "osdSafeToDestroy", osds }),
+    await context.waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }),
       wait,
     );
   }
@@ -155,9 +153,7 @@ async function requireDataElsewhere(
     if (isComplete && status.unfound === 0) return undefined;
     return `some data is unavailable, and ${name} may have its only copy`;
   };
-  await waitUntil(context.clock, findRisk, {
-    ...context.caller,
-    timeoutMs,
+  await context.waitUntil(findRisk, { timeoutMs,
     hint: "Nothing was changed. See kelp health --detail.",
   });
 }
@@ -171,15 +167,14 @@ async function requireDrained(context: OperationContext, name: string, osds: rea
 
 /** Marks the host as leaving, and waits until the agents have replaced its monitor. */
 async function retireMonitor(
-  { session: { client } }: OperationContext,
+  context: OperationContext,
   name: string,
   host: HostRecord,
   wait: WaitOptions,
 ): Promise<void> {
+  const { client } = context.session;
   await updateHost(client, name, (current) => ({ ...current, isLeaving: true }));
-  await waitUntil(
-    client.clock,
-    async () => {
+  await context.waitUntil(async () => {
       await client.sync();
       const { servers } = readEnsembleConfig(await client.getConfig());
       const isOwn = (server: (typeof servers)[number]): boolean =>

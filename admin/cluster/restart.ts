@@ -20,7 +20,7 @@ import { listServerHosts, readRegistrations } from "../../cluster/coordination/r
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { type OperationContext, waitUntil } from "../core/context.ts";
+import { type OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 
@@ -177,7 +177,7 @@ class RollingRestart {
     const { timeoutMs = DEFAULT_TIMEOUT_MS } = this.#input;
     const wait = (whyNot: () => Promise<string | undefined>, outcome: string) => {
       const hint = `${name} ${outcome}. Check kelp status, then run this command again.`;
-      return waitUntil(this.#context.clock, whyNot, { ...this.#context.caller, timeoutMs, hint });
+      return this.#context.waitUntil(whyNot, { timeoutMs, hint });
     };
     await wait(() => this.#whyUnsafeToStop(step), "was not restarted");
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;

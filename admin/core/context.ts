@@ -186,7 +186,8 @@ export class OperationContext<
   /** A command keeps its request ID across retries, so it is applied at most once (invariant C2). */
   async execute(command: Command, { force }: { readonly force?: boolean | undefined } = {}) {
     const { role, author } = this.caller;
-    const requestId = `${role === "apiAdmin" ? "api" : "cli"}-${toHex(this.session.machine.randomBytes(12))}`;
+    const nonce = toHex(this.session.machine.randomBytes(12));
+    const requestId = `${role === "apiAdmin" ? "api" : "cli"}-${nonce}`;
     const message = { type: "command", requestId, author, command, force } as const;
     const deadlineMs = this.clock.nowMs() + MAX_DEFERRAL_MS;
     for (;;) {
@@ -229,6 +230,11 @@ export class OperationContext<
     // A daemon's credential cannot store an announcement.
     if (!this.session.keyring.hasClusterKey) return;
     await announce(this.session.client, topic, `${this.caller.author} ${text}`);
+  }
+
+  /** Polls like `waitUntil`, with the caller's progress display and signal. */
+  waitUntil(whyNot: () => Promise<string | undefined>, options: WaitOptions): Promise<void> {
+    return waitUntil(this.clock, whyNot, { ...this.caller, ...options });
   }
 
   async #explainRejection(

@@ -47,7 +47,7 @@ import {
   restartOptions,
   restartSelected,
 } from "../cluster/restart.ts";
-import { type OperationContext, openOsds, type Session, waitUntil } from "../core/context.ts";
+import { type OperationContext, openOsds, type Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { decodeBackup, loadBackup } from "../recovery/catalog-backup.ts";
 import { findSnapshotPool, SnapshotPool } from "../recovery/snapshot-pool.ts";
@@ -217,9 +217,7 @@ async function distributeKeys(
     "Give them this rotation's key file, or credentials issued with it. Restart them one at a " +
     "time, and then repeat this command.";
   if (outdated.size > 0)
-    return await waitUntil(context.clock, whyNot, {
-      ...caller,
-      timeoutMs: REGISTRATION_WAIT_MS,
+    return await context.waitUntil(whyNot, { timeoutMs: REGISTRATION_WAIT_MS,
       hint,
     });
   const problem = await whyNot();
@@ -241,8 +239,8 @@ async function waitForBackups(
 ) {
   const { client } = context.session;
   const hint = "Check kelp health --detail, and then repeat this command.";
-  const options = { ...context.caller, timeoutMs, hint };
-  await waitUntil(context.clock, () => findStaleBackup(context), options);
+  const options = { timeoutMs, hint };
+  await context.waitUntil(() => findStaleBackup(context), options);
   const settings = resolveSettings(controllerConfig, await listCentralConfig(client), "controller");
   const pool = settings.find(({ name }) => name === "snapshot-pool")?.value;
   if (!pool) return false;
@@ -252,9 +250,7 @@ async function waitForBackups(
     await openOsds(context),
     findSnapshotPool(await context.map(), pool),
   );
-  await waitUntil(
-    context.clock,
-    async () => {
+  await context.waitUntil(async () => {
       const isFresh = (await snapshots.list()).some(({ zxid }) => zxid >= mzxid);
       return isFresh ? undefined : "no new snapshot has been stored";
     },

@@ -35,7 +35,7 @@ import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { listAgents } from "../cluster/restart.ts";
-import { type OperationContext, type Session, waitUntil } from "../core/context.ts";
+import { type OperationContext, type Session } from "../core/context.ts";
 
 const QUERY_TIMEOUT_MS = 10_000;
 /** Long enough for an agent to restart. */
@@ -58,7 +58,7 @@ export async function queryHosts(
 
 /** Waits until the agent responds, and is at `stageId` if that is given. */
 async function queryHost(
-  { caller, clock }: OperationContext,
+  context: OperationContext,
   agent: AgentEndpoint,
   stageId?: string,
 ) {
@@ -72,7 +72,7 @@ async function queryHost(
     return (stageId ?? host.stageId) === host.stageId ? undefined : `${subject} has other keys`;
   };
   const hint = `Start it, or continue without it by adding --skip ${agent.uuid}.`;
-  await waitUntil(clock, whyNot, { ...caller, timeoutMs: AGENT_WAIT_MS, hint });
+  await context.waitUntil(whyNot, { timeoutMs: AGENT_WAIT_MS, hint });
   return host as HostKeys;
 }
 

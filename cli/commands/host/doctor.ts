@@ -117,13 +117,12 @@ async function surveyOffline(keyring: Keyring, local: LocalHost): Promise<Omit<S
     uuid: layout.member?.name ?? layout.cluster,
     address: addressOf(layout, "agent"),
   };
-  if (layout.member === undefined)
-    return { hosts: await surveyHosts({ keyring, machine: DEFAULT_MACHINE }, [own]) };
+  const access = { keyring, machine: DEFAULT_MACHINE };
+  if (layout.member === undefined) return { hosts: await surveyHosts(access, [own]) };
   const { value, error } = await attempt(readPeerCache(directory));
   keyring.revocations = () => value?.revocations;
   const hostListError = error && `cannot read the saved host list: ${error}`;
-  return {
-    hosts: await surveyHosts({ keyring, machine: DEFAULT_MACHINE }, value?.agents ?? [own]),
+  return { hosts: await surveyHosts(access, value?.agents ?? [own]),
     hostListError,
   };
 }

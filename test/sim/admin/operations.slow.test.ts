@@ -1,7 +1,7 @@
 /** Runs the production operations against a simulated cluster, in virtual time. */
 import { expect, test } from "vitest";
 import { removeOsd } from "../../../admin/cluster/osds.ts";
-import { type OperationContext, openOsds, waitUntil } from "../../../admin/core/context.ts";
+import { type OperationContext, openOsds } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { createSnapshot, createVolume, openVolumes } from "../../../admin/volumes/volumes.ts";
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
@@ -55,9 +55,10 @@ test("a seed reproduces operations on volumes and OSDs exactly", async () => {
 });
 
 test("a wait times out by the session's clock", () =>
-  simulate(async ({ clock }) => {
+  simulate(async (context) => {
+ const { clock } = context;
     const startMs = clock.nowMs();
-    const wait = waitUntil(clock, async () => "not yet", { timeoutMs: 5_000, hint: "" });
+    const wait = context.waitUntil(async () => "not yet", { timeoutMs: 5_000, hint: "" });
     await expect(wait).rejects.toMatchObject({ code: "TIMEOUT" });
     expect(clock.nowMs() - startMs).toBeGreaterThanOrEqual(5_000);
   }));
