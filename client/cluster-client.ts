@@ -34,7 +34,7 @@ import { PgRequester } from "./pg-requester.ts";
 import { OsdRoutes } from "./routing.ts";
 
 /** Resending stops after this time, well before OSDs forget a request ID (invariant O4). */
-const OPERATION_TIMEOUT_MS = 120_000;
+export const OPERATION_TIMEOUT_MS = 120_000;
 /** Added to the transport's timeout, so that the objecter times out first, with more detail. */
 const TRANSPORT_GRACE_MS = 1_000;
 /** Sequence numbers reserved per millisecond: more than one process can use. */

@@ -17,6 +17,7 @@
  * does the same with an erasure-coded pool.
  */
 
+import { OPERATION_TIMEOUT_MS } from "../../../client/cluster-client.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
@@ -146,6 +147,11 @@ class Cluster implements Workload {
 
   isConverged(): boolean {
     return this.#isAudited;
+  }
+
+  /** A reverted write ends only when its client times out (invariant O8). */
+  extraConvergeMs(): number {
+    return this.#history.hasRevertedCalls ? OPERATION_TIMEOUT_MS : 0;
   }
 
   check(): void {

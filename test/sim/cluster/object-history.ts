@@ -46,6 +46,8 @@ const UNCONDITIONAL_STEPS = new Set([
 const UNEXPECTED_ERRORS = new Set(["INVALID", "NO_CLASS", "CLASS_REFUSED", "BLOCKED"]);
 
 export class ObjectHistory {
+  /** Whether an object was reverted while a call on it was in flight. */
+  hasRevertedCalls = false;
   readonly #history = new History<ModelOperation, ModelOutcome>();
   readonly #reportViolation: (reason: string) => void;
   readonly errorCounts = new Map<string, number>();
@@ -112,7 +114,9 @@ export class ObjectHistory {
    */
   revert(object: string): void {
     for (const [call, other] of this.#pendingCalls) {
-      if (other === object) this.#markUnknown(call);
+      if (other !== object) continue;
+      this.#markUnknown(call);
+      this.hasRevertedCalls = true;
     }
     this.#markUnknown(this.invoke("client.operator", object, REVERT));
   }

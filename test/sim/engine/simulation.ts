@@ -54,6 +54,8 @@ export interface Workload {
    * running.
    */
   isConverged(): boolean;
+  /** Called once if convergence is overdue. Returns the extra time that this run is known to need. */
+  extraConvergeMs?(): number;
   /** Checks the final state and calls `simulation.reportViolation` for each failure. */
   check?(): void;
 }
@@ -254,9 +256,12 @@ export class Simulation {
     const isConverged = (): boolean =>
       workload.isConverged() && this.#processes.every(({ isRunning }) => isRunning);
     const { convergeMs = CONVERGE_MS } = this.#scenario;
-    const stopReason = await this.#runUntil(isConverged, faultPhaseMs + convergeMs);
+    const deadlineMs = faultPhaseMs + convergeMs;
+    let stopReason = await this.#runUntil(isConverged, deadlineMs);
+    const extraMs = stopReason === "done" ? 0 : (workload.extraConvergeMs?.() ?? 0);
+    if (extraMs > 0) stopReason = await this.#runUntil(isConverged, deadlineMs + extraMs);
     if (stopReason === "done") workload.check?.();
-    else this.#fail("liveness", `not converged within ${convergeMs} ms of healing`);
+    else this.#fail("liveness", `not converged within ${convergeMs + extraMs} ms of healing`);
   }
 
   async #runUntil(isDone: () => boolean, limitMs: number): Promise<"done" | "limit" | "idle"> {
