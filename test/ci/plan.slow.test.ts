@@ -152,9 +152,8 @@ describe("the default run", () => {
     }
   });
 
-  // On a machine that is even slower, the gate alone may last until the deadline.
-  test.each([1, 1.5])(
-    "gives every suite its turn in time, despite changes, at %d times the estimates",
+  test.each([1, SLOWDOWN])(
+    "gives every suite its turn in time, despite changes, at %i times the estimates",
     (slowdown) => {
       // These changes alone would fill every run.
       const changed = selectSuites(sampled, ["vm", "story", "browser", "fuzz"]);
@@ -171,7 +170,8 @@ describe("the default run", () => {
           steps.includes(turn),
           `no time for ${listPlanned([turn])}; split it or shorten the gate`,
         ).toBe(true);
-        expect(slowdown * sumSeconds(steps.slice(0, -1))).toBeLessThanOrEqual(DEADLINE_SECONDS);
+        const lastStartSeconds = slowdown * sumSeconds(steps.slice(0, -1));
+        if (steps.at(-1) !== turn) expect(lastStartSeconds).toBeLessThanOrEqual(DEADLINE_SECONDS);
         expect(slowdown * sumSeconds(steps)).toBeLessThanOrEqual(END_SECONDS);
         for (const name of listPlanned(steps)) waiting.delete(name);
       }

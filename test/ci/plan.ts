@@ -9,12 +9,12 @@ import { hash } from "node:crypto";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Stage, Suite } from "./suites.ts";
 
-/** No batch of changed or rotating suites starts after this. */
+/** Only the gate and the first batch of the rotation may start after this. */
 export const DEADLINE_SECONDS = 30 * 60;
 /** A run ends by this time if the estimates hold. */
 export const TARGET_SECONDS = 40 * 60;
 /** A run ends by this time, even if its last batch takes SLOWDOWN times its estimate. */
-export const END_SECONDS = 60 * 60;
+export const END_SECONDS = 70 * 60;
 export const SLOWDOWN = 2;
 /** The changed suites' share of the time between the gate and the deadline. */
 const MAX_CHANGED_SECONDS = 12 * 60;
@@ -143,12 +143,12 @@ export function planDefaultRun(
     .filter((batch) => batch.suites.length > 0);
   return [
     ...planWith(formBatches(chosen)),
-    // On a slow machine, the first batch of the rotation matters more than the target.
+    // On a slow machine, the first batch of the rotation matters more than the deadline.
     ...rotation.map((batch, index) =>
       toStep(
         batch,
         "rotation",
-        index === 0 ? findLatestStart(batch) : findLatestStartOnTarget(batch),
+        index === 0 ? END_SECONDS - SLOWDOWN * batch.seconds : findLatestStartOnTarget(batch),
       ),
     ),
   ];
