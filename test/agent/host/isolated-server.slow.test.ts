@@ -50,6 +50,8 @@ test("a runner cannot exhaust the supervisor's memory or block its shutdown", as
   runner.write(`${"x".repeat(20 * MAX_LINE_LENGTH)}\nready\0\nready now\n`);
   await expect.poll(() => events.onReady.mock.calls, { timeout: 20_000 }).toEqual([["now"]]);
   expect(events.onLog.mock.calls[0]?.[0]).toHaveLength(MAX_LINE_LENGTH);
+  vi.useFakeTimers({ toFake: ["setTimeout"] });
   daemon.kill("SIGKILL");
+  vi.runOnlyPendingTimers().useRealTimers();
   await new Promise((resolve) => events.onExit.mockImplementation(resolve));
 });
