@@ -314,11 +314,11 @@ test("a flush that fails silently loses nothing", async () => {
   await fixture.expectExactly([1, 2]);
 });
 
-test(
-  "legacy: a kill at any step of creating, sealing and cleaning loses and leaks nothing",
+test.each(FORMATS)(
+  "$format: a kill at any step of creating, sealing and cleaning loses and leaks nothing",
   SLOW,
-  async () => {
-    const fixture = await Fixture.createLegacy([1, 2, 3]);
+  async ({ create }) => {
+    const fixture = await create([1, 2, 3]);
     await fixture.store.write([4, 5].map(blobOf));
     await fixture.store.delete([2, 4]);
     const images = await fixture.recordKills(async () => {
@@ -327,9 +327,13 @@ test(
     });
     for (const image of images) {
       await image.restart();
+      if (create === Fixture.create)
+        expect(await image.listWithLevel()).toEqual(expect.arrayContaining([1, 3, 5]));
       await image.cleanAll();
       // The legacy writer's batch records the last state a second time.
-      const expected = images.slice(-2).includes(image) ? [1, 3, 5, 6] : [1, 3, 5];
+      const expected = images.slice(create === Fixture.create ? -1 : -2).includes(image)
+        ? [1, 3, 5, 6]
+        : [1, 3, 5];
       await image.expectExactly(expected);
       expect([image.store.units.liveBytes, image.repairs]).toEqual([
         expected.length * BLOB_BYTES,
