@@ -168,7 +168,7 @@ const DAEMON_DEFINITIONS = [
 const REAL_IO =
   /Date\.now|new Date\(\)|performance\.now|set(?:Timeout|Interval)|AbortSignal\.timeout|node:(?:timers|https?|dns|tls)|realClock|tcpNetwork|DEFAULT_MACHINE/;
 
-/** The files of admin/ that may use them. */
+/** The files of admin/ that may use the real clock and network. */
 const REAL_IO_USERS = [
   // Servers and offline tools, which create the sessions.
   /^admin\/(?:api\/|daemon\/|incidents\/disk-checks|recovery\/recover\.ts|doctor\/bundle)/,

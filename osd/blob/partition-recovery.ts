@@ -179,7 +179,8 @@ export class PartitionRecovery {
 
   /** Marks partitions without live blobs as obsolete. */
   async retire(names: readonly string[]): Promise<void> {
-    // A discarded copy must not reappear beside an obsolete record, which would commit it.
+    // Startup treats a staging directory as committed if any record is obsolete, so the removal of
+    // a discarded one must be durable first (invariant R13).
     await syncDirectory(this.#options.directory, this.#vfs);
     await this.#index.retire(names);
   }

@@ -405,7 +405,7 @@ export class PartitionedBlobStore implements BlobStore {
       await this.#withIndexLock(async () => {
         const deleted = await this.#findDeleted(blobs);
         const partition = await this.#index.replace(sources, name, contents, deleted);
-        // Until the removal of a source has synced this rename, a start repeats it.
+        // Removing a source syncs this rename. After an earlier power loss, startup repeats it.
         await vfs.rename(staging, this.#pathOf(name));
         this.#forget(sources);
         this.#setSealed(partition);

@@ -1,4 +1,4 @@
-/** What the on-disk store needs from its host. The simulator supplies its own, at a smaller scale. */
+/** The files, databases, clock and sizes of the on-disk store. The simulator supplies its own. */
 import { readFile, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import type { Clock } from "../../cluster/base/clock.ts";

@@ -19,5 +19,5 @@ promises.open = (path, flags, mode) => {
   const isUnsynced = ending && `${path}`.endsWith(ending) && typeof flags === "number";
   return open(path, isUnsynced ? flags & ~constants.O_DSYNC : flags, mode);
 };
-// A daemon's bundle loads later, and so takes the replaced function by itself.
+// `nodeVfs` has already copied the original. A daemon's bundle loads later, and copies the wrapper.
 nodeVfs.open = promises.open;

@@ -38,7 +38,7 @@ export interface ClientOptions {
   readonly poolName: string;
   readonly isErasureCoded?: boolean;
   readonly objects: readonly string[];
-  /** Otherwise almost all data is small enough to be stored inline. */
+  /** Adds writes that need extents. Almost all other writes are small enough to be inline. */
   readonly writesExtents?: boolean;
   readonly workerCount: number;
   readonly thinkMsMean: number;

@@ -3,7 +3,7 @@
 export const SECTOR_BYTES = 512;
 
 /** Decides whether one unsynced change reaches the disk. */
-export type Survives = () => boolean;
+type Survives = () => boolean;
 export type Inode = FileInode | DirectoryInode;
 
 export class FileInode {

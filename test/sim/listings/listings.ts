@@ -88,7 +88,7 @@ class ListedPool implements Workload {
     this.#isDone = true;
   }
 
-  /** Each resolves when the listings should begin. */
+  /** Each injector resolves when the listings should begin. */
   readonly #injectors: Record<(typeof FAULTS)[number], (primary: OsdId) => Promise<void>> = {
     outage: async (primary) => {
       this.#cluster.stop(primary);

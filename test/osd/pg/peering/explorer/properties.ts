@@ -33,7 +33,7 @@ export function checkAgreement({ copies, writes }: State, acting: readonly OsdId
 
 /**
  * An active PG never contradicts what clients have seen, unless the operator has accepted a loss.
- * Even then, it keeps every write of which a holder has a whole copy. Returns what clients see now.
+ * Even then, a write survives if one of its holders has a whole copy. Returns the updated writes.
  */
 export function checkDurability(state: State, acting: readonly OsdId[]): ClientWrite[] {
   const { copies, writes, isLossAccepted } = state;

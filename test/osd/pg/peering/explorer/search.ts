@@ -3,10 +3,11 @@
  * exploration of peering" in docs/internals/simulation.md.
  */
 import { setImmediate } from "node:timers/promises";
+import { messageOf } from "../../../../../cluster/base/error.ts";
 import { type Outcome, Run } from "./run.ts";
 import { type Bounds, createInitialState, fingerprint, formatCopy, type State } from "./state.ts";
 
-export interface Exploration {
+interface Exploration {
   /** Distinct states from which an interval was started. */
   readonly states: number;
   readonly runs: number;
@@ -62,8 +63,7 @@ export async function explore(bounds: Bounds): Promise<Exploration> {
         runs += 1;
         await run.execute().catch((cause: unknown) => {
           const before = [...trace, ...formatDisks(state)];
-          const violation = cause instanceof Error ? cause.message : cause;
-          const lines = [violation, ...before, ...run.events, ...formatDisks(run.state)];
+          const lines = [messageOf(cause), ...before, ...run.events, ...formatDisks(run.state)];
           throw new Error(lines.join("\n"), { cause });
         });
       } while (choices.advance());
