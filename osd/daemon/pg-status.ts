@@ -12,6 +12,7 @@ import type { PgPeer } from "../pg/backend/pg-peer.ts";
 import type { ScrubbedObject } from "../pg/message/peer-messages.ts";
 import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
+import { hasUnknownMembers } from "../pg/state/past-intervals.ts";
 import { countScrubErrors, isUnverified } from "../pg/state/pg-damage.ts";
 import { positionsOfPg } from "../store/position.ts";
 
@@ -64,6 +65,8 @@ function mayHaveUnfound({ local, primary }: PrimaryPg): boolean {
 function listHolders(pg: PrimaryPg): PgStat["holders"] {
   const { local, primary } = pg;
   if (!primary.blocker && primary.unfound.length === 0 && !mayHaveUnfound(pg)) return undefined;
+  // The controller would consider every unlisted OSD safe to replace (invariant C14).
+  if (primary.blocker && hasUnknownMembers(local.info)) return undefined;
   const { up, acting } = primary.interval.mapping;
   const past = local.info.pastIntervals.flatMap((interval) => interval.acting);
   const osds = new Set([...past, ...membersOf(up), ...membersOf(acting)]);

@@ -28,6 +28,7 @@ import type { AuthoritativeLog } from "../state/merge-log.ts";
 import {
   buildPriorSet,
   findLostOsds,
+  hasUnknownMembers,
   type LostOsds,
   type PriorSetInput,
 } from "../state/past-intervals.ts";
@@ -133,10 +134,13 @@ export async function runPeering(
   }
 }
 
-/** A copy that was created from one with a lost PG info has no past intervals (invariant O12). */
+/** If the former members are unknown, the PG's recorded loss shows that an operator gave one up. */
 function findLostMembers(context: PeeringState): LostOsds {
-  const input = priorSetInput(context);
-  return findLostOsds(input, { areMembersUnknown: input.intervals.length === 0 });
+  const { host, local } = context;
+  const areMembersUnknown = hasUnknownMembers(local.info);
+  const { hasLostOsd, down } = findLostOsds(priorSetInput(context), { areMembersUnknown });
+  const isLossRecorded = pgEntry(host.map.lostPgs, local.pg) !== undefined;
+  return { hasLostOsd: hasLostOsd || (areMembersUnknown && isLossRecorded), down };
 }
 
 /**

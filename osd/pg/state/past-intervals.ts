@@ -9,7 +9,7 @@ import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 import type { LostLog } from "./pg-damage.ts";
-import { MAX_PAST_INTERVALS, type PastInterval, type PgHistory } from "./pg-info.ts";
+import { MAX_PAST_INTERVALS, type PastInterval, type PgHistory, type PgInfo } from "./pg-info.ts";
 
 /** Beyond this many intervals, those older than `lastIntervalStarted` are dropped. */
 export const PRUNE_THRESHOLD = 256;
@@ -136,6 +136,15 @@ export function buildPriorSet(input: PriorSetInput): PriorSet {
   return { probe, blockedBy };
 }
 
+/**
+ * Whether the past intervals of a peering PG do not reach back to its last activation. This is the
+ * case for a copy that has lost its PG info, or was created from such a copy (invariant O12).
+ */
+export function hasUnknownMembers(info: PgInfo): boolean {
+  const lastStarted = Math.max(info.lastIntervalStarted, info.history.lastIntervalStarted);
+  return info.pastIntervals.every(({ first }) => first > lastStarted);
+}
+
 export interface LostOsds {
   /** Whether an operator has marked any member of the past intervals lost. */
   readonly hasLostOsd: boolean;
@@ -151,13 +160,12 @@ export function findLostOsds(input: PriorSetInput, { areMembersUnknown = false }
     .map(([osd, { epoch }]) => ({ first: epoch, last: epoch, acting: [osd], primary: osd }));
   const intervals = [...input.intervals, ...forgotten];
   const down = new Set<OsdId>();
-  let hasLostOsd = false;
   // Any OSD may have been a member of a forgotten interval.
   const possibleMembers = areMembersUnknown || forgotten.length > 0 ? input.map.osds : [];
   for (const [osd, { up, downAt, lostAt }] of possibleMembers) {
     if (!up && lostAt < downAt) down.add(osd);
-    else if (!up && lostAt > 0) hasLostOsd ||= areMembersUnknown;
   }
+  let hasLostOsd = false;
   for (const interval of intervals) {
     for (const osd of interval.acting) {
       const state = classifyMember(input, osd, interval);

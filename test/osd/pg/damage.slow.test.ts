@@ -4,7 +4,9 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { trustRecords } from "../../../cluster/kv/guarded-store.ts";
+import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
+import { withoutOsd } from "../../../controller/commands/osd-lifecycle.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
 import { callerKey, kindRange } from "../../../osd/store/meta-keys.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
@@ -15,6 +17,7 @@ import {
   type PgClusterOptions,
   pgStatus,
   type ThreeOsds,
+  withOsd,
 } from "./pg-cluster.ts";
 import { changeOf } from "./stored-objects.ts";
 
@@ -307,21 +310,60 @@ describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log
   },
 );
 
-test("O12: a copy that inherits a lost history continues once all down OSDs are lost", async () => {
-  const { cluster, osds } = await start({ size: 2, minSize: 1 });
-  const [damaged, other] = osds;
-  const spare = [...cluster.osds.keys()].find((osd) => !osds.includes(osd)) as OsdId;
-  await damageLog(cluster, damaged);
-  cluster.stop(other);
-  await restart(cluster, [damaged]);
-  cluster.remap([spare, damaged]);
-  await cluster.until("a copy on the spare OSD", () => cluster.pgOn(spare) !== undefined);
-  cluster.stop(damaged);
-  cluster.markLost(damaged);
-  await cluster.advance(5_000);
-  expect(cluster.primary?.phase).toBe("peering");
-  cluster.markLost(other);
-  await cluster.until("an active PG", () => cluster.primary?.phase === "active");
+describe("O12: a copy that inherits a lost history", () => {
+  /** Leaves an empty copy on the primary. Both former members are down, and `intact` has the data. */
+  async function startWithEmptyCopy({ hasLaterInterval = false } = {}) {
+    const { cluster, osds } = await start({ size: 2, minSize: 1 });
+    const [damaged, intact] = osds;
+    const spare = [...cluster.osds.keys()].find((osd) => !osds.includes(osd)) as OsdId;
+    await damageLog(cluster, damaged);
+    cluster.stop(intact);
+    await restart(cluster, [damaged]);
+    cluster.remap([spare, damaged]);
+    await cluster.until("a copy on the spare OSD", () => cluster.pgOn(spare) !== undefined);
+    // Any other PG of the primary can advance its up_thru.
+    if (hasLaterInterval) cluster.publish((map) => withOsd(map, spare, { upThru: map.epoch }));
+    cluster.stop(damaged);
+    await cluster.advance(100);
+    return { cluster, damaged, intact };
+  }
+
+  const recordLoss = (cluster: PgCluster) =>
+    cluster.publish((map) => withLostPgs(map, [cluster.pg]));
+  const untilActive = (cluster: PgCluster) =>
+    cluster.until("an active PG", () => cluster.primary?.phase === "active");
+
+  test.each([false, true])(
+    "continues once all down OSDs are lost (with a later interval: %s)",
+    async (hasLaterInterval) => {
+      const { cluster, damaged, intact } = await startWithEmptyCopy({ hasLaterInterval });
+      recordLoss(cluster);
+      cluster.markLost(damaged);
+      await cluster.advance(5_000);
+      expect(cluster.primary?.phase).toBe("peering");
+      cluster.markLost(intact);
+      await untilActive(cluster);
+    },
+  );
+
+  test("continues once all down OSDs are purged", async () => {
+    const { cluster, damaged, intact } = await startWithEmptyCopy();
+    recordLoss(cluster);
+    cluster.publish((map) => withoutOsd(withoutOsd(map, damaged), intact));
+    await untilActive(cluster);
+  });
+
+  test("waits until its own loss is recorded", async () => {
+    const { cluster, damaged, intact } = await startWithEmptyCopy();
+    for (const osd of [damaged, intact]) cluster.markLost(osd);
+    await cluster.advance(5_000);
+    expect(pgStatus(cluster).states).toBe("peering+incomplete");
+  });
+
+  test("reports that any OSD may hold its data", async () => {
+    const { cluster } = await startWithEmptyCopy();
+    expect(pgStatus(cluster)).toMatchObject({ states: "peering+incomplete", holders: undefined });
+  });
 });
 
 test("O12: a scrub finds the objects that a partial copy lacks if the lost OSD returns", async () => {

@@ -635,7 +635,7 @@ export function publishEpoch(
   return { map, record: { ...metadata, epoch: map.epoch, digest: map.digest, entries } };
 }
 
-function withOsd(map: OsdMap, id: OsdId, overrides: Partial<OsdInfo>): OsdMap {
+export function withOsd(map: OsdMap, id: OsdId, overrides: Partial<OsdInfo>): OsdMap {
   const info = map.osds.get(id);
   return info === undefined
     ? map

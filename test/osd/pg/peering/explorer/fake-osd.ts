@@ -26,7 +26,7 @@ import type { ObjectKey, Transaction } from "../../../../../osd/store/object-sto
 import { entry } from "../../entries.ts";
 import type { Copy } from "./state.ts";
 
-const PG = { pool: poolId(1), seed: 0 };
+export const PG = { pool: poolId(1), seed: 0 };
 const SETTINGS = loadConfig(osdConfig, {}).values;
 const CLOCK = { nowMs: () => 0, wallMs: () => 1, after: () => ({ cancel() {} }) };
 /** Keeps the primary from recounting and scrubbing the PG. */

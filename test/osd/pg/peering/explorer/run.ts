@@ -5,6 +5,7 @@
  * failure ends the interval, so it needs no run of its own: each step reports every combination of
  * the OSDs' commits so far as a state from which the next interval can start.
  */
+
 import { assertDefined } from "../../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../../../cluster/base/bytes.ts";
 import { epoch, type OsdId } from "../../../../../cluster/base/ids.ts";
@@ -12,12 +13,20 @@ import { EMPTY_MAP } from "../../../../../cluster/map/incremental.ts";
 import { NEW_OSD } from "../../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../../cluster/map/osd-map.ts";
 import { isSameList, type PgMapping } from "../../../../../cluster/map/pg-interval.ts";
+import { updatePgTable } from "../../../../../cluster/map/pg-table.ts";
 import type { OsdMessage } from "../../../../../osd/pg/message/peer-messages.ts";
 import { respondWithoutPg } from "../../../../../osd/pg/peer-queries.ts";
 import type { Primary } from "../../../../../osd/pg/primary.ts";
 import { addPastInterval, toPastInterval } from "../../../../../osd/pg/state/past-intervals.ts";
 import { MAPPING } from "../../entries.ts";
-import { corrupt, createFromPeer, type Environment, FakeOsd, type Response } from "./fake-osd.ts";
+import {
+  corrupt,
+  createFromPeer,
+  type Environment,
+  FakeOsd,
+  PG,
+  type Response,
+} from "./fake-osd.ts";
 import {
   checkAgreement,
   checkBlocked,
@@ -39,6 +48,7 @@ import {
 const MAX_MAP_READS = 1_000;
 /** The flags leave the copying of objects to `Run.#recover`. */
 const BASE_MAP: OsdMap = { ...EMPTY_MAP, flags: new Set(["norecover", "nobackfill"]) };
+const RECORDED_LOSS = updatePgTable(EMPTY_MAP.lostPgs, [[PG, { pgNum: 1, epoch: epoch(1) }]]);
 
 export type Outcome =
   | "active"
@@ -269,7 +279,8 @@ export class Run implements Environment {
       const upThru = this.#upThru === "granted" && osd === this.#acting[0] ? state.epoch : epoch(0);
       return [osd, { ...NEW_OSD, up: this.#running.has(osd), lostAt, downAt, upThru }] as const;
     });
-    this.#map = { ...BASE_MAP, epoch: state.epoch, osds: new Map(osds) };
+    const lostPgs = state.lost.length > 0 ? RECORDED_LOSS : EMPTY_MAP.lostPgs;
+    this.#map = { ...BASE_MAP, epoch: state.epoch, osds: new Map(osds), lostPgs };
   }
 
   #grantPgTemp(): boolean {
