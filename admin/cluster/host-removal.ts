@@ -25,7 +25,7 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { isInState } from "../../cluster/map/pg-state.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
-import { type OperationContext, type WaitOptions } from "../core/context.ts";
+import type { OperationContext, WaitOptions } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { previewDrain } from "./hosts.ts";
@@ -98,9 +98,7 @@ async function remove(context: OperationContext, name: string, options: RemovalO
   if (host !== undefined) await retireMonitor(context, name, host, wait);
   if (osds.length > 0) {
     context.caller.progress?.printLine(`waiting until no data depends on ${name}`);
-    await context.waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }),
-      wait,
-    );
+    await context.waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }), wait);
   }
   const remaining = await listOsds();
   const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
@@ -153,7 +151,8 @@ async function requireDataElsewhere(
     if (isComplete && status.unfound === 0) return undefined;
     return `some data is unavailable, and ${name} may have its only copy`;
   };
-  await context.waitUntil(findRisk, { timeoutMs,
+  await context.waitUntil(findRisk, {
+    timeoutMs,
     hint: "Nothing was changed. See kelp health --detail.",
   });
 }
@@ -175,14 +174,12 @@ async function retireMonitor(
   const { client } = context.session;
   await updateHost(client, name, (current) => ({ ...current, isLeaving: true }));
   await context.waitUntil(async () => {
-      await client.sync();
-      const { servers } = readEnsembleConfig(await client.getConfig());
-      const isOwn = (server: (typeof servers)[number]): boolean =>
-        server.id === host.id && server.address?.includes(host.address) === true;
-      return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
-    },
-    wait,
-  );
+    await client.sync();
+    const { servers } = readEnsembleConfig(await client.getConfig());
+    const isOwn = (server: (typeof servers)[number]): boolean =>
+      server.id === host.id && server.address?.includes(host.address) === true;
+    return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
+  }, wait);
 }
 
 /**

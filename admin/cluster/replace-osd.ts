@@ -38,7 +38,7 @@ import { itemNameOf, parentsOf } from "../../controller/edit/crush-ancestry.ts";
 import { crushWeightForSize } from "../../controller/edit/crush-location.ts";
 import { findOsdByUuid } from "../../controller/membership/boot.ts";
 import { deviceWeights } from "../../controller/stats/osd-df.ts";
-import { type OperationContext } from "../core/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
@@ -300,9 +300,7 @@ async function handOver(target: Target, successor: OsdId): Promise<ReplacementVi
     return bytes > 0 ? undefined : `osd.${successor}, the successor of osd.${osd}, is not up`;
   };
   const hint = `Start it, or remove it with kelp osd rm ${successor}, and repeat this command.`;
-  await context.waitUntil(readSize, { timeoutMs: REPORT_TIMEOUT_MS,
-    hint,
-  });
+  await context.waitUntil(readSize, { timeoutMs: REPORT_TIMEOUT_MS, hint });
   await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
   const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;
   return { osd, step: "copying", successor, text };

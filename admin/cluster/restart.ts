@@ -20,7 +20,7 @@ import { listServerHosts, readRegistrations } from "../../cluster/coordination/r
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { type OperationContext } from "../core/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 

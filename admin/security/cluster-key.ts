@@ -217,9 +217,7 @@ async function distributeKeys(
     "Give them this rotation's key file, or credentials issued with it. Restart them one at a " +
     "time, and then repeat this command.";
   if (outdated.size > 0)
-    return await context.waitUntil(whyNot, { timeoutMs: REGISTRATION_WAIT_MS,
-      hint,
-    });
+    return await context.waitUntil(whyNot, { timeoutMs: REGISTRATION_WAIT_MS, hint });
   const problem = await whyNot();
   if (problem !== undefined) throw errorWithHint("REJECTED", problem, hint);
 }
@@ -251,11 +249,9 @@ async function waitForBackups(
     findSnapshotPool(await context.map(), pool),
   );
   await context.waitUntil(async () => {
-      const isFresh = (await snapshots.list()).some(({ zxid }) => zxid >= mzxid);
-      return isFresh ? undefined : "no new snapshot has been stored";
-    },
-    options,
-  );
+    const isFresh = (await snapshots.list()).some(({ zxid }) => zxid >= mzxid);
+    return isFresh ? undefined : "no new snapshot has been stored";
+  }, options);
   return true;
 }
 

@@ -35,7 +35,7 @@ import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { listAgents } from "../cluster/restart.ts";
-import { type OperationContext, type Session } from "../core/context.ts";
+import type { OperationContext, Session } from "../core/context.ts";
 
 const QUERY_TIMEOUT_MS = 10_000;
 /** Long enough for an agent to restart. */
@@ -57,11 +57,7 @@ export async function queryHosts(
 }
 
 /** Waits until the agent responds, and is at `stageId` if that is given. */
-async function queryHost(
-  context: OperationContext,
-  agent: AgentEndpoint,
-  stageId?: string,
-) {
+async function queryHost(context: OperationContext, agent: AgentEndpoint, stageId?: string) {
   let host: HostKeys | undefined;
   const whyNot = async () => {
     const response = await requestAgent(agent, { type: "queryKeys" }, QUERY_TIMEOUT_MS);

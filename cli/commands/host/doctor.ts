@@ -122,9 +122,7 @@ async function surveyOffline(keyring: Keyring, local: LocalHost): Promise<Omit<S
   const { value, error } = await attempt(readPeerCache(directory));
   keyring.revocations = () => value?.revocations;
   const hostListError = error && `cannot read the saved host list: ${error}`;
-  return { hosts: await surveyHosts(access, value?.agents ?? [own]),
-    hostListError,
-  };
+  return { hosts: await surveyHosts(access, value?.agents ?? [own]), hostListError };
 }
 
 function* formatDiagnosis({ checks }: Diagnosis, paint: Paint): Generator<string> {

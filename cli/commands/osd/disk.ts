@@ -5,7 +5,7 @@ import { listDisks } from "../../../admin/cluster/disks.ts";
 import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
 import { addOsd, removeOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
 import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
-import { type OperationContext } from "../../../admin/core/context.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import type { Shape } from "../../../admin/view/json-schema.ts";
 import type { DiskView } from "../../../admin/view/schemas.ts";
@@ -177,9 +177,7 @@ async function waitForRemoval(context: OperationContext, osd: OsdId): Promise<st
     if (await whyNotRemoved()) throw error;
   });
   const hint = "The controller keeps trying. Check that the host's agent is running.";
-  await context.waitUntil(whyNotRemoved, { timeoutMs: REMOVAL_TIMEOUT_MS,
-    hint,
-  });
+  await context.waitUntil(whyNotRemoved, { timeoutMs: REMOVAL_TIMEOUT_MS, hint });
   const name = old?.path ? describeDisk(old) : "the old disk";
   return `You can remove ${name}. It has not been erased.`;
 }

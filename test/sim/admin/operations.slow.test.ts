@@ -56,7 +56,7 @@ test("a seed reproduces operations on volumes and OSDs exactly", async () => {
 
 test("a wait times out by the session's clock", () =>
   simulate(async (context) => {
- const { clock } = context;
+    const { clock } = context;
     const startMs = clock.nowMs();
     const wait = context.waitUntil(async () => "not yet", { timeoutMs: 5_000, hint: "" });
     await expect(wait).rejects.toMatchObject({ code: "TIMEOUT" });
