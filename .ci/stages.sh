@@ -24,7 +24,7 @@ stage_generated() {
   local status=0
   npm run kernels -- --check || status=1
   # Other stages count these tests, so they write no report here.
-  npx vitest run --reporter=default test/docs.test.ts || status=1
+  npx vitest run --reporter=default test/docs.slow.test.ts || status=1
   npx vitest run --reporter=default test/admin/api/server.cluster -t admin-api.yaml || status=1
   return "$status"
 }

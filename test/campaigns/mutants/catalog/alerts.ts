@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const controller = "test/admin/alerts/controller-alerts.test.ts";
+const controller = "test/admin/alerts/controller-alerts.slow.test.ts";
 const commands = "test/admin/alerts/commands.slow.test.ts";
 
 export const ALERT_MUTANTS: readonly Mutant[] = [
