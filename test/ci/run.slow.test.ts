@@ -61,12 +61,17 @@ describe.runIf(process.platform === "linux")(".ci/run", () => {
     });
   });
 
-  test("runs only the gate after the deadline, and lists the rest for another run", () => {
+  test("runs only the gate and one batch after the deadline", () => {
+    const { status, steps } = runCi([], "", 31);
+    expect([status, steps.slice(0, -1)]).toEqual([0, runCi(["gate"]).steps]);
+  });
+
+  test("runs only the gate if no batch can finish, and lists the rest for another run", () => {
     const gate = runCi(["gate"]).steps;
-    const { stdout, status, steps } = runCi([], "", 31);
+    const { stdout, status, steps } = runCi([], "", 70);
     expect([status, steps]).toEqual([0, gate]);
     expect(stdout).toMatch(/^cluster +1 of 1$/m);
-    const rest = runCi(read(".ci/out/left-out").trim().split("\n"), "", 31).steps;
+    const rest = runCi(read(".ci/out/left-out").trim().split("\n"), "", 70).steps;
     expect([...new Set(rest)].join()).toBe(
       "build ok,cluster ok,long ok,workflows ok,fuzz ok,damage ok,chaos ok,power ok,mutants ok",
     );
