@@ -26,6 +26,8 @@ export interface FencingEnvironment {
   readonly client: ObjectClient;
   /** Returns the pool of the catalog, or undefined if the cluster has none yet. */
   findPool(): PoolId | undefined;
+  /** Whether the cluster has the feature "object-forks". */
+  canFork(): boolean;
   readonly reportDamage?: ReportDamage | undefined;
   openLockClient(): LockClient;
   /** Blocklists a client. Returns an epoch whose map has the entry. */

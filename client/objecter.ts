@@ -55,6 +55,7 @@ const READ_STEPS: ReadonlySet<string> = new Set([
   "getRange",
   "getOmapValues",
   "getAttributes",
+  "useFork",
 ]);
 
 export function isReadOnly(steps: Operate["steps"]): boolean {

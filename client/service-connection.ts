@@ -96,6 +96,7 @@ export class ServiceConnection {
       client: this.client,
       newId: io.newId,
       findPool: () => findPool(service, this.client.map),
+      canFork: () => this.client.map?.features.has("object-forks") === true,
       openLockClient: () => {
         const name = fenceableName(io.newId());
         return { name, client: this.#openClient(name, { fenceableName: name }) };

@@ -2,7 +2,6 @@
  * Finds the byte ranges of a volume and its snapshots that a client cannot read. It resolves each
  * page as a reader does, and then asks for the status of every data object that the page refers to.
  */
-import type { ObjectAddress } from "../../client/cluster-client.ts";
 import {
   type CheckContext,
   isUnavailable,
@@ -10,6 +9,7 @@ import {
   recordIfRevertible,
   type Subject,
 } from "../../client/damage.ts";
+import { type ForkAddress, formatFork, inFork } from "../../client/forks.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
@@ -122,7 +122,7 @@ export class RangeCheck {
         this.#addPage(number, problem);
       }
       for (const { address, ...range } of objects) {
-        const problem = suspects.get(address.object);
+        const problem = suspects.get(formatFork(address));
         if (problem !== undefined) this.#add({ problem, ...range });
       }
       return;
@@ -179,12 +179,12 @@ export class RangeCheck {
 
   /** Returns the problems by object name. With `suspects`, it examines only those objects. */
   async #checkObjects(
-    objects: readonly { readonly address: ObjectAddress }[],
+    objects: readonly { readonly address: ForkAddress }[],
     suspects: ReadonlyMap<string, Problem> | undefined,
   ): Promise<Map<string, Problem>> {
-    const addresses = new Map<string, ObjectAddress>();
+    const addresses = new Map<string, ForkAddress>();
     for (const { address } of objects)
-      if (suspects?.has(address.object) ?? true) addresses.set(address.object, address);
+      if (suspects?.has(formatFork(address)) ?? true) addresses.set(formatFork(address), address);
     const problems = new Map<string, Problem>();
     await forEachConcurrently(addresses, new Semaphore(CONCURRENCY), async ([name, address]) => {
       const problem = await this.#checkObject(address);
@@ -194,10 +194,13 @@ export class RangeCheck {
     return problems;
   }
 
-  async #checkObject(address: ObjectAddress): Promise<Problem | undefined> {
+  async #checkObject(address: ForkAddress): Promise<Problem | undefined> {
     if (this.#isSelected(address)) return { state: "dependent", message: "the data is in this PG" };
     try {
-      const result = await this.#context.client.operate(address, [{ type: "stat" }]);
+      const result = await this.#context.client.operate(
+        address,
+        inFork(address, [{ type: "stat" }]),
+      );
       await recordIfRevertible(this.#context, address, this.#subject);
       if (checkResult(result, "NOT_FOUND")) return undefined;
       return { state: "damaged", message: "the data is lost" };
@@ -206,7 +209,7 @@ export class RangeCheck {
     }
   }
 
-  #isSelected({ pool, object }: ObjectAddress): boolean {
+  #isSelected({ pool, object }: ForkAddress): boolean {
     return this.#context.isSelected?.(pool, object) ?? false;
   }
 

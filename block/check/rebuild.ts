@@ -1,9 +1,12 @@
-/** Rebuilds lost pages of the object map from the names of the data objects (invariant B9). */
+/** Rebuilds lost pages of the object map from the data objects and their forks (invariant B9). */
 
 import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { BASE_LAYER, listViews } from "../volume/layers.ts";
 import {
+  CONCURRENCY,
   type ObjectId,
   type ObjectMap,
   PAGE_OBJECTS,
@@ -24,6 +27,15 @@ interface MissingPages {
 /** Yields the pages and data objects of all volumes in a pool. */
 export function listVolumeObjects(context: CheckContext, pool: PoolId) {
   return listParsedObjects(context, pool, parseObjectName);
+}
+
+/** Returns the versions that these data objects hold. Fails if one of them is unfound. */
+export async function listVersions(map: ObjectMap, objects: readonly ObjectId[]) {
+  const versions: ObjectId[] = [];
+  await forEachConcurrently(objects, new Semaphore(CONCURRENCY), async ({ index, layer }) => {
+    versions.push(...(await map.listStored(index, layer)));
+  });
+  return versions;
 }
 
 /**
@@ -96,6 +108,7 @@ export async function rebuildPages(
   const views = listViews(volume);
   // The base layer holds only copies of the parent's data.
   const lowest = volume.parent === undefined ? BASE_LAYER : BASE_LAYER + 1;
+  const isLost = (object: ObjectId) => wasLost(volume.pool, map.dataAddress(object).object);
   // History adds thousands of layers, so each view is searched only down to its first version.
   const findLost = (index: number, existing: readonly number[]): ObjectId[] => {
     const settled = new Set(existing);
@@ -105,19 +118,24 @@ export async function rebuildPages(
           if (settled.has(layer)) return [];
           settled.add(layer);
           const object = { index, layer };
-          if (wasLost(volume.pool, map.dataAddress(object).object)) return object;
+          if (isLost(object)) return object;
         }
       }
       return [];
     });
   };
-  for (const [number, objects] of survivors) {
+  for (const [number, names] of survivors) {
     signal.throwIfAborted();
+    const objects = await listVersions(map, names);
+    // A lost object may have replaced the fork of an interrupted write (invariant B27).
+    const replacements = objects.flatMap(({ index, layer, home }) =>
+      home !== undefined && isLost({ index, layer }) ? { index, layer } : [],
+    );
     const slots = Array.from({ length: PAGE_OBJECTS }, (): number[] => []);
     for (const { index, layer } of objects) slots[index % PAGE_OBJECTS]?.push(layer);
     const lost = slots.flatMap((existing, slot) =>
       findLost(number * PAGE_OBJECTS + slot, existing),
     );
-    await map.restorePage(number, volume, [...objects, ...lost]);
+    await map.restorePage(number, volume, [...objects, ...replacements, ...lost]);
   }
 }

@@ -12,6 +12,7 @@ import type { CheckContext, Problem } from "../../client/damage.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
@@ -169,8 +170,10 @@ export async function readCatalog(catalog: Catalog): Promise<Records> {
 
 async function readFootprints(context: CheckContext, pools: readonly PoolId[]) {
   const footprints = new Map<string, Footprint>();
-  for (const pool of pools)
-    for await (const { id, page, data, size } of listVolumeObjects(context, pool)) {
+  for (const pool of pools) {
+    const objects = listVolumeObjects(context, pool);
+    await forEachConcurrently(objects, new Semaphore(CONCURRENCY), async (object) => {
+      const { id, page, data, size } = object;
       const { index, layer } = data ?? { index: page * PAGE_OBJECTS, layer: FIRST_LAYER };
       const found = footprints.get(id) ?? {
         pool,
@@ -185,8 +188,17 @@ async function readFootprints(context: CheckContext, pools: readonly PoolId[]) {
       if (data !== undefined) found.dataPages.add(page);
       found.objectSpan = Math.max(found.objectSpan, index + 1);
       found.maxLayer = Math.max(found.maxLayer, layer);
-      found.maxSize = Math.max(found.maxSize, size);
-    }
+      const reading = data && new ObjectMap(context.client, { pool, id }).listStored(index, layer);
+      // The page of an unfound object has a record that covers its forks, or cannot be rebuilt.
+      const versions = await reading?.catch((error: unknown) => {
+        if (!isOperationError(error, "IO")) throw error;
+      });
+      for (const version of versions ?? []) {
+        found.maxLayer = Math.max(found.maxLayer, version.layer);
+        found.maxSize = Math.max(found.maxSize, version.size ?? size);
+      }
+    });
+  }
   return footprints;
 }
 

@@ -5,10 +5,16 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
 import type { Version } from "../volume/layers.ts";
 import { VolumeLock } from "../volume/lock.ts";
-import { listPageNumbers, type ObjectId, ObjectMap, pageOf } from "../volume/object-map.ts";
+import {
+  listPageNumbers,
+  mayReplace,
+  type ObjectId,
+  ObjectMap,
+  pageOf,
+} from "../volume/object-map.ts";
 import { restartPendingWork, type VolumeRecord } from "../volume/record.ts";
 import { WritableMap } from "../volume/writable-map.ts";
-import { listVolumeObjects, MAX_LISTED_OBJECTS } from "./rebuild.ts";
+import { listVersions, listVolumeObjects, MAX_LISTED_OBJECTS } from "./rebuild.ts";
 
 /** The data objects of the pages in lost PGs, by page name. */
 interface Listing {
@@ -65,8 +71,8 @@ export class UnrecordedObjects {
         continue;
       const objects = (await this.#list(context, volume, number)).pages.get(page)?.objects ?? [];
       const { versions } = await map.readPage(number);
-      for (const object of objects) {
-        if (findLayer(versions.get(object.index), object)?.hasData) continue;
+      for (const object of await listVersions(map, objects)) {
+        if (!mayReplace(object, findLayer(versions.get(object.index), object))) continue;
         if (await isUnrecorded(map, object)) yield object;
       }
     }

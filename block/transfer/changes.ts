@@ -1,8 +1,9 @@
 /**
  * Finds the objects that differ between two views of a volume, from the object map alone. Only the
- * top layer is written in place, so two views that refer to the same object have the same data.
+ * top layer is written in place, so two views that refer to the same version have the same data.
  */
 
+import type { ForkAddress } from "../../client/forks.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { PAGE_OBJECTS } from "../volume/object-map.ts";
 import type { ResolvedPage } from "../volume/resolver.ts";
@@ -18,6 +19,8 @@ export interface PagedView {
 export interface Change extends ByteRange {
   readonly hadData: boolean;
   readonly hasData: boolean;
+  /** The old and the new version, if the change is limited to the blocks in which they differ. */
+  readonly versions: readonly [ForkAddress, ForkAddress] | undefined;
 }
 
 /** Yields the changed objects that end after offset `from`. Without `start`, all data is new. */
@@ -48,8 +51,16 @@ export async function* listChanges(
       const current = after.addressOf(index);
       // An object can have data beyond the end of a view, which a larger view reveals.
       const isExtended = current !== undefined && offset + length > startSize;
-      if (offset + length > from && (isExtended || old?.object !== current?.object))
-        yield { offset, length, hadData: old !== undefined, hasData: current !== undefined };
+      const isSame = old?.object === current?.object && old?.fork === current?.fork;
+      if (offset + length <= from || (isSame && !isExtended)) continue;
+      const versions = old && current && !isExtended ? ([old, current] as const) : undefined;
+      yield {
+        offset,
+        length,
+        hadData: old !== undefined,
+        hasData: current !== undefined,
+        versions,
+      };
     }
   }
 }

@@ -1,5 +1,6 @@
 /** Reads a snapshot or an unattached volume, as a whole or as the changes since a snapshot. */
 
+import type { ByteRange } from "../../client/striping.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import { checkDetached } from "../volume/liveness.ts";
@@ -78,23 +79,24 @@ export class ExportSource implements PagedView {
     onProgress?.(this.size, this.size);
   }
 
-  /** Returns the object's data, and its runs of zeros if they may replace older data. */
+  /** Returns the changed blocks of one object. */
   async #read(change: Change): Promise<Extent[]> {
-    const [first] = change.hasData ? await this.#withReader((reader) => reader.read(change)) : [];
-    const bytes = typeof first === "object" ? first : new Uint8Array(0);
-    const extents: Extent[] = [];
-    let end = 0;
-    const addZeros = (until: number): void => {
-      if (change.hadData && until > end)
-        extents.push({ offset: change.offset + end, length: until - end });
-    };
-    for (const { offset, length } of findNonZero(bytes)) {
-      addZeros(offset);
-      end = offset + length;
-      extents.push({ offset: change.offset + offset, length, data: bytes.subarray(offset, end) });
-    }
-    addZeros(change.length);
-    return extents;
+    const { versions, hadData, hasData } = change;
+    const blocks = versions && (await this.#withReader((reader) => reader.compare(...versions)));
+    const ranges = (blocks ?? [{ offset: 0, length: change.length }]).flatMap((each) => {
+      const length = Math.min(each.length, change.length - each.offset);
+      return length > 0 ? { offset: change.offset + each.offset, length } : [];
+    });
+    const [first, last] = [ranges[0], ranges.at(-1)];
+    if (first === undefined || last === undefined) return [];
+    const span = { offset: first.offset, length: last.offset + last.length - first.offset };
+    const [part] = hasData ? await this.#withReader((reader) => reader.read(span)) : [];
+    const bytes = typeof part === "object" ? part : new Uint8Array(0);
+    const extents = ranges.flatMap((range) =>
+      splitAtZeros(range, bytes.subarray(range.offset - span.offset).subarray(0, range.length)),
+    );
+    // Runs of zeros matter only if they may replace older data.
+    return extents.filter(({ data }) => hadData || data !== undefined);
   }
 
   /**
@@ -115,4 +117,20 @@ export class ExportSource implements PagedView {
     };
     return this.#attachment.withReader({ offset: 0, length: 0 }, read, signal && { signal });
   }
+}
+
+/** Divides a range into data and runs of zeros. `bytes` may omit trailing zeros. */
+function splitAtZeros(range: ByteRange, bytes: Uint8Array): Extent[] {
+  const extents: Extent[] = [];
+  let end = 0;
+  const addZeros = (until: number): void => {
+    if (until > end) extents.push({ offset: range.offset + end, length: until - end });
+  };
+  for (const { offset, length } of findNonZero(bytes)) {
+    addZeros(offset);
+    end = offset + length;
+    extents.push({ offset: range.offset + offset, length, data: bytes.subarray(offset, end) });
+  }
+  addZeros(range.length);
+  return extents;
 }

@@ -2,6 +2,7 @@
 
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { FencingEnvironment } from "../../client/fencing.ts";
+import { type ForkAddress, formatFork } from "../../client/forks.ts";
 import { createChecks, type Service } from "../../client/service.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../cluster/map/pool-info.ts";
@@ -44,8 +45,8 @@ export function reportIfMissing(
 export class MissingObjectError extends OperationError {
   readonly problem: string;
 
-  constructor({ pool, object }: ObjectAddress) {
-    const problem = `object ${object} is missing from pool ${pool}`;
+  constructor(address: ForkAddress) {
+    const problem = `object ${formatFork(address)} is missing from pool ${address.pool}`;
     super("IO", `${problem}; run kelp check`);
     this.problem = problem;
   }

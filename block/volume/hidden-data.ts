@@ -39,7 +39,7 @@ export async function checkForHiddenData(
     throw revertedError(catalog.address);
 }
 
-/** Probes every object name that the view would prefer to the version in the page. */
+/** Probes every object and fork that the view would prefer to the version in the page. */
 async function mayLackObjects(map: ObjectMap, view: View, { number, versions }: MapPage) {
   const layers = listLayers(view);
   const indexes = Array.from({ length: PAGE_OBJECTS }, (_, slot) => number * PAGE_OBJECTS + slot);
@@ -47,10 +47,13 @@ async function mayLackObjects(map: ObjectMap, view: View, { number, versions }: 
   let isFound = false;
   await forEachConcurrently(indexes, new Semaphore(CONCURRENCY), async (index) => {
     const visible = findVisible(view, versions.get(index) ?? []);
-    for (const layer of layers.filter((each) => each >= (visible?.layer ?? 0))) {
-      const version = layer === visible?.layer ? visible : undefined;
-      if (!isFound && (await map.isUnrecorded({ index, layer }, version))) isFound = true;
-    }
+    const preferred = layers.filter((each) => each >= (visible?.layer ?? 0));
+    for (const home of preferred.concat(visible?.home ?? []))
+      for (const object of isFound ? [] : await map.listStored(index, home)) {
+        const version = object.layer === visible?.layer ? visible : undefined;
+        if (preferred.includes(object.layer) && (await map.isUnrecorded(object, version)))
+          isFound = true;
+      }
   });
   return isFound;
 }

@@ -18,6 +18,8 @@ export interface Version {
   readonly layer: number;
   /** False for a whiteout, which hides older versions and reads as zeros. */
   readonly hasData: boolean;
+  /** Set if the data is a fork in the object of this lower layer. The fork's ID is `layer`. */
+  readonly home?: number | undefined;
 }
 
 /** What a volume or snapshot sees. */
@@ -91,6 +93,6 @@ export function pruneBranches(volume: VolumeRecord): Branch[] {
   );
 }
 
-function seesAny({ ranges }: View, first: number, last: number): boolean {
+export function seesAny({ ranges }: View, first: number, last: number): boolean {
   return ranges.some((range) => Math.max(range[0], first) <= Math.min(range[1], last));
 }

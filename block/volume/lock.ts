@@ -115,6 +115,8 @@ export class VolumeLock {
   readonly mayHaveReverted = ({ pool, object }: ObjectAddress): boolean =>
     this.#session.mayHaveReverted(pool, object);
 
+  readonly canFork = (): boolean => this.#environment.canFork();
+
   throwIfEnded(): void {
     if (this.#endReason !== undefined) throw this.#endReason;
   }
@@ -166,7 +168,7 @@ export class VolumeLock {
     });
     if (this.mayHaveReverted(this.catalog.address)) await this.#checkTopLayer(volume);
     if (volume.pages !== undefined) return volume;
-    const held = { client: this.#waitingClient, update: this.update.bind(this) };
+    const held = { ...this, client: this.#waitingClient, update: this.update.bind(this) };
     return await new WritableMap(held, volume).upgrade();
   }
 

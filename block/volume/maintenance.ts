@@ -17,6 +17,7 @@ import { VolumeReader } from "./reader.ts";
 import { isUnusedSnapshot, type VolumeRecord, type VolumeRef } from "./record.ts";
 import type { PageCache } from "./resolver.ts";
 import { countClones } from "./snapshots.ts";
+import { UnsettledError } from "./writable-map.ts";
 import type { VolumeWriter } from "./writer.ts";
 
 const CHECKPOINT_MS = 1_000;
@@ -114,21 +115,28 @@ async function runSteps(
 async function* collect(writer: VolumeWriter, from: number): AsyncGenerator<number> {
   const { map, reader, volume } = writer;
   if (from >= volume.objectSpan) return;
+  // One unfound object must not keep the history of all others from expiring.
+  let unsettled: UnsettledError | undefined;
+  const defer = (error: unknown): void => {
+    if (!(error instanceof UnsettledError) || volume.isRemoving) throw error;
+    unsettled = error;
+  };
   for await (const page of map.scan(from, volume.objectSpan)) {
-    const suspect = writer.findSuspectMetadata(page.number);
+    const suspect = map.findSuspectMetadata(page.number);
     if (suspect !== undefined && !volume.isRemoving) throw revertedError(suspect);
     // An intent may belong to a write in progress, which holds the object's lock.
     await forEachConcurrently(page.intents, new Semaphore(CONCURRENCY), (object) =>
-      reader.locks.run(object.index, () => map.settleOrphan(object)),
+      reader.locks.run(object.index, () => map.settleOrphan(object)).catch(defer),
     );
     const garbage = listGarbage(writer, page);
     for (let start = 0; start < garbage.length; start += DELETE_BATCH) {
       const removed = garbage.slice(start, start + DELETE_BATCH);
-      await map.settle(await map.commit(page.number, { removed }));
+      await map.settle(await map.commit(page.number, { removed })).catch(defer);
       yield (removed[0] as ObjectId).index;
     }
     yield (page.number + 1) * PAGE_OBJECTS;
   }
+  if (unsettled !== undefined) throw unsettled;
 }
 
 function listGarbage({ views }: VolumeWriter, page: MapPage) {

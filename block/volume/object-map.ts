@@ -4,7 +4,7 @@
  *
  * An intent marks a data object that may exist but that no reader uses, because it is being created
  * or deleted. Every data object has either a version entry or an intent, so a crash leaks nothing
- * (invariant B5).
+ * (invariant B5). A fork needs an intent only for its deletion (invariant B27).
  *
  * The volume's record lists the pages that exist (invariant B8). Two kinds of redundancy serve only
  * repairs: a whiteout has an empty data object, and a page has copies of the record (invariant B9).
@@ -12,9 +12,11 @@
 
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { type ForkAddress, inFork, readForks } from "../../client/forks.ts";
 import { isMissing, REQUIRE_OBJECT, restoreObject } from "../../client/required-object.ts";
-import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, readU32BE, successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import {
@@ -33,7 +35,10 @@ export const MAX_PAGES = MAX_OBJECTS / PAGE_OBJECTS;
 export const CONCURRENCY = 16;
 const SAVE_RECORD_TIMEOUT_MS = 1_000;
 
-/** A key is one of these tags, the object index and the layer. */
+/**
+ * A key is one of these tags, the object index and the layer. The home of a fork follows the value
+ * of its version, and the key of its intent.
+ */
 export const VERSION_TAG = 0;
 export const INTENT_TAG = 1;
 const KEY_SIZE = 9;
@@ -46,9 +51,8 @@ const COMMAND_RECORD_KEY = Uint8Array.of(3);
 
 const OBJECT_NAME = /^(?:map\.([a-z0-9]+)\.(\d{1,5})|data\.([a-z0-9]+)\.(\d{1,8})\.(\d{1,9}))$/;
 
-export interface ObjectId {
+export interface ObjectId extends Pick<Version, "layer" | "home"> {
   readonly index: number;
-  readonly layer: number;
 }
 
 export interface MapPage {
@@ -96,8 +100,10 @@ export function parseObjectName(
 
 export type VolumeLocation = Pick<VolumeRecord, "pool" | "id">;
 
-export function dataAddressOf({ pool, id }: VolumeLocation, object: ObjectId): ObjectAddress {
-  return { pool, object: `data.${id}.${object.index}.${object.layer}` };
+export function dataAddressOf({ pool, id }: VolumeLocation, object: ObjectId): ForkAddress {
+  const { index, layer, home } = object;
+  const fork = home === undefined ? undefined : layer;
+  return { pool, object: `data.${id}.${index}.${home ?? layer}`, fork };
 }
 
 export class ObjectMap {
@@ -114,7 +120,7 @@ export class ObjectMap {
     this.location = { pool, id };
   }
 
-  dataAddress(object: ObjectId): ObjectAddress {
+  dataAddress(object: ObjectId): ForkAddress {
     return dataAddressOf(this.location, object);
   }
 
@@ -135,10 +141,11 @@ export class ObjectMap {
       const range = { from, until: WRITER_RECORD_KEY, limit: MAX_OMAP_ENTRIES };
       const { entries, isComplete } = await this.query(number, { type: "getRange", ...range });
       for (const entry of entries) {
-        const { index, layer, hasData } = decodeEntry(entry);
-        if (entry.key[0] === INTENT_TAG) intents.push({ index, layer });
-        else if (versions.has(index)) versions.get(index)?.push({ layer, hasData });
-        else versions.set(index, [{ layer, hasData }]);
+        const version = decodeEntry(entry);
+        const { index } = version;
+        if (entry.key[0] === INTENT_TAG) intents.push(version);
+        else if (versions.has(index)) versions.get(index)?.push(version);
+        else versions.set(index, [version]);
       }
       const last = entries.at(-1);
       if (isComplete || last === undefined) return { number, versions, intents };
@@ -163,12 +170,22 @@ export class ObjectMap {
     return (await this.query(pageOf(index), versionsStep(index))).entries.map(decodeEntry);
   }
 
-  /** Whether the data object exists without a version, or has data although that is a whiteout. */
+  /** Lists the versions in the data object of one layer. Only those of a forked object have sizes. */
+  async listStored(index: number, home: number): Promise<(ObjectId & { size?: number })[]> {
+    const forks = await readForks(this.client, this.dataAddress({ index, layer: home }));
+    if (forks === undefined) return [{ index, layer: home }];
+    return forks.map(({ id, size }) =>
+      id === ORIGINAL_FORK ? { index, layer: home, size } : { index, layer: id, home, size },
+    );
+  }
+
+  /** Whether the data exists, and is newer than the recorded version of its layer. */
   async isUnrecorded(object: ObjectId, version: Version | undefined): Promise<boolean> {
-    if (version?.hasData) return false;
-    const result = await this.client.operate(this.dataAddress(object), [{ type: "stat" }]);
-    const stat = checkResult(result, "NOT_FOUND")?.results[0];
-    return stat?.type === "stat" && (version === undefined || stat.size > 0);
+    if (!mayReplace(object, version)) return false;
+    const address = this.dataAddress(object);
+    const result = await this.client.operate(address, inFork(address, [{ type: "stat" }]));
+    const stat = checkResult(result, "NOT_FOUND")?.results.at(-1);
+    return stat?.type === "stat" && (version?.hasData !== false || stat.size > 0);
   }
 
   /** Returns a page's intact copies of the volume's record, or undefined if the page is missing. */
@@ -197,7 +214,13 @@ export class ObjectMap {
     volume: VolumeRecord,
     objects: readonly ObjectId[],
   ): Promise<void> {
-    const entries = objects.map((object) => encodeVersion({ hasData: true, ...object }));
+    const nameOf = ({ index, layer }: ObjectId) => `${index}.${layer}`;
+    const whole = new Set(objects.filter(({ home }) => home === undefined).map(nameOf));
+    const entries = objects.map((object) =>
+      object.home !== undefined && whole.has(nameOf(object))
+        ? encodeIntent(object)
+        : encodeVersion({ hasData: true, ...object }),
+    );
     const operate = (steps: readonly ObjectStep[]) =>
       this.client.operate(this.pageAddress(number), steps);
     checkResult(await restoreObject(operate, [...entries, encodeRecord(volume)]), "MISMATCH");
@@ -215,6 +238,12 @@ export class ObjectMap {
   protected operate(number: number, steps: readonly ObjectStep[]) {
     return this.client.operate(this.pageAddress(number), [...REQUIRE_OBJECT, ...steps]);
   }
+}
+
+/** In one layer, an object can follow a fork or a whiteout. A fork follows nothing (invariant B27). */
+export function mayReplace(object: ObjectId, version: Version | undefined): boolean {
+  if (version === undefined) return true;
+  return object.home === undefined && (!version.hasData || version.home !== undefined);
 }
 
 /** Never throws: the copy only helps a restore from an older backup of the catalog. */
@@ -259,8 +288,19 @@ export function encodeRecord(volume: VolumeRecord): OmapEntry {
 export function encodeVersion(version: ObjectId & Version): OmapEntry {
   return {
     key: encodeKey(VERSION_TAG, version),
-    value: version.hasData ? DATA_VALUE : WHITEOUT_VALUE,
+    value: version.hasData ? withHome(DATA_VALUE, version) : WHITEOUT_VALUE,
   };
+}
+
+export function encodeIntent(object: ObjectId): OmapEntry {
+  return { key: withHome(encodeKey(INTENT_TAG, object), object), value: EMPTY_BYTES };
+}
+
+function withHome(prefix: Uint8Array, { home }: ObjectId): Uint8Array {
+  if (home === undefined) return prefix;
+  const bytes = Buffer.concat([prefix], prefix.byteLength + 4);
+  bytes.writeUInt32BE(home, prefix.byteLength);
+  return bytes;
 }
 
 export function encodeKey(tag: number, { index, layer }: ObjectId): Uint8Array {
@@ -272,7 +312,8 @@ export function encodeKey(tag: number, { index, layer }: ObjectId): Uint8Array {
 }
 
 export function decodeEntry({ key, value }: OmapEntry): ObjectId & Version {
-  const fields = new DataView(key.buffer, key.byteOffset, key.byteLength);
   const hasData = value[0] === DATA_VALUE[0];
-  return { index: fields.getUint32(1), layer: fields.getUint32(5), hasData };
+  const [field, at] = key[0] === INTENT_TAG ? [key, KEY_SIZE] : [value, DATA_VALUE.byteLength];
+  const home = field.byteLength > at ? readU32BE(field, at) : undefined;
+  return { index: readU32BE(key, 1), layer: readU32BE(key, 5), hasData, home };
 }

@@ -1,10 +1,17 @@
 /** Reads byte ranges of a volume or snapshot. */
 
-import type { ObjectAddress } from "../../client/cluster-client.ts";
+import {
+  compareForks,
+  type ForkAddress,
+  formatFork,
+  inFork,
+  readForks,
+} from "../../client/forks.ts";
 import { type ByteRange, type ObjectRange, splitRange } from "../../client/striping.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
+import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import { checkResult, MissingObjectError, type ObjectClient } from "./environment.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { type ReadContext, type ResolvedPage, Resolver, type ViewRef } from "./resolver.ts";
@@ -79,7 +86,7 @@ export class VolumeReader {
   /** Yields the parts of a range that are backed by an object, each with that object's address. */
   async *listAllocated(
     range: ByteRange,
-  ): AsyncGenerator<ObjectRange & { readonly address: ObjectAddress }> {
+  ): AsyncGenerator<ObjectRange & { readonly address: ForkAddress }> {
     const { objectSize } = this;
     const pageSize = PAGE_OBJECTS * objectSize;
     const end = range.offset + range.length;
@@ -105,13 +112,21 @@ export class VolumeReader {
     for (let missing: string | undefined; ; ) {
       const page = await this.resolver.page(pageOf(range.index));
       const address = page.addressOf(range.index);
-      if (address !== undefined && address.object === missing)
+      if (address !== undefined && formatFork(address) === missing)
         throw new MissingObjectError(address);
       const data = await this.#readAt(page, range);
       if (data !== undefined) return data;
-      missing = address?.object;
+      missing = address && formatFork(address);
       this.resolver.invalidate(range.index);
     }
+  }
+
+  /** Lists the ranges in which two versions may differ, if they are forks of one object. */
+  async compare(left: ForkAddress, right: ForkAddress): Promise<ByteRange[] | undefined> {
+    const forks = left.object === right.object ? await readForks(this.#client, left) : undefined;
+    const find = ({ fork = ORIGINAL_FORK }: ForkAddress) => forks?.find(({ id }) => id === fork);
+    const [first, second] = [find(left), find(right)];
+    return first && second && compareForks(first, second);
   }
 
   async #readObject(range: ObjectRange): Promise<Uint8Array> {
@@ -126,7 +141,7 @@ export class VolumeReader {
     const address = page.addressOf(index);
     const length = Math.min(range.length, page.endOf(index) - index * this.objectSize - offset);
     if (address === undefined || length <= 0) return EMPTY_BYTES;
-    const result = await this.#client.operate(address, [{ type: "read", offset, length }]);
-    return checkResult(result, "NOT_FOUND")?.data;
+    const steps = inFork(address, [{ type: "read", offset, length }]);
+    return checkResult(await this.#client.operate(address, steps), "NOT_FOUND")?.data;
   }
 }

@@ -4,7 +4,8 @@
  * A page of the object map is resolved once, across all layers and ancestors, and then cached. A
  * read therefore costs one OSD request, however many snapshots and clones lie beneath it.
  */
-import type { ObjectAddress } from "../../client/cluster-client.ts";
+
+import type { ForkAddress } from "../../client/forks.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Catalog } from "./catalog.ts";
 import { MissingObjectError, type ObjectClient } from "./environment.ts";
@@ -14,6 +15,7 @@ import {
   dataAddressOf,
   MAX_PAGES,
   type MapPage,
+  type ObjectId,
   ObjectMap,
   PAGE_OBJECTS,
   pageOf,
@@ -27,7 +29,7 @@ import {
   type VolumeRef,
 } from "./record.ts";
 
-/** A cached page takes about 5 KiB and, with the default object size, covers 1 GiB. */
+/** A cached page takes about 5 KiB, or 9 KiB with forks, and, with the default object size, covers 1 GiB. */
 const MAX_CACHED_PAGES = 8_192;
 const HOLE = 0;
 const OWN_DEPTH = 1;
@@ -43,14 +45,19 @@ export interface ViewRef extends VolumeRef {
 export type Lineage = readonly { readonly map: ObjectMap; readonly view: View }[];
 
 export class ResolvedPage {
+  /** The intents that the view's own volume had when the page was read. */
+  readonly intents: readonly ObjectId[];
   /** A cached page outlives its writer. An object map would retain the writer's cluster client. */
   readonly #lineage: readonly { readonly location: VolumeLocation; readonly size: number }[];
   /** For each object, HOLE or one more than the position of its volume in the lineage. */
   readonly #depths = new Uint8Array(PAGE_OBJECTS);
   readonly #layers = new Uint32Array(PAGE_OBJECTS);
+  /** For each fork, one more than its home. */
+  #homes: Uint32Array | undefined;
 
   /** `pages` has the same page of each volume in the lineage. */
   constructor(lineage: Lineage, pages: readonly MapPage[]) {
+    this.intents = pages[0]?.intents ?? [];
     this.#lineage = lineage.map(({ map, view }) => ({ location: map.location, size: view.size }));
     for (const [position, { view }] of [...lineage.entries()].reverse()) {
       const { number, versions } = pages[position] as MapPage;
@@ -66,20 +73,17 @@ export class ResolvedPage {
     return this.#depths[index % PAGE_OBJECTS] !== HOLE;
   }
 
-  /** Whether the object's data is in this layer of the view's own volume. */
-  isInLayer(index: number, layer: number): boolean {
-    const slot = index % PAGE_OBJECTS;
-    return this.#depths[slot] === OWN_DEPTH && this.#layers[slot] === layer;
+  /** Returns the version that has the object's data, if it belongs to the view's own volume. */
+  findOwn(index: number): ObjectId | undefined {
+    return this.#depths[index % PAGE_OBJECTS] === OWN_DEPTH ? this.#versionOf(index) : undefined;
   }
 
   /** Returns undefined for a hole. */
-  addressOf(index: number): ObjectAddress | undefined {
-    const slot = index % PAGE_OBJECTS;
-    const depth = this.#depths[slot] as number;
+  addressOf(index: number): ForkAddress | undefined {
+    const depth = this.#depths[index % PAGE_OBJECTS] as number;
     if (depth === HOLE) return undefined;
-    const layer = this.#layers[slot] as number;
     const member = this.#lineage[depth - OWN_DEPTH];
-    return member && dataAddressOf(member.location, { index, layer });
+    return member && dataAddressOf(member.location, this.#versionOf(index));
   }
 
   /**
@@ -94,9 +98,17 @@ export class ResolvedPage {
     return end;
   }
 
-  set(index: number, { layer, hasData }: Version, depth = OWN_DEPTH): void {
+  set(index: number, { layer, hasData, home }: Version, depth = OWN_DEPTH): void {
     this.#depths[index % PAGE_OBJECTS] = hasData ? depth : HOLE;
     this.#layers[index % PAGE_OBJECTS] = layer;
+    if (home !== undefined) this.#homes ??= new Uint32Array(PAGE_OBJECTS);
+    if (this.#homes) this.#homes[index % PAGE_OBJECTS] = home === undefined ? 0 : home + 1;
+  }
+
+  #versionOf(index: number): ObjectId {
+    const slot = index % PAGE_OBJECTS;
+    const home = this.#homes?.[slot];
+    return { index, layer: this.#layers[slot] as number, home: home ? home - 1 : undefined };
   }
 }
 

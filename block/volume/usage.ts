@@ -1,8 +1,25 @@
-/** Space usage according to the object map. It counts whole objects, so it is an upper bound. */
+/**
+ * Space usage according to the object map. Each data object counts as whole, plus the blocks that
+ * its further forks retain. Only the objects know those blocks, so a large volume reads a sample.
+ */
+
+import { type ForkAddress, readForks } from "../../client/forks.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import {
+  countBlocks,
+  FORK_BLOCK_SIZE,
+  type Fork,
+  NO_SLOT,
+  ORIGINAL_FORK,
+} from "../../cluster/message/fork-index.ts";
 import type { ObjectClient } from "./environment.ts";
-import { findVisible, listViews, type Version } from "./layers.ts";
-import { ObjectMap, PAGE_OBJECTS } from "./object-map.ts";
+import { findVisible, listViews, type Version, type View } from "./layers.ts";
+import { CONCURRENCY, ObjectMap, PAGE_OBJECTS } from "./object-map.ts";
 import { isHidden, isHistoryPoint, type VolumeRecord } from "./record.ts";
+
+const MAX_SAMPLED_OBJECTS = 512;
 
 /** Sizes are before replication, and exclude the data that a clone reads from its parent. */
 export interface Usage {
@@ -23,43 +40,118 @@ export interface ViewUsage {
   readonly exclusiveBytes: number;
 }
 
+interface Viewer {
+  readonly view: View;
+  readonly isVisible: boolean;
+  readonly isHistory: boolean | undefined;
+  readonly usage: { snapshot: string | undefined; referencedBytes: number; exclusiveBytes: number };
+}
+
+/** A data object, and the views that see each of its recorded forks. */
+interface DataObject {
+  readonly address: ForkAddress;
+  readonly forks: Map<number, Viewer[]>;
+}
+
 export async function measureUsage(
   client: ObjectClient,
   volume: VolumeRecord,
   onProgress?: (fraction: number) => void,
 ): Promise<Usage> {
-  const { objectSize, objectSpan, snapshots } = volume;
-  const isPurgeable = snapshots.map((each) => isHistoryPoint(each) && each.cloneCount === 0);
-  const tallies = listViews(volume).map((view, position) => ({
-    view,
-    isVisible: !isHidden(snapshots[position] ?? volume),
-    isHistory: isPurgeable[position],
-    usage: { snapshot: snapshots[position]?.name, referencedBytes: 0, exclusiveBytes: 0 },
-  }));
-  let totalBytes = 0;
-  let retainedBytes = 0;
-  let historyBytes = 0;
-  for await (const page of new ObjectMap(client, volume).scan(0, objectSpan)) {
-    onProgress?.((page.number * PAGE_OBJECTS) / objectSpan);
-    for (const [index, versions] of page.versions) {
-      totalBytes += versions.filter(({ hasData }) => hasData).length * objectSize;
-      const soleUsers = new Map<Version, (typeof tallies)[number]["usage"] | undefined>();
-      const visibleVersions = new Set<Version>();
-      const neededVersions = new Set<Version>();
-      for (const { view, usage, isVisible, isHistory } of tallies) {
-        const visible = index < view.objectCount ? findVisible(view, versions) : undefined;
-        if (!visible?.hasData) continue;
-        if (isVisible) visibleVersions.add(visible);
-        if (!isHistory) neededVersions.add(visible);
-        usage.referencedBytes += objectSize;
-        soleUsers.set(visible, soleUsers.has(visible) ? undefined : usage);
+  const map = new ObjectMap(client, volume);
+  const tally = new Tally(map, volume);
+  let sample: DataObject[] = [];
+  let [forkedCount, stride] = [0, 1];
+  for await (const page of map.scan(0, volume.objectSpan)) {
+    onProgress?.((page.number * PAGE_OBJECTS) / volume.objectSpan);
+    for (const [index, versions] of page.versions)
+      for (const object of tally.addObjects(index, versions)) {
+        if (object.forks.size > 1 && forkedCount++ % stride === 0) sample.push(object);
+        if (sample.length <= MAX_SAMPLED_OBJECTS) continue;
+        // File systems have patterns at powers of two, which an even stride would follow.
+        sample = sample.filter((_, position) => position % 3 === 0);
+        stride *= 3;
       }
-      historyBytes += (soleUsers.size - neededVersions.size) * objectSize;
-      retainedBytes += (neededVersions.size - visibleVersions.size) * objectSize;
-      for (const usage of soleUsers.values())
-        if (usage !== undefined) usage.exclusiveBytes += objectSize;
+  }
+  await forEachConcurrently(sample, new Semaphore(CONCURRENCY), async (object) => {
+    const forks = await readForks(client, object.address).catch((error: unknown) => {
+      // An unfound object counts without its further forks.
+      if (!isOperationError(error, "IO")) throw error;
+    });
+    tally.addBlocks(object, forks ?? [], forkedCount / sample.length);
+  });
+  return tally.finish();
+}
+
+class Tally {
+  readonly #map: ObjectMap;
+  readonly #objectSize: number;
+  readonly #viewers: readonly Viewer[];
+  readonly #totals = { totalBytes: 0, retainedBytes: 0, historyBytes: 0 };
+
+  constructor(map: ObjectMap, volume: VolumeRecord) {
+    const { objectSize, snapshots } = volume;
+    const isPurgeable = snapshots.map((each) => isHistoryPoint(each) && each.cloneCount === 0);
+    this.#map = map;
+    this.#objectSize = objectSize;
+    this.#viewers = listViews(volume).map((view, position) => ({
+      view,
+      isVisible: !isHidden(snapshots[position] ?? volume),
+      isHistory: isPurgeable[position],
+      usage: { snapshot: snapshots[position]?.name, referencedBytes: 0, exclusiveBytes: 0 },
+    }));
+  }
+
+  /** Counts and returns the data objects at one index. */
+  addObjects(index: number, versions: readonly Version[]): Iterable<DataObject> {
+    const viewersOf = new Map(versions.map((version) => [version, [] as Viewer[]]));
+    for (const viewer of this.#viewers) {
+      const visible = index < viewer.view.objectCount && findVisible(viewer.view, versions);
+      if (!visible || !visible.hasData) continue;
+      viewersOf.get(visible)?.push(viewer);
+      viewer.usage.referencedBytes += this.#objectSize;
+    }
+    const objects = new Map<string, DataObject>();
+    for (const [version, viewers] of viewersOf) {
+      const address = this.#map.dataAddress({ index, ...version });
+      const object = objects.get(address.object) ?? { address, forks: new Map() };
+      object.forks.set(address.fork ?? ORIGINAL_FORK, viewers);
+      if (version.hasData) objects.set(address.object, object);
+    }
+    for (const { forks } of objects.values())
+      this.#add(this.#objectSize, [...forks.values()].flat());
+    return objects.values();
+  }
+
+  /** Counts the blocks that not all forks share, for `weight` objects like this one. */
+  addBlocks(object: DataObject, stored: readonly Fork[], weight: number): void {
+    const forks = stored.filter(({ id }) => object.forks.has(id));
+    const viewersOf = (some: Fork[]) => some.flatMap(({ id }) => object.forks.get(id) ?? []);
+    const bytes = Math.round(FORK_BLOCK_SIZE * weight);
+    for (let block = 0; block < countBlocks(this.#objectSize); block++) {
+      if (forks.every(({ slots }) => slots[block] === forks[0]?.slots[block])) continue;
+      const used = new Set(forks.map(({ slots }) => slots[block] ?? NO_SLOT));
+      if (used.delete(NO_SLOT) && used.size === 0) continue;
+      // The whole object was counted with one copy of this block.
+      this.#add(-bytes, viewersOf(forks));
+      for (const slot of used)
+        this.#add(bytes, viewersOf(forks.filter(({ slots }) => slots[block] === slot)));
     }
   }
-  const views = tallies.filter(({ isVisible }) => isVisible).map(({ usage }) => usage);
-  return { totalBytes, retainedBytes, historyBytes, views };
+
+  finish(): Usage {
+    const views = this.#viewers.filter(({ isVisible }) => isVisible).map(({ usage }) => usage);
+    // A sample can overstate the blocks that hidden snapshots lack.
+    return { ...this.#totals, retainedBytes: Math.max(0, this.#totals.retainedBytes), views };
+  }
+
+  #add(bytes: number, viewers: readonly Viewer[]): void {
+    const totals = this.#totals;
+    const [first] = viewers;
+    totals.totalBytes += bytes;
+    if (first === undefined) return;
+    if (viewers.every(({ isHistory }) => isHistory)) totals.historyBytes += bytes;
+    else if (!viewers.some(({ isVisible }) => isVisible)) totals.retainedBytes += bytes;
+    if (viewers.length === 1) first.usage.exclusiveBytes += bytes;
+  }
 }

@@ -1,10 +1,13 @@
 /** Changes the object map of a volume whose lock this process holds. */
 
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { inFork } from "../../client/forks.ts";
 import { isMissing } from "../../client/required-object.ts";
 import type { Done } from "../../client/service.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
@@ -13,14 +16,14 @@ import {
   type ObjectClient,
   omapEntriesOf,
 } from "./environment.ts";
-import type { Version } from "./layers.ts";
+import { findVisible, type Version, viewOf } from "./layers.ts";
 import {
   CONCURRENCY,
   decodeEntry,
+  encodeIntent,
   encodeKey,
   encodeRecord,
   encodeVersion,
-  INTENT_TAG,
   ignoreDeletedPool,
   listPageNumbers,
   listWhiteouts,
@@ -35,6 +38,7 @@ import type { VolumeRecord } from "./record.ts";
 
 const REMOVE_STEPS: readonly ObjectStep[] = [{ type: "remove" }];
 const WHITEOUT_STEPS: readonly ObjectStep[] = [{ type: "writeFull", length: 0 }, ALLOW_WHEN_FULL];
+const MAX_BATCH_STEPS = 96;
 
 /** An atomic change to one page. */
 export interface PageChange {
@@ -48,8 +52,24 @@ export interface Intent extends ObjectId {
   readonly isWhiteout?: boolean;
 }
 
+/** An object is unfound, so its intent remains. The other intents have been settled. */
+export class UnsettledError extends OperationError {
+  constructor(detail: string) {
+    super("IO", detail);
+  }
+}
+
+interface PageBatch {
+  readonly steps: ObjectStep[];
+  readonly done: Promise<Done>;
+  isSent: boolean;
+}
+
 interface HeldLock {
   readonly client: ObjectClient;
+  readonly catalog: { readonly address: ObjectAddress };
+  canFork(): boolean;
+  mayHaveReverted(address: ObjectAddress): boolean;
   update(change: (volume: VolumeRecord) => VolumeRecord): Promise<VolumeRecord>;
 }
 
@@ -61,11 +81,19 @@ export class WritableMap extends ObjectMap {
   /** The pages that this tenure has created. One catalog update records all that are waiting. */
   readonly #createdPages = new Set<number>();
   readonly #catalogSlot = new Semaphore(1);
+  /** The last unfinished batch of each page. */
+  readonly #batches = new Map<number, PageBatch>();
 
   constructor(lock: HeldLock, volume: VolumeRecord) {
     super(lock.client, volume);
     this.#lock = lock;
     this.#volume = volume;
+  }
+
+  /** Returns the catalog or this page if it may have reverted (invariant C15). */
+  findSuspectMetadata(page: number): ObjectAddress | undefined {
+    const addresses = [this.#lock.catalog.address, this.pageAddress(page)];
+    return addresses.find((address) => this.#lock.mayHaveReverted(address));
   }
 
   /** Records the intent to create an object, and returns the existing versions at its index. */
@@ -78,10 +106,9 @@ export class WritableMap extends ObjectMap {
   async commit(page: number, { added, removed }: PageChange): Promise<Intent[]> {
     const intents: Intent[] = [...removed];
     const keys = removed.map((version) => encodeKey(VERSION_TAG, version));
-    if (added?.hasData) keys.push(encodeKey(INTENT_TAG, added));
-    else if (added !== undefined) intents.push({ isWhiteout: true, ...added });
-    await this.#change(page, [
-      ALLOW_WHEN_FULL,
+    if (added?.hasData === false) intents.push({ isWhiteout: true, ...added });
+    else if (added && added.home === undefined) keys.push(encodeIntent(added).key);
+    await this.#changeInBatch(page, [
       setIntentsStep(intents),
       { type: "removeOmapKeys", keys },
       { type: "setOmapValues", entries: added === undefined ? [] : [encodeVersion(added)] },
@@ -89,25 +116,39 @@ export class WritableMap extends ObjectMap {
     return intents;
   }
 
-  /** Deletes or empties data objects of one page, and then removes their intents. */
+  /** Deletes or empties the data of versions in one page, and then removes their intents. */
   async settle(intents: readonly Intent[]): Promise<void> {
     const [first] = intents;
     if (first === undefined) return;
+    const keys: Uint8Array[] = [];
+    let unfound: string | undefined;
     await forEachConcurrently(intents, new Semaphore(CONCURRENCY), async (intent) => {
-      const steps = intent.isWhiteout ? WHITEOUT_STEPS : REMOVE_STEPS;
-      checkResult(await this.client.operate(this.dataAddress(intent), steps), "NOT_FOUND");
+      const address = this.dataAddress(intent);
+      let steps = intent.isWhiteout ? WHITEOUT_STEPS : inFork(address, REMOVE_STEPS);
+      // This moves no blocks, and also deletes a lost object.
+      if (this.#volume.isRemoving && this.#lock.canFork()) steps = [{ type: "removeForks" }];
+      const result = await this.client.operate(address, steps);
+      if (result.type === "failed" && result.failure.code === "UNFOUND") {
+        unfound = result.failure.detail;
+        return;
+      }
+      const done = checkResult(result, "NOT_FOUND");
+      const mayHaveForks = !intent.isWhiteout && (done === undefined || done.version !== undefined);
+      if (mayHaveForks) await this.#removeUnrecordedForks(intent);
+      keys.push(encodeIntent(intent).key);
     });
-    const keys = intents.map((intent) => encodeKey(INTENT_TAG, intent));
     await this.#change(pageOf(first.index), [ALLOW_WHEN_FULL, { type: "removeOmapKeys", keys }]);
+    if (unfound !== undefined) throw new UnsettledError(unfound);
   }
 
   /** Settles an object's intent, if it has one. The caller must hold the object's lock. */
   async settleOrphan(object: ObjectId): Promise<void> {
-    const keys = [VERSION_TAG, INTENT_TAG].map((tag) => encodeKey(tag, object));
+    const keys = [encodeKey(VERSION_TAG, object), encodeIntent(object).key];
     const { entries } = await this.query(pageOf(object.index), { type: "getOmapValues", keys });
-    const hasEntry = (tag: number) => entries.some(({ key }) => key[0] === tag);
-    // Only a whiteout can have both entries.
-    if (hasEntry(INTENT_TAG)) await this.settle([{ isWhiteout: hasEntry(VERSION_TAG), ...object }]);
+    const isWhiteout =
+      entries.length > 1 && entries.map(decodeEntry).every(({ home }) => home === undefined);
+    if (entries.some(({ key }) => key[0] !== VERSION_TAG))
+      await this.settle([{ isWhiteout, ...object }]);
   }
 
   /**
@@ -149,6 +190,46 @@ export class WritableMap extends ObjectMap {
     return await this.#lock.update((volume) => withPages({ ...volume, collectFrom }, existing));
   }
 
+  /** The fork of an interrupted write must not outlive its base (invariant B27). */
+  async #removeUnrecordedForks({ index, layer, home = layer }: ObjectId): Promise<void> {
+    const forks = (await this.listStored(index, home)).filter((each) => each.home !== undefined);
+    if (forks.length === 0) return;
+    const versions = await this.readVersions(index);
+    if (this.findSuspectMetadata(pageOf(index)) !== undefined) return;
+    const current = findVisible(viewOf(this.#volume), versions);
+    const mayBeInFlight = (current?.home ?? current?.layer) === home;
+    for (const fork of forks) {
+      if (versions.some((each) => each.layer === fork.layer && each.home === home)) continue;
+      if (fork.layer === this.#volume.layer && mayBeInFlight) continue;
+      const address = this.dataAddress(fork);
+      checkResult(await this.client.operate(address, inFork(address, REMOVE_STEPS)), "NOT_FOUND");
+    }
+  }
+
+  /** Combines the changes that arrive while one is in flight. */
+  #changeInBatch(page: number, steps: readonly ObjectStep[]): Promise<Done> {
+    const last = this.#batches.get(page);
+    const isOpen = last?.isSent === false && last.steps.length < MAX_BATCH_STEPS;
+    const batch = isOpen ? last : this.#addBatch(page, last);
+    batch.steps.push(...steps);
+    return batch.done;
+  }
+
+  #addBatch(page: number, previous: PageBatch | undefined): PageBatch {
+    const send = async (): Promise<Done> => {
+      await Promise.allSettled([previous?.done]);
+      batch.isSent = true;
+      try {
+        return await this.#change(page, batch.steps);
+      } finally {
+        if (this.#batches.get(page) === batch) this.#batches.delete(page);
+      }
+    };
+    const batch: PageBatch = { steps: [ALLOW_WHEN_FULL], done: send(), isSent: false };
+    this.#batches.set(page, batch);
+    return batch;
+  }
+
   async #change(number: number, steps: readonly ObjectStep[]): Promise<Done> {
     if (!this.usesPage(number)) await this.#createPage(number);
     const isStamped = this.#stampedPages.has(number);
@@ -186,9 +267,5 @@ export class WritableMap extends ObjectMap {
 }
 
 function setIntentsStep(objects: readonly ObjectId[]): ObjectStep {
-  const entries = objects.map((object) => ({
-    key: encodeKey(INTENT_TAG, object),
-    value: EMPTY_BYTES,
-  }));
-  return { type: "setOmapValues", entries };
+  return { type: "setOmapValues", entries: objects.map(encodeIntent) };
 }

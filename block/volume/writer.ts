@@ -2,26 +2,29 @@
  * Changes the data of a volume whose lock this process holds.
  *
  * An object that is already in the top layer is written in place, with one OSD request. Any other
- * write copies the whole object up (invariant B1):
+ * write creates a version there (invariant B1). If possible, that is a fork of the previous version,
+ * which stores only the changed blocks. Otherwise the whole object is copied up.
  *
- *   record an intent -> write the new object -> commit its version -> delete unused versions
+ *   fork:  write the fork -> commit its version -> delete unused versions
+ *   copy:  record an intent -> write the new object -> commit its version -> delete unused versions
  */
 
-import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { inFork } from "../../client/forks.ts";
 import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, MissingObjectError, type ObjectClient } from "./environment.ts";
-import { findGarbage, listViews, type Version, type View } from "./layers.ts";
+import { BASE_LAYER, findGarbage, listViews, seesAny, type Version, type View } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
 import { mapRanges, VolumeReader } from "./reader.ts";
 import type { VolumeRecord, VolumeRef } from "./record.ts";
-import type { ReadContext } from "./resolver.ts";
-import { WritableMap } from "./writable-map.ts";
+import type { ReadContext, ResolvedPage } from "./resolver.ts";
+import { UnsettledError, WritableMap } from "./writable-map.ts";
 
 /** Runs of zeros are left as holes if they cover a whole block of this size. */
 const ZERO_BLOCK = new Uint8Array(64 << 10);
@@ -111,7 +114,7 @@ export class VolumeWriter {
 
   /**
    * Creates a version from `base` and an optional edit. The caller must hold the object's lock, and
-   * the layer must not have data for the object yet.
+   * the layer must not have an object with data at this index yet.
    */
   async createVersion(object: ObjectId, base: Promise<Uint8Array>, edit?: Edit): Promise<void> {
     let versions: readonly Version[];
@@ -133,13 +136,11 @@ export class VolumeWriter {
       if (isOperationError(error)) await this.map.settleOrphan(object);
       throw error;
     }
-    await this.#commit({ hasData: true, ...object }, versions);
-  }
-
-  /** Returns the catalog or this page if it may have reverted (invariant C15). */
-  findSuspectMetadata(page: number): ObjectAddress | undefined {
-    const addresses = [this.#lock.catalog.address, this.map.pageAddress(page)];
-    return addresses.find((address) => this.#lock.mayHaveReverted(address));
+    await this.#commit({ hasData: true, ...object }, versions).catch((error: unknown) => {
+      // The next write must see the intent of the object that is left behind.
+      this.reader.resolver.invalidate(object.index);
+      throw error;
+    });
   }
 
   #isWhole(index: number, { offset, length }: ByteRange): boolean {
@@ -152,17 +153,18 @@ export class VolumeWriter {
     for (;;) {
       const page = await resolver.page(pageOf(index));
       const released = locks.untilReleased(index);
+      const own = page.findOwn(index);
       if (released !== undefined) await released;
-      else if (page.isInLayer(index, this.volume.layer) && (await this.#editUnlocked(index, edit)))
-        return;
+      else if (own?.layer === this.volume.layer && (await this.#editUnlocked(own, edit))) return;
       else return await locks.run(index, () => this.#editLocked(index, edit));
     }
   }
 
   /** Returns false if the object is lost, or if a concurrent discard has deleted or emptied it. */
-  async #editUnlocked(index: number, { step, data }: Edit): Promise<boolean> {
-    const address = this.map.dataAddress({ index, layer: this.volume.layer });
-    const result = await this.#client.operate(address, [ASSERT_NOT_EMPTY, step], { data });
+  async #editUnlocked(object: ObjectId, { step, data }: Edit): Promise<boolean> {
+    const address = this.map.dataAddress(object);
+    const steps = inFork(address, [ASSERT_NOT_EMPTY, step]);
+    const result = await this.#client.operate(address, steps, { data });
     const code = result.type === "failed" && result.failure.code;
     if (code === "MISMATCH" || code === "UNFOUND") return false;
     return checkResult(result, "NOT_FOUND") !== undefined;
@@ -173,18 +175,21 @@ export class VolumeWriter {
     const { step, data } = edit;
     const isWhole = this.#isWhole(index, step);
     const page = await this.reader.resolver.page(pageOf(index));
-    if (page.isInLayer(index, layer)) {
-      // Only a write of the whole object may replace a lost one (invariant B8).
+    const own = page.findOwn(index);
+    // Only a write of the whole object may replace a lost one (invariant B8).
+    if (own?.layer === layer && !(isWhole && own.home !== undefined)) {
       const first: ObjectStep = isWhole
         ? { type: "writeFull", length: 0 }
         : { type: "assertExists" };
-      const address = this.map.dataAddress({ index, layer });
-      if (checkResult(await this.#client.operate(address, [first, step], { data }), "NOT_FOUND"))
-        return;
+      const address = this.map.dataAddress(own);
+      const steps = inFork(address, [first, step]);
+      if (checkResult(await this.#client.operate(address, steps, { data }), "NOT_FOUND")) return;
       throw new MissingObjectError(address);
     }
     if (isWhole || !page.hasData(index))
       return await this.createVersion({ index, layer }, Promise.resolve(EMPTY_BYTES), edit);
+    if (own !== undefined && this.#mayFork(own, page) && (await this.#createFork(own, edit)))
+      return;
     await this.#copySlots.acquire();
     try {
       const base = this.reader.readLocked({ index, offset: 0, length: objectSize });
@@ -192,6 +197,40 @@ export class VolumeWriter {
     } finally {
       this.#copySlots.release();
     }
+  }
+
+  /**
+   * A repair prefers an object to a fork of the same layer, and expects only the parent's data in the
+   * base layer of a clone (invariant B27).
+   */
+  #mayFork({ index, layer }: ObjectId, page: ResolvedPage): boolean {
+    if (layer === BASE_LAYER && this.volume.parent !== undefined) return false;
+    const isOrphan = (each: ObjectId) => each.index === index && each.layer === this.volume.layer;
+    return this.#lock.canFork() && !page.intents.some(isOrphan);
+  }
+
+  /** Returns false if the object has no room for another fork. */
+  async #createFork(base: ObjectId, { step, data }: Edit): Promise<boolean> {
+    const { index, home = base.layer } = base;
+    const fork = { index, layer: this.volume.layer, home };
+    const address = this.map.dataAddress(base);
+    const source = address.fork ?? ORIGINAL_FORK;
+    // Unless the fork turns its base into garbage, the other versions do not matter.
+    const versions = this.#isFrozen(base) ? [] : await this.map.readVersions(index);
+    const steps = [{ type: "createFork", id: fork.layer, source } as const, step];
+    const result = await this.#client.operate(address, steps, { data });
+    if (result.type === "failed" && result.failure.code === "FORK_LIMIT") return false;
+    if (!checkResult(result, "NOT_FOUND")) throw new MissingObjectError(address);
+    await this.#commit({ hasData: true, ...fork }, versions);
+    return true;
+  }
+
+  /** Whether a snapshot beneath the top layer sees the same version as the volume. */
+  #isFrozen({ index, layer }: ObjectId): boolean {
+    const { snapshots, objectSize } = this.volume;
+    const top = this.views.at(-1) as View;
+    const last = snapshots.findLast((each) => seesAny(top, each.layer, each.layer));
+    return last !== undefined && last.layer >= layer && last.size > index * objectSize;
   }
 
   async #delete(index: number): Promise<void> {
@@ -210,14 +249,21 @@ export class VolumeWriter {
     const versions = [...others, added].sort((left, right) => left.layer - right.layer);
     const garbage = findGarbage(this.views, index, versions).filter((each) => each !== added);
     // A repair may add versions to a suspect page, which the whiteout must then hide.
-    const isOptional = !hasData && this.findSuspectMetadata(pageOf(index)) === undefined;
+    const isOptional = !hasData && this.map.findSuspectMetadata(pageOf(index)) === undefined;
     const hidesNothing =
       isOptional && garbage.length === others.length && this.volume.parent === undefined;
+    const replacedForks = existing.filter(
+      (each) => each.layer === layer && each.home !== undefined,
+    );
+    const removed = hidesNothing ? existing : [...garbage, ...replacedForks];
     const intents = await this.map.commit(pageOf(index), {
       added: hidesNothing ? undefined : added,
-      removed: (hidesNothing ? existing : garbage).map((each) => ({ index, layer: each.layer })),
+      removed: removed.map((each) => ({ index, ...each })),
     });
     if (layer === this.volume.layer) await this.reader.resolver.update(index, added);
-    await this.map.settle(intents);
+    // A lost fork cannot be removed, but the write that replaces it has succeeded.
+    await this.map.settle(intents).catch((error: unknown) => {
+      if (!(error instanceof UnsettledError)) throw error;
+    });
   }
 }

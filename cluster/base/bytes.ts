@@ -61,6 +61,10 @@ export function readU53BE({ buffer, byteOffset, byteLength }: Uint8Array, offset
   return view.getUint32(offset) * 2 ** 32 + view.getUint32(offset + 4);
 }
 
+export function readU32BE({ buffer, byteOffset, byteLength }: Uint8Array, offset: number): number {
+  return new DataView(buffer, byteOffset, byteLength).getUint32(offset);
+}
+
 export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return left.byteLength === right.byteLength && Buffer.compare(left, right) === 0;
 }

@@ -29,6 +29,7 @@ export const FEATURES = [
   "history",
   "full-backup",
   "safe-recovery",
+  "object-forks",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 

@@ -89,6 +89,14 @@ export const objectStep = union({
   removeOmapKeys: { id: 42, body: record({ keys: omapKeys }) },
   removeRange: { id: 43, body: record({ from: bytes, until: optional(bytes) }) },
 
+  // Forks need the feature "object-forks". Either of the first two steps directs all data steps of
+  // its operation, and `remove`, to one fork. By default they use the original fork.
+  useFork: { id: 48, body: record({ id: u53 }) },
+  /** Creates or replaces the fork `id`, which shares the blocks of `source` until they change. */
+  createFork: { id: 49, body: record({ id: u53, source: u53 }) },
+  /** Deletes the object with all its forks. */
+  removeForks: { id: 50, body: record({}) },
+
   /** Calls an object class method (see osd/class). */
   call: { id: 64, body: record({ class: str, method: str, input: bytes }) },
   /** A call whose refusal is a result, unless it follows a change. Needs the feature "bulk-load". */
@@ -125,6 +133,7 @@ export const OPERATION_FAILURES = {
   BLOCKED: "the client is blocklisted",
   UNFOUND: "the object is unfound: no readable replica is left",
   CLASS_FAILED: "a class method threw an unexpected exception",
+  FORK_LIMIT: "the object has no room for this fork; copy its data to another object",
 } as const;
 export type OperationFailure = keyof typeof OPERATION_FAILURES;
 const FAILURE_CODES = Object.keys(OPERATION_FAILURES) as OperationFailure[];

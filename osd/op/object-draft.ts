@@ -18,7 +18,7 @@ import { EMPTY_CHANGE, type ObjectChange } from "../types/object-change.ts";
 import { OmapDraft, type OmapReader } from "./omap-draft.ts";
 import { checkLimit } from "./step-failure.ts";
 
-interface DataWrite {
+export interface DataWrite {
   readonly offset: number;
   readonly bytes: Uint8Array;
 }
@@ -39,6 +39,10 @@ export class DataDraft {
 
   get size(): number {
     return this.#size;
+  }
+
+  get writes(): readonly DataWrite[] {
+    return this.#writes;
   }
 
   get isChanged(): boolean {
@@ -101,7 +105,8 @@ export class DataDraft {
 
   /** Removes [from, to) from the recorded writes. */
   #cut(from: number, to: number): void {
-    if (this.#writes.length === 0) return;
+    if (!this.#writes.some(({ offset, bytes }) => offset < to && offset + bytes.byteLength > from))
+      return;
     this.#writes = this.#writes.flatMap((write) => {
       const { offset, bytes } = write;
       const end = offset + bytes.byteLength;
@@ -145,10 +150,11 @@ export class ObjectDraft {
   #exists: boolean;
   #isReset: boolean;
 
-  constructor(object: OpenObject, store: OmapReader) {
+  /** `size` is given if the data is that of a fork. */
+  constructor(object: OpenObject, store: OmapReader, size = object.head?.size ?? 0) {
     const { head } = object;
     this.version = head?.version ?? VERSION_ZERO;
-    this.data = new DataDraft(head?.size ?? 0);
+    this.data = new DataDraft(size);
     this.omap = new OmapDraft(object, store);
     this.#storedAttributes = head?.attributes ?? NO_ATTRIBUTES;
     this.#attributes = this.#storedAttributes;

@@ -15,6 +15,7 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Feature } from "../../cluster/map/features.ts";
+import { FORK_ATTRIBUTE } from "../../cluster/message/fork-index.ts";
 import {
   type CallStep,
   type Failure,
@@ -31,6 +32,7 @@ import type { ObjectStore, OpenObject, ReadMode } from "../store/object-store.ts
 import { DraftMethodContext } from "./method-context.ts";
 import { attributesSize, type DraftedChange, ObjectDraft } from "./object-draft.ts";
 import { type OmapReader, omapEntrySize } from "./omap-draft.ts";
+import { type OpenFork, openFork } from "./open-fork.ts";
 import { checkLimit, fail, StepFailure } from "./step-failure.ts";
 import {
   CHANGE_HANDLERS,
@@ -102,14 +104,18 @@ export async function plan(
 ): Promise<Plan> {
   const isChange = isMutation(steps, context.classes);
   const maxResultsSize = isChange ? MAX_CHANGE_RESULTS_SIZE : MAX_RESULTS_SIZE;
-  const draft = new ObjectDraft(object, context.store);
-  const reader = new PayloadReader(payload);
-  const state: PlanState = { object, draft, context, payload: reader, data: [], isChange };
+  const data: Uint8Array[] = [];
   const results: StepResult[] = [];
   let resultsSize = 0;
+  let drafted: DraftedChange;
+  let shrinksFork: boolean;
   try {
     checkName(object.key.name);
     checkLimit("operation too long", steps.length, MAX_OPERATION_STEPS, "steps");
+    const fork = openFork(object, steps, context.store);
+    const draft = new ObjectDraft(object, context.store, fork?.size);
+    const reader = new PayloadReader(payload);
+    const state: PlanState = { object, fork, draft, context, payload: reader, data, isChange };
     for (const step of steps) {
       const running = runStep(step, state);
       // Most steps are synchronous, and an await would cost more than the step itself.
@@ -119,25 +125,30 @@ export async function plan(
       results.push(result);
     }
     state.payload.finish();
-    if (isChange && draft.omap.removesRanges) await draft.omap.checkRemovalSize();
-    if (isChange && draft.omap.needsMeasuring) await draft.omap.measureReplaced();
+    if (!isChange || results.every(({ type }) => type === "refused"))
+      return { type: "read", results, data };
+    if (draft.omap.removesRanges) await draft.omap.checkRemovalSize();
+    if (draft.omap.needsMeasuring) await draft.omap.measureReplaced();
+    if (fork && !context.features.has("object-forks"))
+      fail("FORK_LIMIT", 'the cluster lacks the feature "object-forks"');
+    drafted = fork ? await fork.translate(draft, steps) : draft.finish();
+    if (!fork && drafted.change.attributes.some(({ name }) => name === FORK_ATTRIBUTE))
+      fail("INVALID", "the xattr of the fork index is reserved");
+    shrinksFork = fork?.isShrunkBy(draft) ?? false;
   } catch (error) {
     if (isClusterError(error, "STORE_CORRUPT")) return { type: "corrupt" };
-    if (!(error instanceof StepFailure)) throw error;
+    if (!(error instanceof StepFailure || error instanceof CodecError)) throw error;
+    const code = error instanceof StepFailure ? error.code : "INVALID";
     const step = Math.max(0, Math.min(results.length, steps.length - 1));
-    return { type: "failed", failure: { code: error.code, step, detail: error.message } };
+    return { type: "failed", failure: { code, step, detail: error.message } };
   }
-  const { data } = state;
-  if (!isChange || results.every(({ type }) => type === "refused"))
-    return { type: "read", results, data };
-  const drafted = draft.finish();
   // A write that merges a corrupt extent cannot commit until the object is repaired. Find out before
   // logging it, so that the write fails cleanly if no replica has a good copy (invariant O8).
   const canApply = drafted.change.resetsObject || context.store.canApply(object, drafted.change);
   if (canApply !== true && !(await canApply)) return { type: "corrupt" };
   return {
     type: "change",
-    allowedWhenFull: isAllowedWhenFull(steps, context.classes),
+    allowedWhenFull: shrinksFork || isAllowedWhenFull(steps, context.classes),
     results,
     data,
     change: drafted.change,
@@ -148,6 +159,7 @@ export async function plan(
 
 interface PlanState {
   readonly object: OpenObject;
+  readonly fork: OpenFork | undefined;
   readonly draft: ObjectDraft;
   readonly payload: PayloadReader;
   readonly data: Uint8Array[];
@@ -170,7 +182,7 @@ function runStep(step: ObjectStep, state: PlanState): StepResult | Promise<StepR
 
 async function readData(
   { offset, length }: StepOf<"read">,
-  { object, draft, data, context, isChange }: PlanState,
+  { object, fork, draft, data, context, isChange }: PlanState,
 ): Promise<StepResult> {
   requireExists(draft);
   checkOffset(offset);
@@ -188,10 +200,10 @@ async function readData(
     Buffer.from(context.decoded.subarray(offset, offset + available)),
   ];
   const { store, readMode } = context;
-  const parts =
-    available === 0
-      ? []
-      : (decoded ?? (await store.readParts(object, offset, available, readMode)));
+  const read = () =>
+    fork?.read({ offset, length: available }, readMode) ??
+    store.readParts(object, offset, available, readMode);
+  const parts = available === 0 ? [] : (decoded ?? (await read()));
   if (parts === "corrupt") throw new ClusterError("STORE_CORRUPT", "object data is corrupt");
   data.push(...parts);
   return { type: "data", length: available };

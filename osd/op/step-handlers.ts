@@ -81,12 +81,14 @@ export const CONDITION_HANDLERS: StepHandlers<
   | "assertAbsent"
   | "assertVersion"
   | "assertMinSize"
+  | "useFork"
   | "compareAttribute"
   | "compareOmapValue",
   void | Promise<void>
 > = {
   assertExists: requireExists,
   assertAbsent: requireAbsent,
+  useFork: requireExists,
   assertVersion(draft, { version }) {
     if (isSameVersion(draft.version, version)) return;
     const [found, expected] = [draft.version, version].map(formatVersion);
@@ -164,6 +166,8 @@ type ChangeType =
   | "zero"
   | "truncate"
   | "remove"
+  | "createFork"
+  | "removeForks"
   | "setAttributes"
   | "removeAttributes"
   | "setOmapValues"
@@ -199,10 +203,10 @@ export const CHANGE_HANDLERS: StepHandlers<ChangeType, void, [payload: PayloadRe
     requireExists(draft);
     draft.data.truncate(size);
   },
-  remove(draft) {
-    requireExists(draft);
-    draft.remove();
-  },
+  remove: removeObject,
+  // The draft already shows the fork that these steps address. See open-fork.ts.
+  createFork: requireExists,
+  removeForks: removeObject,
   setAttributes(draft, { attributes }) {
     draft.create();
     draft.setAttributes(attributes);
@@ -226,6 +230,11 @@ export const CHANGE_HANDLERS: StepHandlers<ChangeType, void, [payload: PayloadRe
     draft.omap.removeRange(range);
   },
 };
+
+function removeObject(draft: ObjectDraft): void {
+  requireExists(draft);
+  draft.remove();
+}
 
 export function checkOffset(offset: number): void {
   checkLimit("offset too large", offset, MAX_OBJECT_SIZE);

@@ -19,6 +19,7 @@ import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.t
 import { hasLossSince } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
+import { FORK_ATTRIBUTE } from "../../cluster/message/fork-index.ts";
 import type { Mark } from "../../cluster/message/object-mark.ts";
 import {
   isSameVersion,
@@ -372,15 +373,20 @@ class RunningOperation {
     return { message: { type: "failed", code: "UNFOUND", step: 0, detail } };
   }
 
-  /** A full write keeps xattrs and omap entries, so it qualifies only if none are known to exist. */
+  /**
+   * A full write keeps xattrs and omap entries, and a removal keeps other forks, so they qualify
+   * only if none are known to exist.
+   */
   async #replacesWholeObject(): Promise<boolean> {
     const { host, local, backend } = this.#context;
     const type = this.#request.operation.steps[0]?.type;
-    if (type !== "writeFull" || !backend.allowsOverwrites) return type === "remove";
+    if (!backend.allowsOverwrites) return type === "remove";
+    if (type !== "writeFull" && type !== "remove") return type === "removeForks";
     const { object: name, hash } = this.#object;
     const object = await openReadable(host.store, { pool: local.pg.pool, hash, name });
     const head = object?.head;
     object?.close();
+    if (type === "remove") return head?.attributes.has(FORK_ATTRIBUTE) !== true;
     return head === undefined || (head.attributes.size === 0 && head.omapBytes === 0);
   }
 

@@ -29,6 +29,9 @@ import {
 /** Maximum omap entries per change, including those that class methods set. */
 export const MAX_CHANGED_OMAP_ENTRIES = 4 * MAX_OMAP_ENTRIES;
 
+/** Only the change of a fork can have more writes than its operation has steps. */
+const MAX_CHANGE_WRITES = 4_096;
+
 export const omapRange = record({ from: bytes, until: optional(bytes) });
 
 export function coversAllKeys({ from, until }: TypeOf<typeof omapRange>): boolean {
@@ -44,7 +47,7 @@ export const objectChange = record({
   keepBytes: u53,
   size: u53,
   /** Ascending and non-overlapping. Their bytes are concatenated in the payload. */
-  writes: list(record({ offset: u53, length: u53 }), { max: MAX_OPERATION_STEPS }),
+  writes: list(record({ offset: u53, length: u53 }), { max: MAX_CHANGE_WRITES }),
   /** An undefined value removes the attribute. */
   attributes: list(record({ name: str, value: optional(bytes) }), { max: 2 * MAX_ATTRIBUTES }),
   removedRanges: list(omapRange, { max: MAX_OPERATION_STEPS }),

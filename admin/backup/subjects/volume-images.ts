@@ -22,6 +22,7 @@ import {
 import { addSnapshot } from "../../../block/volume/snapshots.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
+import { formatFork } from "../../../client/forks.ts";
 import { splitRange } from "../../../client/striping.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
@@ -104,7 +105,7 @@ function openSource(
           createHash("sha256").update(
             JSON.stringify([repair?.layer, rangeOf(part.index, CHUNK_SIZE)]),
           );
-        origins.set(part.index, origin.update(`${address.object}\n`));
+        origins.set(part.index, origin.update(`${formatFork(address)}\n`));
       }
     }
     return [...origins].map(([position, hash]) => {

@@ -16,6 +16,7 @@ export class MemoryCluster {
   readonly objects: FakeCluster;
   readonly blocklist = new Set<string>();
   readonly damageReports: Subject[] = [];
+  canFork = true;
   readonly #clock: Clock;
   readonly #listeners = new Map<() => void, string>();
   #idCount = 0;
@@ -45,6 +46,7 @@ export class MemoryCluster {
       newId,
       reportDamage: (subject) => this.damageReports.push(subject),
       findPool: () => DATA_POOL,
+      canFork: () => this.canFork,
       blocklist: async (name) => epoch(this.blocklist.add(name).size),
       openLockClient: () => this.#openLockClient(newId(), shared),
       mayHaveReverted: ({ object }) => this.objects.lost.has(object),

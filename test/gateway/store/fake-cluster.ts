@@ -14,6 +14,7 @@ import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../cluster/map/features.ts";
+import { decodeForks, FORK_ATTRIBUTE } from "../../../cluster/message/fork-index.ts";
 import { decodeMark, MARK_XATTRS, type Mark } from "../../../cluster/message/object-mark.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
@@ -139,6 +140,13 @@ export class FakeCluster {
     return value && decodeMark(value);
   }
 
+  /** Returns the IDs of an object's forks, newest first. */
+  forksOf(pool: PoolId, name: string): number[] {
+    const object = this.#objects.get(`${pool}/${name}`);
+    const forks = object ? decodeForks(object.attributes.get(FORK_ATTRIBUTE), 0) : [];
+    return Array.from(forks, ({ id }) => id);
+  }
+
   sizeOf(pool: PoolId, name: string): number {
     return this.#objects.get(`${pool}/${name}`)?.data.byteLength ?? 0;
   }
@@ -185,7 +193,8 @@ export class FakeCluster {
       else this.#objects.set(name, changed);
     }
     const { results, data } = planned;
-    return { type: "done", version: VERSION, results, data: concatBytes(...data) };
+    const version = this.#objects.has(name) ? VERSION : undefined;
+    return { type: "done", version, results, data: concatBytes(...data) };
   }
 }
 

@@ -38,6 +38,7 @@ const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set([
   "getOmapValues",
   "getAttributes",
   "stat",
+  "useFork",
   "assertExists",
   "compareAttribute",
 ]);
@@ -59,6 +60,7 @@ export class MemoryBackend implements Backend {
   route = (request: Request): void => request.deliver();
   /** Added to the time of the OSDs. */
   wallOffsetMs = 0;
+  canFork = true;
   readonly #simulation: Simulation;
   readonly #cluster: FakeCluster;
   readonly #store: FakeClient;
@@ -110,6 +112,7 @@ export class MemoryBackend implements Backend {
       client,
       newId,
       findPool: () => DATA_POOL,
+      canFork: () => this.canFork,
       openLockClient: () => {
         const name = fenceableName(newId());
         return { name, client: this.#openClient(env, name) };
