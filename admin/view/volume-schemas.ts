@@ -83,6 +83,6 @@ export const volumeUsage = json.object(
       { description: "One entry per snapshot, followed by one for the volume itself." },
     ),
   },
-  { description: "In whole objects, before replication, and without the data of the parent." },
+  { description: "Approximate, before replication, and without the data of the parent." },
 );
 export type VolumeUsage = View<typeof volumeUsage>;

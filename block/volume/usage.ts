@@ -106,8 +106,8 @@ class Tally {
   addObjects(index: number, versions: readonly Version[]): Iterable<DataObject> {
     const viewersOf = new Map(versions.map((version) => [version, [] as Viewer[]]));
     for (const viewer of this.#viewers) {
-      const visible = index < viewer.view.objectCount && findVisible(viewer.view, versions);
-      if (!visible || !visible.hasData) continue;
+      const visible = findVisible(viewer.view, versions);
+      if (!visible?.hasData || index >= viewer.view.objectCount) continue;
       viewersOf.get(visible)?.push(viewer);
       viewer.usage.referencedBytes += this.#objectSize;
     }

@@ -263,7 +263,7 @@ export class VolumeWriter {
     if (layer === this.volume.layer) await this.reader.resolver.update(index, added);
     // A lost fork cannot be removed, but the write that replaces it has succeeded.
     await this.map.settle(intents).catch((error: unknown) => {
-      if (!(error instanceof UnsettledError)) throw error;
+      if (!(hasData && error instanceof UnsettledError)) throw error;
     });
   }
 }

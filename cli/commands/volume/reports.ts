@@ -35,8 +35,9 @@ const TASKS = { flatten: "flattening", collect: "freeing space" };
 
 const DU_HELP = `
 USED is the data that a volume or snapshot refers to, and EXCLUSIVE is the part
-that nothing else refers to. Both count whole objects, before replication, and
-exclude the data that a clone reads from its parent.
+that nothing else refers to. Both are before replication, and exclude the data
+that a clone reads from its parent. USED counts whole objects. For a large
+volume, EXCLUSIVE is estimated from a sample.
 
 "for clones" marks old data that only clones still need, and "removed" marks a
 removed volume. Both are freed when their last clone is removed or flattened.`;

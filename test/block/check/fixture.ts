@@ -67,14 +67,19 @@ export class DamageFixture {
   }
 
   /** Fills one object per character. "." zeroes the object, and " " skips it. */
-  write(name: string, pattern: string): Promise<void> {
+  write(name: string, pattern: string, length = OBJECT): Promise<void> {
     return this.withDisk(name, async (disk) => {
       for (const [position, fill] of [...pattern].entries()) {
         const offset = (INDEXES[position] as number) * OBJECT;
         if (fill === ".") await disk.writeZeroes({ offset, length: OBJECT });
-        else if (fill !== " ") await disk.write(offset, Buffer.alloc(OBJECT, fill));
+        else if (fill !== " ") await disk.write(offset, Buffer.alloc(length, fill));
       }
     });
+  }
+
+  /** Writes only the first byte of each object, which forks it after a snapshot. */
+  patch(name: string, pattern: string): Promise<void> {
+    return this.write(name, pattern, 1);
   }
 
   /** Returns one character per object: its first byte, "." for zero, or "!" for EIO. */
@@ -109,7 +114,7 @@ export class DamageFixture {
   async lose(...objects: string[]): Promise<void> {
     for (const object of objects) {
       this.#lost.add(object);
-      await this.operate(object, { type: "remove" });
+      await this.operate(object, { type: "removeForks" });
     }
   }
 

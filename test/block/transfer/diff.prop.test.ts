@@ -10,7 +10,7 @@ const SEEDS = Array.from({ length: KELP_LONG ? 2_000 : 24 }, (_, seed) => seed);
 test.each(SEEDS)("a chain of diffs reproduces every snapshot (seed %i)", async (seed) => {
   const prng = createPrng(seed);
   // Only objects above 64 KiB can be exported as a mix of data and zeros.
-  const fixture = new TransferFixture(seed % 8 === 0 ? 256 << 10 : OBJECT);
+  const fixture = new TransferFixture(seed % 8 === 0 ? 256 << 10 : OBJECT << (seed % 3));
   const { volumes, options } = fixture;
   await fixture.run(async () => {
     const snapshots = await createHistory(fixture, prng, 8);

@@ -26,6 +26,7 @@ import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
+import { FORK_MUTANTS } from "./catalog/forks.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
 import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { BUCKET_HISTORY_MUTANTS } from "./catalog/history-buckets.ts";
@@ -135,6 +136,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BACKUP_MUTANTS,
   ...BACKUP_TREES_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,
+  ...FORK_MUTANTS,
   ...VOLUME_MUTANTS,
   ...VOLUME_HISTORY_MUTANTS,
   ...PATH_MUTANTS,

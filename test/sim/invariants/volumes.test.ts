@@ -48,6 +48,25 @@ describe("B1: writes are durable, and frozen layers never change", () => {
       await writing;
     }));
 
+  test("a write to a new fork waits for its commit, and survives a collection", () =>
+    runInMemory(async (stage) => {
+      const { other, disk } = await setUp(stage);
+      await other.volumes.snapshot("a", "old");
+      await disk.write(SECTOR);
+      await other.snapshot("a");
+      await other.volumes.removeSnapshot("a", "old");
+      const removing = intercept(stage.backend, (each) => isData(each) && each.isMutation);
+      await disk.read(SECTOR);
+      const removal = await removing;
+      const committing = intercept(stage.backend, ({ object }) => object.startsWith("map."));
+      const writing = disk.write(SECTOR).then(() => "acknowledged");
+      const commit = await committing;
+      removal.deliver();
+      expect(await Promise.race([writing, stage.sleep(1_000)])).toBeUndefined();
+      commit.deliver();
+      await writing;
+    }));
+
   test("a snapshot waits for the writes in flight", () =>
     runInMemory(async (stage) => {
       const { other, disk } = await setUp(stage);
@@ -279,6 +298,7 @@ test.each([
   runInMemory(async (stage) => {
     const { other, disk } = await setUp(stage);
     const { attachment } = disk;
+    stage.backend.canFork = false;
     const all = { offset: 0, length: 100 * OBJECT_SIZE };
     await attachment.write(0, Buffer.alloc(all.length, 1));
     const { layer } = await other.volumes.snapshot("a", "temporary");

@@ -22,7 +22,8 @@ import type { Simulation } from "../engine/simulation.ts";
 import type { Backend, Connection } from "./backend.ts";
 import { type Change, Model, SnapshotModel, type Source } from "./model.ts";
 
-export const OBJECT_SIZE = 4_096;
+/** Four blocks, so that the forks of an object share some. */
+export const OBJECT_SIZE = 16_384;
 /** The only ranges that are written. They span three pages of the object map, and a boundary. */
 export const HOT_RANGES: readonly ByteRange[] = [
   { offset: 0, length: 3 * OBJECT_SIZE },

@@ -9,6 +9,7 @@ import {
   type VolumeRecord,
 } from "../../../block/volume/record.ts";
 import { PageCache } from "../../../block/volume/resolver.ts";
+import { formatFork, readForks } from "../../../client/forks.ts";
 import { CATALOG_OBJECT } from "../../../client/record-catalog.ts";
 import type { Actor } from "./actor.ts";
 
@@ -29,7 +30,7 @@ export async function readAllViews(actor: Actor): Promise<Set<string>> {
     await disk.readAll();
     const range = { offset: 0, length: disk.attachment.size };
     await disk.attachment.withReader(range, async (reader) => {
-      for await (const { address } of reader.listAllocated(range)) used.add(address.object);
+      for await (const { address } of reader.listAllocated(range)) used.add(formatFork(address));
     });
     await disk.close();
   };
@@ -48,6 +49,7 @@ export async function audit(actor: Actor, expire?: (actor: Actor) => Promise<voi
   for (const volume of await actor.listVolumes())
     await actor.volumes.catalog.update(volume, (current) => ({ ...current, attachments: [] }));
   const used = await readAllViews(actor);
+  const recorded = new Set<string>();
   const volumes = await actor.listRecords();
   for (const volume of volumes) {
     checkCloneCounts(actor, volume, volumes);
@@ -56,9 +58,11 @@ export async function audit(actor: Actor, expire?: (actor: Actor) => Promise<voi
     for await (const { intents, versions } of map.scan(0, volume.objectSpan)) {
       if (intents.length > 0) reportViolation(`${volume.name} has ${intents.length} intents left`);
       for (const object of listWhiteouts(versions)) used.add(map.dataAddress(object).object);
+      for (const [index, all] of versions)
+        for (const version of all) recorded.add(formatFork(map.dataAddress({ index, ...version })));
     }
   }
-  for (const name of await listObjects(actor)) {
+  for (const name of await listForks(actor, recorded)) {
     const isMapPage = volumes.some(({ id }) => name.startsWith(`map.${id}.`));
     if (!used.delete(name) && !isMapPage) reportViolation(`object ${name} has leaked`);
   }
@@ -93,8 +97,25 @@ async function* listRetainedObjects({ connection, volumes }: Actor, volume: Volu
   for (const { layer, size } of volume.snapshots.filter(isHidden)) {
     const reader = new VolumeReader(context, { ...volume, layer }, volume.objectSize);
     for await (const { address } of reader.listAllocated({ offset: 0, length: size }))
-      yield address.object;
+      yield formatFork(address);
   }
+}
+
+/** Omits the fork of an interrupted write while an older fork is in use (invariant B27). */
+async function listForks(actor: Actor, recorded: ReadonlySet<string>): Promise<string[]> {
+  const { client, pool } = actor.connection;
+  const names: string[] = [];
+  for (const object of await listObjects(actor)) {
+    let hasBase = false;
+    for (const { id } of (await readForks(client, { pool, object }))?.reverse() ?? [{ id: 0 }]) {
+      const name = formatFork({ pool, object, fork: id || undefined });
+      const isInterrupted: boolean = hasBase && !recorded.has(name);
+      hasBase ||= recorded.has(name);
+      if (id > 0) actor.world.model.count(isInterrupted ? "interrupted forks" : "forks");
+      if (!isInterrupted) names.push(name);
+    }
+  }
+  return names;
 }
 
 async function listObjects({ connection: { client, pool } }: Actor): Promise<string[]> {

@@ -26,6 +26,7 @@ const CLIENT_FAULT_MS_MEAN = 8_000;
 const RESTART_MS_MEAN = 1_000;
 /** Half of the pauses are long enough for an eviction. */
 const PAUSE_MS_MEAN = 12_000;
+const UPGRADE_MS = 30_000;
 const AUDIT_POLL_MS = 200;
 
 export function volumes(): Scenario {
@@ -49,7 +50,8 @@ export function volumesInMemory(): Scenario {
     faultPhaseMs: { min: 60_000, max: 120_000 },
     intervalMs: { min: 10_000, max: 60_000 },
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => new VolumeWorkload(simulation, () => new MemoryBackend(simulation), 900),
+    build: (simulation) =>
+      new VolumeWorkload(simulation, () => createMemoryBackend(simulation), 900),
   };
 }
 
@@ -60,7 +62,7 @@ export function volumeHistory(): Scenario {
     description: "volumes-memory with scheduled snapshots, restores and expiry",
     faultPhaseMs: { min: 60_000, max: 100_000 },
     build(simulation) {
-      const backend = new MemoryBackend(simulation);
+      const backend = createMemoryBackend(simulation);
       return new VolumeWorkload(
         simulation,
         () => backend,
@@ -72,6 +74,16 @@ export function volumeHistory(): Scenario {
       );
     },
   };
+}
+
+/** Some runs enable the feature "object-forks" only after a while. */
+function createMemoryBackend(simulation: Simulation): MemoryBackend {
+  const backend = new MemoryBackend(simulation);
+  backend.canFork = randomChance(simulation.prng, 0.75);
+  simulation.scheduler.after(UPGRADE_MS, () => {
+    backend.canFork = true;
+  });
+  return backend;
 }
 
 class VolumeWorkload implements Workload {

@@ -9,8 +9,9 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     name: "volumes/acknowledged-before-commit",
     invariant: "B1: A write is acknowledged only when its map entry is durable.",
     file: "block/volume/writer.ts",
-    find: "await this.#commit({ hasData: true, ...object }, versions);",
-    replace: "void this.#commit({ hasData: true, ...object }, versions).catch(() => {});",
+    find: "await this.#commit({ hasData: true, ...object }, versions)",
+    replace:
+      "void this.#commit({ hasData: true, ...object }, versions).catch(() => {});\nawait Promise.resolve()",
     killedBy: inMemory("waits for its map entry"),
   },
   {
@@ -161,8 +162,8 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     name: "volumes/rebuild-ignores-lost-names",
     invariant: "B9: A name in a lost PG counts as a lost version.",
     file: "block/check/rebuild.ts",
-    find: "[...objects, ...lost]",
-    replace: "[...objects, ...lost.slice(0, 0)]",
+    find: "...replacements, ...lost]",
+    replace: "...replacements, ...lost.slice(0, 0)]",
     killedBy: afterLoss("does not reveal zeros"),
   },
   {
