@@ -131,18 +131,22 @@ export class FileHistory implements HistoryProvider {
   async #requireSpace(from: FileTimeline, snapshot: Snapshot, usedMs: number, input: RestoreInput) {
     const record = await this.#prepareDestination(from, { ...input, isDryRun: true }, []);
     const { dataPool: pool, settings } = record ?? from.record;
+    const { features } = await this.#context.map();
+    const isByReference = record?.id === from.record.id && features.has("object-forks");
+    // The server checks the quotas in a dry run.
+    const hasQuota = settings.maxBytes + settings.maxFiles > 0;
     const measure = async (part: Selection) => {
+      if (isByReference && !hasQuota) return new Demand();
       const dryRun = { ...input, ...part, isDryRun: true, checksData: false };
       const { bytes, items } = await this.#run(from, snapshot, record, dryRun);
+      if (isByReference) return new Demand();
       const demand = new Demand().add(pool, bytes);
       const start = escapePath(parsePath(((record && part.to) ?? part).path)).length;
       for (const item of items.filter(({ bytes, path }) => bytes > 0 && path.length > start))
         demand.samples.push({ ...item, pool, path: item.path.slice(start) });
       return demand;
     };
-    // The server checks the quotas in a dry run.
-    const hasQuota = settings.maxBytes + settings.maxFiles > 0;
-    const bound = hasQuota ? undefined : { bytes: snapshot.usedBytes, pools: [pool] };
+    const bound = hasQuota || isByReference ? undefined : { bytes: snapshot.usedBytes, pools: [pool] };
     const restore = { kind: "fs", input, bound, measure } as const;
     if (isHistorySnapshot(snapshot)) await beginRestore(this.#context, restore, { usedMs });
     else await requirePathSpace(this.#context, restore);

@@ -265,7 +265,7 @@ export class FileSystems {
     prefix: string,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<RemovalProgress> {
-    const { client, isPoolDeleted } = this.#environment;
+    const { client, isPoolDeleted, canFork } = this.#environment;
     const slots = new Semaphore(MAX_CONCURRENT_DELETES);
     for (let cursor: ListCursor | undefined; !isPoolDeleted(pool); ) {
       signal?.throwIfAborted();
@@ -273,7 +273,8 @@ export class FileSystems {
       const objects = page.objects.filter(({ name }) => name.startsWith(prefix));
       await forEachConcurrently(objects, slots, async ({ name: object }) => {
         signal?.throwIfAborted();
-        checkResult(await client.operate({ pool, object }, [{ type: "remove" }]), "NOT_FOUND");
+        const type = canFork() ? "removeForks" : "remove";
+        checkResult(await client.operate({ pool, object }, [{ type }]), "NOT_FOUND");
       });
       cursor = page.cursor;
       yield { deletedCount: objects.length, fraction: listedFraction(cursor) };

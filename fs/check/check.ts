@@ -2,10 +2,10 @@
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { type CheckContext, type Problem, recordIfRevertible } from "../../client/damage.ts";
 import {
-  dataAddress,
   END_KEY,
   type Extent,
   entryTable,
+  forkAddress,
   inodeTable,
   journalAddress,
   OBJECT_SIZE,
@@ -84,7 +84,7 @@ class FileSystemCheck {
   async run(shared: SharedListing | undefined): Promise<void> {
     if (this.#isSelected(journalAddress(this.#target)))
       this.#report({ state: "dependent", message: "the journal is in this PG" });
-    const inspection = await inspect(this.#context, this.#target, shared).catch(classifyFault);
+    const inspection = await inspect(this.#context, this.#target, { shared }).catch(classifyFault);
     const subject = { kind: "file-system", name: this.#target.name } as const;
     await recordIfRevertible(this.#context, journalAddress(this.#target), subject);
     if (inspection === undefined) return;
@@ -94,7 +94,7 @@ class FileSystemCheck {
     for (const shard of shards.keys())
       await recordIfRevertible(this.#context, shardAddress(this.#target, shard), subject);
     for await (const { item } of metadata.history.list<Extent>("extents"))
-      await recordIfRevertible(this.#context, dataAddress(this.#target, item.object), subject);
+      await recordIfRevertible(this.#context, forkAddress(this.#target, item), subject);
     if (this.#context.isSelected) await this.#reportDependents(metadata);
     // The contents of an unreadable shard would look lost.
     const isComplete = [...shards.values()].every((fault) => (fault ?? "missing") === "missing");
@@ -130,7 +130,7 @@ class FileSystemCheck {
       if (isShardSelected(ino))
         for (const version of history.listInodes(ino)) await report(ino, "the inode", version);
     for await (const extent of history.list<Extent>("extents"))
-      if (this.#isSelected(dataAddress(this.#target, extent.item.object)))
+      if (this.#isSelected(forkAddress(this.#target, extent.item)))
         await report(extent.ino, "file data", extent);
     for (const directory of affected) {
       for await (const [, { ino }] of copy.list(entryTable(directory))) {

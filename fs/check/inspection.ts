@@ -4,7 +4,9 @@
  */
 
 import { type CheckContext, isUnavailable } from "../../client/damage.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { FileSystemRecord } from "../catalog/record.ts";
 import {
   EMPTY_HEAD,
@@ -15,6 +17,7 @@ import {
   readUsage,
 } from "../store/journal.ts";
 import {
+  type Extent,
   GARBAGE_TABLE,
   journalAddress,
   type Layout,
@@ -26,7 +29,7 @@ import {
 } from "../store/schema.ts";
 import { Metadata, VERIFIED } from "./metadata.ts";
 import { type Fault, MetadataCopy, withMetadataCopy } from "./metadata-copy.ts";
-import { dropDeletedObjects, listObjects } from "./objects.ts";
+import { listForks, listObjects, MAX_CONCURRENT_REQUESTS } from "./objects.ts";
 import type { SharedListing } from "./shared-listing.ts";
 
 export type Target = Layout & Pick<FileSystemRecord, "name" | "root">;
@@ -39,17 +42,23 @@ export interface Inspection {
   readonly shards: ReadonlyMap<number, Fault | undefined>;
   /** Set if the journal has to be reset. */
   readonly journalProblem: string | undefined;
-  /** The sizes of the data objects that no file uses, by object number. */
-  readonly orphanObjects: ReadonlyMap<number, number>;
+  /** The data objects that no file uses, with their sizes, by number. */
+  readonly orphanObjects: ReadonlyMap<number, Extent>;
   /** Set if an unavailable PG ended the listing of the data pool. */
   readonly listingError: Error | undefined;
+}
+
+interface InspectOptions {
+  readonly shared?: SharedListing | undefined;
+  /** Looks for forks even in the stored objects that match their extent, at one request each. */
+  readonly findsAllForks?: boolean;
 }
 
 /** Returns undefined if no server has opened the file system yet. */
 export async function inspect(
   context: CheckContext,
   target: Target,
-  shared?: SharedListing,
+  { shared, findsAllForks }: InspectOptions = {},
 ): Promise<Inspection | undefined> {
   const { copy, shards, problem } = await loadMetadata(context, target).catch((error: unknown) => {
     if (!isClusterError(error, "STORE_CORRUPT")) throw error;
@@ -60,7 +69,13 @@ export async function inspect(
   const list = await findSnapshotList(context, target, copy);
   const metadata = await new Metadata(copy, list).reconcile(target.root);
   const { counters } = metadata;
-  const objects = await listData(context, target, metadata, shared);
+  const addresses = [...shards.keys()].map((shard) => shardAddress(target, shard));
+  // Lost or reverted metadata does not tell which objects have forks.
+  findsAllForks ||=
+    problem !== undefined ||
+    [...metadata.losses, ...metadata.mismatches].some(({ repair }) => repair) ||
+    [journalAddress(target), ...addresses].some(({ pool, object }) => context.isLost(pool, object));
+  const objects = await listData(context, target, metadata, { shared, findsAllForks });
   const { orphanObjects } = objects;
   const latest = problem === undefined ? await readUsage(context.client, target) : stored;
   const isOutdated =
@@ -138,27 +153,40 @@ async function searchShards(context: CheckContext, layout: Layout): Promise<numb
   return shards.sort((a, b) => a - b);
 }
 
+/** A shared listing is older than the copy, and includes objects that a server has since deleted. */
+async function* listStored(context: CheckContext, layout: Layout, shared?: SharedListing) {
+  const earlier = await shared?.find(context, layout);
+  if (earlier !== undefined)
+    for (const [at, object] of earlier.numbers.entries())
+      yield { object, length: earlier.sizes[at] ?? 0 };
+  else
+    for await (const { id, kind, number, size } of listObjects(context, layout.dataPool))
+      if (id === layout.id && kind === "data") yield { object: number, length: size };
+}
+
 async function listData(
   context: CheckContext,
   layout: Layout,
-  { copy, extentLengths }: Metadata,
-  shared: SharedListing | undefined,
+  { copy, extentLengths, homes }: Metadata,
+  { shared, findsAllForks }: InspectOptions,
 ) {
-  const orphanObjects = new Map<number, number>();
-  const add = (number: number, size: number) => {
-    const length = extentLengths.get(number);
-    if (length > 0 && size >= length) extentLengths.set(number, VERIFIED);
-    if (length === 0 && !copy.get(GARBAGE_TABLE, number)) orphanObjects.set(number, size);
+  const orphanObjects = new Map<number, Extent>();
+  const add = (found: Extent) => {
+    const length = extentLengths.get(found.object);
+    if (length > 0 && found.length >= length) extentLengths.set(found.object, VERIFIED);
+    if (length === 0 && !copy.get(GARBAGE_TABLE, found.object)) orphanObjects.set(found.object, found);
   };
   try {
-    const earlier = await shared?.find(context, layout);
-    if (earlier === undefined) {
-      for await (const { id, kind, number, size } of listObjects(context, layout.dataPool))
-        if (id === layout.id && kind === "data") add(number, size);
-    } else {
-      for (const [at, number] of earlier.numbers.entries()) add(number, earlier.sizes[at] ?? 0);
-      await dropDeletedObjects(context, layout, orphanObjects);
-    }
+    const slots = new Semaphore(MAX_CONCURRENT_REQUESTS);
+    await forEachConcurrently(listStored(context, layout, shared), slots, async (stored) => {
+      const length = extentLengths.get(stored.object);
+      const isHome = homes.get(stored.object) !== 0;
+      // The listed size of an object with forks proves nothing about any of them (invariant F24).
+      const isPlain = !findsAllForks && !isHome && length > 0 && length === stored.length;
+      const forks = isPlain ? [stored] : await listForks(context.client, layout, stored);
+      for (const fork of forks ?? []) add(fork);
+      if (forks === undefined && !isHome && length === 0) add(stored);
+    });
     return { orphanObjects, listingError: undefined };
   } catch (error) {
     if (!isUnavailable(error)) throw error;

@@ -3,6 +3,7 @@ import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
 import { MAX_DIRECTORY_ENTRIES } from "../core/types.ts";
 import {
+  type Extent,
   entryTable,
   extentTable,
   type Inode,
@@ -31,12 +32,12 @@ export class LostAndFound {
     this.#add(`inode-${ino}`, ino);
   }
 
-  addObject(object: number, size: number): void {
+  addObject({ object, home, length: size }: Extent): void {
     const { copy, counters } = this.#metadata;
     // An unfound object is listed with size 0, which is not a valid length.
     const length = Math.min(size || OBJECT_SIZE, OBJECT_SIZE);
     const ino = this.#createInode("file", 0o600, length);
-    copy.set(extentTable(ino), 0, { object, length });
+    copy.set(extentTable(ino), 0, { object, length, home });
     // The next server would delete a reserved object.
     if (copy.get(RESERVED_TABLE, object)) copy.set(RESERVED_TABLE, object, undefined);
     counters.usedBytes += length;

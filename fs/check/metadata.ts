@@ -66,6 +66,8 @@ export class Metadata {
   readonly orphans = new Set<number>();
   /** The longest extent of each object number, or VERIFIED. Zero if no extent uses the object. */
   readonly extentLengths = new SparseArray(Int32Array);
+  /** The stored objects in which an extent has a fork. */
+  readonly homes = new SparseArray(Uint8Array);
   /** The lowest counters that fit the tables. */
   readonly counters = { ...INITIAL_COUNTERS, snapshotBytes: 0 };
   readonly #types = new SparseArray(Uint8Array);
@@ -141,11 +143,15 @@ export class Metadata {
    * Gives a data object a single use (invariant F4), which only the versions of one extent can share.
    * An extent wins over the other uses. Returns false if the extent is invalid.
    */
-  claimObject(ino: number | undefined, { object, length }: Extent, isShared = false): boolean {
+  claimObject(ino: number | undefined, extent: Extent, isShared = false): boolean {
+    const { object, length, home } = extent;
     const { copy, extentLengths, counters } = this;
     const claimedLength = extentLengths.get(object);
     counters.nextObject = Math.max(counters.nextObject, object + 1);
     if (length === 0 || length > OBJECT_SIZE || (claimedLength !== 0 && !isShared)) return false;
+    // A fork is newer than its home, so its ID is never that of the original fork.
+    if (home !== undefined && home >= object) return false;
+    if (home !== undefined) this.homes.set(home, 1);
     extentLengths.set(object, Math.max(length, claimedLength));
     if (isShared || this.#unused.get(object) === 0) return true;
     for (const markers of [RESERVED_TABLE, GARBAGE_TABLE])

@@ -1,14 +1,17 @@
 /** Compares the objects in the pools with an earlier copy of the metadata (invariant F4). */
 
 import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
+import { inFork } from "../../client/forks.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { checkResult, type StoreClient } from "../store/objects.ts";
+import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
+import { checkResult, readForkIndex, type StoreClient } from "../store/objects.ts";
 import {
   dataAddress,
   type Extent,
   extentTable,
+  forkAddress,
   type Layout,
   parseObjectName,
   SNAPSHOT_TABLE,
@@ -19,7 +22,7 @@ import { classifyFault, type Fault, withMetadataCopy } from "./metadata-copy.ts"
 
 /** Few enough extents to check before the server trims the journal. */
 const EXTENTS_PER_COPY = 256;
-const MAX_CONCURRENT_REQUESTS = 32;
+export const MAX_CONCURRENT_REQUESTS = 32;
 
 export interface FaultyExtent extends FileExtent {
   readonly fault: Fault | "too short";
@@ -65,7 +68,7 @@ export async function confirmFaults(
       );
       await copy.catchUp();
       const items = new Set(batch.flatMap((extent) => findItem(extent) ?? []));
-      const current = batch.filter(findItem).map((extent) => ({ ...extent, ...findItem(extent) }));
+      const current = batch.filter(findItem).map((extent) => ({ ...extent, home: undefined, ...findItem(extent) }));
       const faulty = await findFaultyExtents(context, layout, current);
       await copy.catchUp();
       for (const extent of faulty) {
@@ -88,25 +91,32 @@ export function listSnapshotIds(context: CheckContext, layout: Layout) {
   });
 }
 
-/** A listing that is older than the copy includes objects that a server has since deleted. */
-export async function dropDeletedObjects(
-  { client }: CheckContext,
+/**
+ * Returns the data objects in a stored object, with their sizes: none if it has been deleted since
+ * its listing, and undefined if it is unreadable.
+ */
+export async function listForks(
+  client: StoreClient,
   layout: Layout,
-  objects: Map<number, number>,
-): Promise<void> {
-  await forEachConcurrently(
-    [...objects.keys()],
-    new Semaphore(MAX_CONCURRENT_REQUESTS),
-    async (object) => {
-      const fault = await findFault(client, layout, { object, length: 0 }).catch(classifyFault);
-      if (fault === "missing") objects.delete(object);
-    },
-  );
+  stored: Extent,
+): Promise<Extent[] | undefined> {
+  const home = stored.object;
+  try {
+    const forks = await readForkIndex(client, dataAddress(layout, home));
+    if (forks === undefined) return [stored];
+    return forks.map(({ id, size: length }) =>
+      id === ORIGINAL_FORK ? { object: home, length } : { object: id, length, home },
+    );
+  } catch (error) {
+    if (classifyFault(error) === "unfound") return undefined;
+    throw error;
+  }
 }
 
-async function findFault(client: StoreClient, layout: Layout, { object, length }: Extent) {
-  const result = await client.operate(dataAddress(layout, object), [{ type: "stat" }]);
-  const stat = checkResult(result, "NOT_FOUND")?.results[0];
+async function findFault(client: StoreClient, layout: Layout, extent: Extent) {
+  const address = forkAddress(layout, extent);
+  const result = await client.operate(address, inFork(address, [{ type: "stat" }]));
+  const stat = checkResult(result, "NOT_FOUND")?.results.at(-1);
   if (stat?.type !== "stat") return "missing";
-  return stat.size < length ? "too short" : undefined;
+  return stat.size < extent.length ? "too short" : undefined;
 }

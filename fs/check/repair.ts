@@ -119,7 +119,7 @@ class Repair {
   async #inspect(record: FileSystemRecord): Promise<Inspection | undefined> {
     await this.#session.client.waitForEpoch(record.fenceEpoch);
     await this.#context.client.waitForEpoch(record.fenceEpoch);
-    const inspection = await inspect(this.#context, record);
+    const inspection = await inspect(this.#context, record, { findsAllForks: true });
     if (inspection?.listingError) throw inspection.listingError;
     for (const [shard, fault = "missing"] of inspection?.shards ?? [])
       if (fault !== "missing")
@@ -143,8 +143,8 @@ class Repair {
       lostAndFound.addInode(ino);
       await this.#context.yieldTurn();
     }
-    for (const [object, size] of orphanObjects) {
-      lostAndFound.addObject(object, size);
+    for (const orphan of orphanObjects.values()) {
+      lostAndFound.addObject(orphan);
       await this.#context.yieldTurn();
     }
     copy.touchChangedInodes(nowNs);

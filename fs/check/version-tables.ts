@@ -70,14 +70,15 @@ export class VersionTables {
     const isOverlapping = (item: StampedItem) =>
       !isEmpty(findSpan(snapshots, ino, item, versions.at(-1)?.end ?? 0));
     const objects = new Set([(current as Extent | undefined)?.object]);
-    for (const { item, end } of stored) {
+    for (const version of stored) {
+      const { item, end } = version;
       if (isEmpty(findSpan(listed, ino, item, end)) || isOverlapping(item)) continue;
       if (kindOf(table) === "extents") {
         const extent = item as Extent;
         if (!metadata.claimObject(undefined, extent, objects.has(extent.object))) continue;
         objects.add(extent.object);
       }
-      versions.push({ item, end });
+      versions.push(version);
       this.#requireCreation(table, key, item);
       this.#requireChange(end, { table, key, endedStamp: item.stamp ?? 0 });
     }

@@ -3,20 +3,19 @@ import { DamageError } from "../store/errors.ts";
 import {
   type Extent,
   extentTable,
-  GARBAGE_TABLE,
   type Inode,
   MARKER,
   OBJECT_SIZE,
   TRIM_TABLE,
 } from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
-import { isShared } from "../store/versions.ts";
+import { addGarbage, isShared } from "../store/versions.ts";
 import type { SeekTarget } from "./types.ts";
 
 /** Maximum extents that one transaction scans or releases. A large file takes several transactions. */
 const MAX_EXTENTS_PER_TRANSACTION = 256;
 /** With snapshots, the old versions of all released extents must fit into one journal record. */
-const MAX_EXTENTS_WITH_SNAPSHOTS = 32;
+const MAX_EXTENTS_WITH_SNAPSHOTS = 24;
 
 export interface PlacedExtent extends Extent {
   /** The offset in the file at which the extent starts. */
@@ -111,16 +110,17 @@ export function releaseExtents(transaction: MetadataTransaction, ino: number, si
 export function shortenExtent(
   transaction: MetadataTransaction,
   ino: number,
-  { start, object, length }: PlacedExtent,
+  { start, ...extent }: PlacedExtent,
   keptLength: number,
 ): number {
+  const { length } = extent;
   if (keptLength === length) return 0;
   const table = extentTable(ino);
   const key = start / OBJECT_SIZE;
-  if (keptLength > 0) transaction.put(table, key, { object, length: keptLength });
+  if (keptLength > 0) transaction.put(table, key, { ...extent, length: keptLength });
   else {
     transaction.delete(table, key);
-    releaseObject(transaction, ino, key, object);
+    releaseObject(transaction, ino, key, extent);
   }
   transaction.counters.usedBytes -= length - keptLength;
   return length - keptLength;
@@ -131,9 +131,9 @@ export function releaseObject(
   transaction: MetadataTransaction,
   ino: number,
   index: number,
-  object: number,
+  extent: Extent,
 ): void {
-  if (!isShared(transaction, ino, index)) transaction.put(GARBAGE_TABLE, object, MARKER);
+  if (!isShared(transaction, ino, index)) addGarbage(transaction, ino, index, extent);
 }
 
 function batchSizeOf({ counters }: MetadataTransaction): number {

@@ -7,24 +7,30 @@
  * Reads and writes share a lock per file, which a truncation or deallocation takes exclusively.
  * Writes that create or extend an object also exclude each other. Removing a file takes no lock.
  *
- * A write to an object that a snapshot uses goes to a copy (invariant F18). The copy first waits for
- * the object's running overwrites, which it would otherwise lose.
+ * A write to an object that a snapshot uses goes to a fork or a copy (invariant F18). That first
+ * waits for the object's running overwrites, which it would otherwise lose.
  */
 
 import { type ByteRange, type ObjectRange, splitRange } from "../../client/striping.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";
+import { FORK_BLOCK_SIZE } from "../../cluster/message/fork-index.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
-import { DamageError, FileError } from "../store/errors.ts";
+import { selectBlocks } from "../store/block-set.ts";
+import { DamageError, FileError, ignoreForkLimit } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import { isRefusal } from "../store/objects.ts";
+import { findChangesSince } from "../store/retained-bytes.ts";
 import {
+  type DataObject,
   type Extent,
   extentTable,
   type Inode,
   OBJECT_SIZE,
   RESERVED_TABLE,
 } from "../store/schema.ts";
-import { isShared } from "../store/versions.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
+import { isShared, readVersions, requireSnapshot, startLoan } from "../store/versions.ts";
 import { type DataObjects, ZEROS } from "./data-objects.ts";
 import {
   findExtent,
@@ -45,11 +51,13 @@ import {
 import type { ObjectAllocator } from "./object-allocator.ts";
 import type { OverwriteGate } from "./overwrite-gate.ts";
 import { checkDataAccess, modeAfterWrite } from "./permissions.ts";
-import type { Caller, FileSystemOptions, Outcome } from "./types.ts";
+import type { Caller, FileSystemOptions, Outcome, SnapshotExtent } from "./types.ts";
 
 const MAX_CREATE_ATTEMPTS = 4;
+/** A fork of an extent of at most this length would save too little space. */
+const MAX_COPIED_LENGTH = 2 * FORK_BLOCK_SIZE;
 
-export interface FileDataOptions extends Pick<FileSystemOptions, "quota"> {
+export interface FileDataOptions extends Pick<FileSystemOptions, "quota" | "canFork"> {
   readonly store: MetadataStore;
   readonly objects: DataObjects;
   readonly overwrites: OverwriteGate;
@@ -66,6 +74,8 @@ interface ObjectWrite extends ObjectRange {
   readonly writtenCount: number;
   readonly isLast: boolean;
   readonly isTrimming: boolean;
+  /** Replaces the whole extent, instead of `data`. */
+  readonly source?: SnapshotExtent;
 }
 
 export class FileData {
@@ -102,7 +112,7 @@ export class FileData {
         const write = { caller, ino, data: part, writtenCount, isLast, isTrimming, ...range };
         try {
           outcome = await this.#options.overwrites.run((mayOverwrite) =>
-            this.#writeObject(write, mayOverwrite),
+            this.#writeOrCopy(write, mayOverwrite),
           );
         } catch (error) {
           if (outcome.value === 0 || !isFinal(error)) throw error;
@@ -110,6 +120,21 @@ export class FileData {
         }
       }
       return outcome;
+    });
+  }
+
+  /**
+   * Replaces an extent with a fork of the one at the same offset in a snapshot (invariant F25).
+   * Returns undefined if the stored object has no room for another fork.
+   */
+  restoreExtent(caller: Caller, ino: number, source: SnapshotExtent) {
+    const { index, extent } = source;
+    return this.#withLock(`${ino}`, "shared", async () => {
+      const end = index * OBJECT_SIZE + extent.length;
+      const { isTrimming } = await this.#prepareChange(caller, ino, end);
+      const part = { index, offset: 0, length: extent.length, data: EMPTY_BYTES };
+      const write = { caller, ino, source, writtenCount: 0, isLast: false, isTrimming, ...part };
+      return await this.#writeObject(write, false).catch(ignoreForkLimit);
     });
   }
 
@@ -195,7 +220,7 @@ export class FileData {
       for (const [extent, length] of keptLengths) {
         usedBytes -= shortenExtent(context.transaction, ino, extent, length);
         if (length > 0 && !isShared(context.transaction, ino, extent.start / OBJECT_SIZE))
-          unshared.push({ object: extent.object, length });
+          unshared.push({ ...extent, length });
       }
       const changes = { usedBytes, mode: modeAfterWrite(caller, before), mtimeNs: context.nowNs };
       const outcome = { value: 0, file: updateInode(context, before, changes) };
@@ -219,10 +244,12 @@ export class FileData {
       requireInode(transaction, ino);
       return !mayOverwrite || isShared(transaction, ino, index);
     });
-    if (!needsCopy) return await this.#objects.zero(ino, extent, offset, offset + length);
+    // A fork has to record its changed blocks, as in a write.
+    const isPlain = !needsCopy && extent.home === undefined;
+    if (isPlain && (await this.#objects.zero(ino, extent, offset, offset + length))) return;
     const data = ZEROS.subarray(0, length);
     const write = { index, data, writtenCount: 0, isLast: false, isTrimming: false, ...hole };
-    await this.#createObject(write, extent);
+    await this.#writeOrCopy(write, mayOverwrite);
   }
 
   /** New data is visible before its commit, and must never run with the file's old privileges. */
@@ -232,6 +259,12 @@ export class FileData {
       const current = requireInode(context.transaction, inode.ino);
       updateInode(context, current, { mode: modeAfterWrite(caller, current) });
     });
+  }
+
+  /** Moves the extent to another object if other forks leave no room to change it in place. */
+  async #writeOrCopy(write: ObjectWrite, mayOverwrite: boolean): Promise<Outcome> {
+    const outcome = await this.#writeObject(write, mayOverwrite).catch(ignoreForkLimit);
+    return outcome ?? (await this.#writeObject(write, false));
   }
 
   async #writeObject(write: ObjectWrite, mayOverwrite: boolean): Promise<Outcome> {
@@ -247,76 +280,103 @@ export class FileData {
           this.#createObject(write, extent),
         );
       if (offset + length > extent.length)
-        return await this.#writeExtent(write, extent, extent.object);
+        return await this.#writeExtent(write, extent, extent);
       await this.#locks.acquire(overwriteLock, false);
       return extent;
     });
     if ("value" in result) return result;
-    // Overwrites leave the extent as it is, so they run concurrently.
+    // Overwrites keep the extent's object and length, so they run concurrently.
     try {
-      await this.#objects.write(write, result.object, [createWriteGuard(write, result)]);
+      await this.#objects.write(write, result, [createWriteGuard(write, result)]);
     } finally {
       this.#locks.release(overwriteLock);
     }
-    return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
+    return await this.#options.modify(write.caller, (context) => {
+      if (result.home !== undefined) recordOverwrite(context.transaction, write);
+      return commitWrite(context, write, 0);
+    });
   }
 
-  /** Retries with another object number if the PG of the new object is unavailable. */
   async #createObject(write: ObjectWrite, previous: Extent | undefined): Promise<Outcome> {
+    const { allocator, canFork } = this.#options;
+    const fork = async (source: Extent) =>
+      await this.#writeExtent(write, previous, await allocator.allocateFork(source));
+    if (write.source !== undefined) return await fork(write.source.extent);
+    if (previous !== undefined && canFork() && isWorthForking(write, previous)) {
+      const outcome = await fork(previous).catch(ignoreForkLimit);
+      if (outcome !== undefined) return outcome;
+    }
+    // If the PG of the new object is unavailable, another number can select another PG.
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#writeExtent(write, previous, await this.#options.allocator.allocate());
+        return await this.#writeExtent(write, previous, await allocator.allocate());
       } catch (error) {
         if (!isRefusal(error) || attempt === MAX_CREATE_ATTEMPTS) throw error;
       }
     }
   }
 
-  /** Creates, extends or copies an extent. `object` is its current object or a reserved one. */
+  /** Creates, extends or replaces an extent. `target` is its current object or a reserved one. */
   async #writeExtent(
     write: ObjectWrite,
     previous: Extent | undefined,
-    object: number,
+    target: DataObject,
   ): Promise<Outcome> {
     const { allocator, modify, quota } = this.#options;
-    const length = Math.max(write.offset + write.length, previous?.length ?? 0);
+    const { ino, index, source } = write;
+    const { object, home } = target;
+    const length = Math.max(write.offset + write.length, (source?.extent ?? previous)?.length ?? 0);
     const addedBytes = length - (previous?.length ?? 0);
     const isNew = object !== previous?.object;
     let isPending = true;
     const endPending = (): void => {
-      if (isPending) this.#pendingBytes -= addedBytes;
+      if (isPending) this.#pendingBytes -= Math.max(0, addedBytes);
       isPending = false;
     };
-    this.#pendingBytes += addedBytes;
+    this.#pendingBytes += Math.max(0, addedBytes);
     try {
       const maxBytes = addedBytes > 0 ? quota().maxBytes : 0;
       let { isTrimming } = write;
       while (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes) {
         if (!isTrimming) throw new FileError("DQUOT");
         // Truncated extents count against the quota until they are released.
-        isTrimming = await this.#store.transact((each) => continueTrim(each, write.ino));
+        isTrimming = await this.#store.transact((each) => continueTrim(each, ino));
       }
-      await this.#storeData(write, previous, object);
+      await this.#storeData(write, previous, target);
       return await modify(write.caller, (context) => {
         const { transaction } = context;
         if (isNew) transaction.delete(RESERVED_TABLE, object);
-        if (isNew && previous) releaseObject(transaction, write.ino, write.index, previous.object);
-        transaction.put(extentTable(write.ino), write.index, { object, length });
+        const sharing = home !== undefined && trackSharing(transaction, write);
+        transaction.put(extentTable(ino), index, { object, length, home, ...sharing });
+        if (isNew && previous) releaseObject(transaction, ino, index, previous);
         transaction.onCommit = endPending;
         return commitWrite(context, write, addedBytes);
       });
     } catch (error) {
       endPending();
       // After a timeout the object may still appear, so it stays reserved until the next open.
-      if (isNew && isFinal(error)) await allocator.discard([object]);
+      if (isNew && isFinal(error)) await allocator.discard([target]);
       throw error;
     }
   }
 
-  #storeData(write: ObjectWrite, previous: Extent | undefined, object: number): Promise<void> {
-    if (previous === undefined) return this.#objects.write(write, object, []);
-    if (previous.object !== object) return this.#objects.copyAndWrite(write, previous, object);
-    return this.#objects.write(write, object, [
+  async #storeData(write: ObjectWrite, previous: Extent | undefined, target: DataObject) {
+    const { source } = write;
+    if (source !== undefined) {
+      const forking = this.#objects.forkAndWrite({ ...write, length: 0 }, source.extent, target);
+      return await forking.catch(async (error: unknown) => {
+        // The data of a deleted snapshot is not lost.
+        if (error instanceof DamageError)
+          await this.#store.transact((each) => requireSnapshot(each, source.snapshotId));
+        throw error;
+      });
+    }
+    if (previous === undefined) return await this.#objects.write(write, target, []);
+    if (previous.object !== target.object)
+      return await (target.home === undefined
+        ? this.#objects.copyAndWrite(write, previous, target)
+        : this.#objects.forkAndWrite(write, previous, target));
+    await this.#objects.write(write, target, [
       createWriteGuard(write, previous),
       { type: "truncate", size: previous.length },
     ]);
@@ -340,6 +400,37 @@ function isFinal(error: unknown): boolean {
 /** A write must neither recreate a removed file's object, nor replace lost data with zeros. */
 function createWriteGuard({ offset }: ObjectWrite, { length }: Extent): ObjectStep {
   return { type: "assertMinSize", size: Math.min(offset, length) };
+}
+
+function isWorthForking({ offset, length }: ObjectWrite, previous: Extent): boolean {
+  return previous.length > MAX_COPIED_LENGTH && (offset > 0 || length < previous.length);
+}
+
+/** Returns what a fork shares with old versions after a write (see retained-bytes.ts). */
+function trackSharing(
+  transaction: MetadataTransaction,
+  { ino, index, offset, length, source }: ObjectWrite,
+): Pick<Extent, "changes" | "lender"> {
+  const previous = transaction.get(extentTable(ino), index);
+  if (source === undefined) {
+    const earlier = isShared(transaction, ino, index) ? 0n : (previous?.changes ?? 0n);
+    const written = selectBlocks(Math.min(offset, previous?.length ?? 0), offset + length);
+    return { changes: earlier | written, lender: previous?.lender };
+  }
+  // Once the snapshot is deleted, a write may have changed the source before it was forked.
+  const snapshot = requireSnapshot(transaction, source.snapshotId);
+  startLoan(transaction, snapshot, { lender: source.ino, borrower: ino, index });
+  const versions = ino === source.ino ? readVersions(transaction, extentTable(ino), index) : [];
+  const changes = findChangesSince(source.extent, versions, previous) || undefined;
+  return { changes, lender: source.ino };
+}
+
+function recordOverwrite(transaction: MetadataTransaction, write: ObjectWrite): void {
+  const table = extentTable(write.ino);
+  const extent = transaction.get(table, write.index);
+  if (extent?.home === undefined || transaction.counters.snapshotRevision === undefined) return;
+  const changes = (extent.changes ?? 0n) | selectBlocks(write.offset, write.offset + write.length);
+  if (changes !== extent.changes) transaction.put(table, write.index, { ...extent, changes });
 }
 
 function commitWrite(context: CallContext, write: ObjectWrite, addedBytes: number): Outcome {

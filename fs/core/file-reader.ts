@@ -19,6 +19,7 @@ import type {
   ReadResult,
   SeekResult,
   SeekTarget,
+  SnapshotExtent,
 } from "./types.ts";
 import { listXattrs } from "./xattrs.ts";
 
@@ -67,6 +68,12 @@ export abstract class FileReader {
 
   findExtent(ino: number, offset: number) {
     return this.query((each) => each.get(extentTable(ino), Math.floor(offset / OBJECT_SIZE)));
+  }
+
+  /** Whether the file has the stored blocks of a snapshot's extent, at the same offset. */
+  async sharesExtent(ino: number, { index, extent }: SnapshotExtent): Promise<boolean> {
+    const own = await this.findExtent(ino, index * OBJECT_SIZE);
+    return own !== undefined && (await this.objects.haveSameBlocks(own, extent));
   }
 
   /** Finds the next data or hole. Returns undefined where lseek(2) fails with ENXIO. */

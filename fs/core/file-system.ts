@@ -43,6 +43,7 @@ import {
   type NewFile,
   type Outcome,
   type ReadResult,
+  type SnapshotExtent,
   SUPERUSER,
   type XattrChange,
 } from "./types.ts";
@@ -106,6 +107,10 @@ export class FileSystem extends FileReader {
     return this.#options.hasSnapshotFeature();
   }
 
+  get canFork(): boolean {
+    return this.#options.canFork();
+  }
+
   /** Whether no call is running and no garbage is waiting. */
   get isIdle(): boolean {
     return this.#runningCount === 0 && this.#allocator.isIdle && this.snapshots.isIdle;
@@ -123,6 +128,11 @@ export class FileSystem extends FileReader {
 
   write(caller: Caller, ino: number, offset: number, data: Uint8Array): Promise<Outcome> {
     return this.#once(caller, () => this.#data.write(caller, ino, offset, data));
+  }
+
+  /** Restores an extent of one of this file system's snapshots. Returns false if it needs a copy. */
+  async restoreExtent(ino: number, source: SnapshotExtent): Promise<boolean> {
+    return (await this.track(() => this.#data.restoreExtent(SUPERUSER, ino, source))) !== undefined;
   }
 
   /** Punches a hole, without changing the size. The range may extend beyond the end of the file. */

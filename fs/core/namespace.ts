@@ -166,6 +166,6 @@ function checkNewFile(context: CallContext, { type, target, attributes }: NewFil
 }
 
 /** OSDs accept journal writes even when they are full, so the server has to refuse growth. */
-function checkSpace({ limits }: CallContext): void {
-  if (limits.isFull()) throw new FileError("NOSPC");
+function checkSpace({ caller, limits }: CallContext): void {
+  if (limits.isFull() && !caller.isAllowedWhenFull) throw new FileError("NOSPC");
 }

@@ -5,22 +5,28 @@
  * object that a crash can have left behind. Numbers are reserved in batches, and garbage is deleted
  * in the background.
  */
+import { inFork } from "../../client/forks.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
+import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import { checkResult, succeedsWithin } from "../store/objects.ts";
 import {
-  dataAddress,
+  type DataObject,
   END_KEY,
+  forkAddress,
   GARBAGE_TABLE,
+  homeOf,
   MARKER,
   ORPHAN_TABLE,
   RESERVED_TABLE,
   type Table,
   TRIM_TABLE,
+  type UnusedObject,
 } from "../store/schema.ts";
+import { endLoan } from "../store/versions.ts";
 import { continueTrim, deleteOrphan } from "./inodes.ts";
 import type { FileSystemOptions } from "./types.ts";
 
@@ -41,6 +47,8 @@ const MAX_WAIT_MS = 1_000;
 const DELETE_TIMEOUT_MS = 10_000;
 /** Maximum deferred tasks. Further ones are attempted again by every collection. */
 const MAX_DEFERRED_TASKS = 100_000;
+
+const toObject = <Item>({ key, item }: { key: number; item: Item }) => ({ object: key, ...item });
 
 export class ObjectAllocator {
   readonly #store: MetadataStore;
@@ -76,10 +84,10 @@ export class ObjectAllocator {
   }
 
   /** Returns a reserved object, which the caller must move to an extent or discard. */
-  async allocate(): Promise<number> {
+  async allocate(): Promise<DataObject> {
     for (;;) {
       const object = this.#reserved.shift();
-      if (object !== undefined) return object;
+      if (object !== undefined) return { object };
       this.#reserving ??= this.#reserve().finally(() => {
         this.#reserving = undefined;
       });
@@ -87,11 +95,21 @@ export class ObjectAllocator {
     }
   }
 
-  async discard(objects: readonly number[]): Promise<void> {
+  /** Reserves a fork of `source`. Its home must be durable for a successor to find it. */
+  allocateFork(source: DataObject): Promise<DataObject> {
+    const home = homeOf(source);
+    return this.#store.transact((transaction) => {
+      const object = transaction.counters.nextObject++;
+      transaction.put(RESERVED_TABLE, object, { home });
+      return { object, home };
+    });
+  }
+
+  async discard(objects: readonly DataObject[]): Promise<void> {
     await this.#store.transact((transaction) => {
-      for (const object of objects) {
+      for (const { object, home } of objects) {
         transaction.delete(RESERVED_TABLE, object);
-        transaction.put(GARBAGE_TABLE, object, MARKER);
+        transaction.put(GARBAGE_TABLE, object, { home });
       }
     });
     this.scheduleCollection();
@@ -132,13 +150,13 @@ export class ObjectAllocator {
     const { clock } = this.#options;
     const throttledUntilMs = clock.nowMs() + MAX_THROTTLED_MS;
     try {
-      for await (const objects of this.#listBatches(RESERVED_TABLE, this.#firstObject))
-        await this.discard(objects);
+      for await (const rows of this.#listBatches(RESERVED_TABLE, this.#firstObject))
+        await this.discard(rows.map(toObject));
       if (this.#shouldScanOrphans) await this.#scanOrphans();
-      for await (const inos of this.#listBatches(TRIM_TABLE))
-        for (const ino of inos) await this.#attempt(`trim ${ino}`, () => this.#trim(ino));
-      for await (const objects of this.#listBatches(GARBAGE_TABLE))
-        await this.#delete(objects, this.#isBusy() && clock.nowMs() < throttledUntilMs);
+      for await (const rows of this.#listBatches(TRIM_TABLE))
+        for (const { key: ino } of rows) await this.#attempt(`trim ${ino}`, () => this.#trim(ino));
+      for await (const rows of this.#listBatches(GARBAGE_TABLE))
+        await this.#delete(rows.map(toObject), this.#isBusy() && clock.nowMs() < throttledUntilMs);
     } catch (error) {
       this.#shouldScanOrphans = true;
       throw error;
@@ -172,9 +190,9 @@ export class ObjectAllocator {
 
   async #scanOrphans(): Promise<void> {
     this.#shouldScanOrphans = false;
-    for await (const inos of this.#listBatches(ORPHAN_TABLE))
-      await forEachConcurrently(inos, new Semaphore(MAX_CONCURRENT_DELETES), async (ino) => {
-        const isDone = await this.#attempt(`release ${ino}`, () => this.#releaseOrphan(ino));
+    for await (const rows of this.#listBatches(ORPHAN_TABLE))
+      await forEachConcurrently(rows, new Semaphore(MAX_CONCURRENT_DELETES), async ({ key }) => {
+        const isDone = await this.#attempt(`release ${key}`, () => this.#releaseOrphan(key));
         if (!isDone) this.#shouldScanOrphans = true;
       });
   }
@@ -192,11 +210,12 @@ export class ObjectAllocator {
       isTrimming = await this.#store.transact((transaction) => continueTrim(transaction, ino));
   }
 
-  async #delete(objects: readonly number[], isThrottled: boolean) {
+  async #delete(objects: readonly UnusedObject[], isThrottled: boolean) {
     const deleted: number[] = [];
     const slots = new Semaphore(isThrottled ? 1 : MAX_CONCURRENT_DELETES);
-    await forEachConcurrently(objects, slots, async (object) => {
-      const task = () => this.#deleteObject(object);
+    await forEachConcurrently(objects, slots, async (garbage) => {
+      const { object } = garbage;
+      const task = () => this.#deleteObject(garbage);
       const retry = () => task().then(() => this.#removeFromGarbage([object]));
       if (await this.#attempt(`delete ${object}`, task, retry)) deleted.push(object);
       if (isThrottled && !this.#isStopped) await sleep(this.#options.clock, THROTTLE_PAUSE_MS);
@@ -211,20 +230,23 @@ export class ObjectAllocator {
   }
 
   /** Object numbers are never reused, so a deletion is harmless if it executes late. */
-  async #deleteObject(object: number): Promise<void> {
-    const address = dataAddress(this.#options.layout, object);
+  async #deleteObject(garbage: UnusedObject): Promise<void> {
+    const { layout, canFork } = this.#options;
+    // Unless it names its fork, a removal discards an unfound object whole (invariant F24).
+    const address = { fork: canFork() ? ORIGINAL_FORK : undefined, ...forkAddress(layout, garbage) };
+    const steps = inFork(address, [{ type: "remove" }]);
     const options = { timeoutMs: DELETE_TIMEOUT_MS };
-    const result = await this.#store.client.operate(address, [{ type: "remove" }], options);
-    checkResult(result, "NOT_FOUND");
+    checkResult(await this.#store.client.operate(address, steps, options), "NOT_FOUND");
+    if (garbage.endedLoan) await this.#store.transact((each) => endLoan(each, garbage));
   }
 
-  async *#listBatches(table: Table, until = END_KEY): AsyncGenerator<number[]> {
+  async *#listBatches<Item extends object>(table: Table<Item>, until = END_KEY) {
     for (let from = 0; !this.#isStopped; ) {
       const range = { from, until, limit: BATCH_SIZE };
       const items = await this.#store.transact((transaction) => transaction.scan(table, range));
       const keys = items.map(({ key }) => key);
       if (keys.length > 0) this.#store.throwIfReverted();
-      if (keys.length > 0) yield keys;
+      if (keys.length > 0) yield items;
       if (keys.length < BATCH_SIZE) return;
       from = Math.max(...keys) + 1;
     }

@@ -22,6 +22,7 @@ import {
   nextStamp,
   readSnapshots,
   releaseChange,
+  requireSnapshot,
   writeSnapshots,
 } from "../store/versions.ts";
 import type { ObjectAllocator } from "./object-allocator.ts";
@@ -84,8 +85,7 @@ export class Snapshots {
   /** Fails with STALE if the snapshot does not exist. */
   open(id: number): Promise<SnapshotView> {
     return this.#store.transact((transaction) => {
-      const snapshot = readSnapshots(transaction).find((each) => each.id === id && isLive(each));
-      if (snapshot === undefined) throw new FileError("STALE", `snapshot ${id} does not exist`);
+      const snapshot = requireSnapshot(transaction, id);
       const view = this.#views.get(id) ?? new SnapshotView(this.#source, snapshot, this.#options);
       this.#views.set(id, view);
       return view;

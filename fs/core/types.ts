@@ -2,7 +2,7 @@
 
 import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { StoreOptions } from "../store/metadata-store.ts";
-import type { ByteString, Inode } from "../store/schema.ts";
+import type { ByteString, Extent, Inode } from "../store/schema.ts";
 import type { ReadAheadBudget } from "./read-ahead.ts";
 
 export const MAX_NAME_SIZE = 255;
@@ -36,6 +36,8 @@ export interface FileSystemOptions extends StoreOptions {
   readonly inodeGeneration: () => number | undefined;
   /** Whether the cluster has the feature "fs-snapshots", which also covers extended attributes. */
   readonly hasSnapshotFeature: () => boolean;
+  /** Whether the cluster has the feature "object-forks". */
+  readonly canFork: () => boolean;
   readonly readAhead: ReadAheadBudget;
 }
 
@@ -47,6 +49,8 @@ export interface Caller {
   readonly callId?: ByteString | undefined;
   /** Skips the permission check for file data, because it was made when the file was opened. */
   readonly hasOpenAccess?: boolean | undefined;
+  /** Lets a restore by reference add metadata to a full cluster (invariant F25). */
+  readonly isAllowedWhenFull?: boolean | undefined;
 }
 
 export const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
@@ -64,6 +68,14 @@ export interface AttributeChanges {
   readonly size?: number | undefined;
   readonly atimeNs?: bigint | "now" | undefined;
   readonly mtimeNs?: bigint | "now" | undefined;
+}
+
+/** An extent of a file in a snapshot. */
+export interface SnapshotExtent {
+  readonly snapshotId: number;
+  readonly ino: number;
+  readonly index: number;
+  readonly extent: Extent;
 }
 
 export interface XattrChange {

@@ -58,9 +58,9 @@ function checkXattrName(name: ByteString): void {
   if (name === "" || name.includes("\0")) throw new FileError("INVAL");
 }
 
-function checkGrowth({ transaction, limits }: CallContext, xattrBytes: number): void {
+function checkGrowth({ transaction, caller, limits }: CallContext, xattrBytes: number): void {
   const { maxBytes } = limits.quota();
   if (xattrBytes > MAX_XATTR_BYTES) throw new FileError("XATTR2BIG");
   if (maxBytes > 0 && transaction.counters.usedBytes > maxBytes) throw new FileError("DQUOT");
-  if (limits.isFull()) throw new FileError("NOSPC");
+  if (limits.isFull() && !caller.isAllowedWhenFull) throw new FileError("NOSPC");
 }

@@ -185,6 +185,7 @@ export class Activation {
       quota: () => (this.#isCloning ? { maxBytes: 0, maxFiles: 0 } : record().settings),
       inodeGeneration: environment.inodeGeneration,
       hasSnapshotFeature: environment.hasSnapshotFeature,
+      canFork: environment.canFork,
       isFull: () => isPoolFull(metadataPool),
       isRetained: (ino) =>
         !isExportedBy(group, record()) || tenure.state?.isRetained(id, ino) !== false,

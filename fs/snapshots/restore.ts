@@ -7,7 +7,7 @@ import type { FileSystem } from "../core/file-system.ts";
 import { listChangedShards } from "../core/snapshot-changes.ts";
 import { scanTable } from "../core/snapshot-source.ts";
 import type { SnapshotView } from "../core/snapshot-view.ts";
-import { type Location, SUPERUSER } from "../core/types.ts";
+import { type Caller, type Location, SUPERUSER } from "../core/types.ts";
 import { listXattrs } from "../core/xattrs.ts";
 import { DamageError } from "../store/errors.ts";
 import * as schema from "../store/schema.ts";
@@ -55,7 +55,8 @@ export async function restorePath(files: FileSystem, options: RestoreOptions): P
     const ancestry =
       origin.id === fileSystem ? { isInPlace, hasChanged: await trackChanges(view) } : undefined;
     const copier = new TreeCopier(createSource(view), files, { ancestry, ...options });
-    await copier.copy(inode?.ino, await createParents(files, ancestors, options), toPath ?? path);
+    const destination = await createParents(files, copier.creator, ancestors, options);
+    await copier.copy(inode?.ino, destination, toPath ?? path);
     await view.confirm();
     controller.signal.throwIfAborted();
     if (options.isDryRun && toPath !== undefined) checkQuota(files, copier);
@@ -75,6 +76,7 @@ function checkQuota({ quota, usage }: FileSystem, { growth }: TreeCopier): void 
 /** A missing parent gets the owner and mode of the source's ancestor at the same distance. */
 async function createParents(
   files: FileSystem,
+  creator: Caller,
   ancestors: readonly (schema.Inode | undefined)[],
   { toPath, isDryRun }: RestoreOptions,
 ): Promise<Location | undefined> {
@@ -86,7 +88,7 @@ async function createParents(
     if (found === undefined && isDryRun) return undefined;
     const attributes = ancestors.at(index - names.length) ?? { mode: 0o755 };
     const parent = { type: "directory", attributes } as const;
-    at = { directory: found ?? (await files.create(SUPERUSER, at, parent)).value, name };
+    at = { directory: found ?? (await files.create(creator, at, parent)).value, name };
   }
   return at;
 }
@@ -123,18 +125,18 @@ function createSource(view: SnapshotView): TreeSource {
       return inode !== undefined;
     },
     async checkData(inode) {
-      for await (const { object } of inode.type === "file" ? this.listChunks(inode) : [])
-        if (object !== undefined) await view.readExtent(inode.ino, { object, length: 1 });
+      for await (const { stored } of inode.type === "file" ? this.listChunks(inode) : [])
+        if (stored) await view.readExtent(inode.ino, { ...stored.extent, length: 1 });
     },
     async *listChunks({ ino, size, usedBytes, hasLostExtents }) {
       let [end, missingBytes] = [0, usedBytes];
       for await (const [index, extent] of scanTable(view.tables, schema.extentTable(ino))) {
-        const range = { offset: index * schema.OBJECT_SIZE, ...extent };
+        const range = { offset: index * schema.OBJECT_SIZE, length: extent.length };
         missingBytes -= range.length;
         if (range.offset >= size || hasLostExtents) continue;
         if (range.offset > end) yield { offset: end, length: range.offset - end };
         const read = async () => Buffer.concat((await view.read(SUPERUSER, ino, range)).parts);
-        yield { read, ...range };
+        yield { read, stored: { snapshotId: view.snapshot.id, ino, index, extent }, ...range };
         end = range.offset + range.length;
       }
       if (missingBytes > 0 || hasLostExtents)

@@ -2,19 +2,22 @@
  * Copies a tree into an open file system, for a clone or a restore (invariant H9).
  *
  * The copier makes the same calls as a client, and changes only what differs. An interrupted copy
- * therefore resumes by running again.
+ * therefore resumes by running again. Within one file system, it forks extents instead of writing
+ * their data (invariant F25).
  */
 import type { ByteRange } from "../../client/striping.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { hashName } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
-import { type Location, SUPERUSER as ROOT } from "../core/types.ts";
+import { type Caller, type Location, type SnapshotExtent, SUPERUSER as ROOT } from "../core/types.ts";
 import { FileError, ignoring } from "../store/errors.ts";
 import type { ByteString, Inode, Xattr } from "../store/schema.ts";
 import { checkPathSize, listDirectory } from "./files.ts";
 
 const MAX_CONCURRENCY = 16;
+/** Forks carry no data, and concurrent ones share their journal writes. */
+const MAX_CONCURRENT_FORKS = 64;
 /** Maximum files of which the copier has seen some hard links, but not all. */
 export const MAX_PENDING_LINKS = 1_000_000;
 /** The verifier of an incomplete file. Setting its attributes clears it. */
@@ -24,8 +27,8 @@ const COMPARED_FIELDS = ["type", "mode", "uid", "gid", "mtimeNs", "target"] as c
 export interface Chunk extends ByteRange {
   /** Undefined for a hole. */
   readonly read?: () => Promise<Uint8Array>;
-  /** The data object, if the source is a snapshot. */
-  readonly object?: number;
+  /** Set if the source is a snapshot. */
+  readonly stored?: SnapshotExtent;
 }
 
 /** Methods fail instead of omitting lost items. Hard links share an inode number. */
@@ -52,17 +55,20 @@ export interface CopyOptions {
   readonly ancestry?: { isInPlace: boolean; hasChanged(ino: number): boolean } | undefined;
   /** Stops the copy. The copier aborts it after an error that concerns more than one file. */
   readonly controller: AbortController;
-  /** `bytes` counts only the data that is written, or that a dry run would write. */
+  /** `bytes` counts only the data that is written or forked, or would be without a dry run. */
   onItem(path: ByteString, outcome: CopyOutcome, bytes: number, error?: FileError): void;
 }
 
 export class TreeCopier {
   /** What the copy adds to the usage that quotas limit. */
   readonly growth = { bytes: 0, files: 0 };
+  /** The caller of the operations that add metadata. */
+  readonly creator: Caller;
+  readonly #isByReference: boolean;
   readonly #source: TreeSource;
   readonly #files: FileSystem;
   readonly #options: CopyOptions;
-  readonly #chunkSlots = new Semaphore(MAX_CONCURRENCY);
+  readonly #chunkSlots: Semaphore;
   readonly #links = new Map<number, { copy: Promise<number | undefined>; seenCount: number }>();
   #spareWorkers = MAX_CONCURRENCY;
 
@@ -70,6 +76,9 @@ export class TreeCopier {
     this.#source = source;
     this.#files = files;
     this.#options = options;
+    this.#isByReference = options.ancestry !== undefined && files.canFork;
+    this.#chunkSlots = new Semaphore(this.#isByReference ? MAX_CONCURRENT_FORKS : MAX_CONCURRENCY);
+    this.creator = { ...ROOT, isAllowedWhenFull: this.#isByReference };
   }
 
   /** Without `ino`, removes the destination. A dry run has no location below a missing directory. */
@@ -171,7 +180,7 @@ export class TreeCopier {
     const isUnchanged = ino !== undefined && ino === current?.ino;
     if (ino && at && !isUnchanged && !this.#options.isDryRun) {
       for (const old of [locateTemporary(at), at]) await this.#discard(old);
-      await this.#files.link(ROOT, ino, at);
+      await this.#files.link(this.creator, ino, at);
     }
     this.#options.onItem(path, isUnchanged ? "unchanged" : "restored", 0);
     return ino;
@@ -224,14 +233,14 @@ export class TreeCopier {
       if (error instanceof FileError) await this.#discard(location);
       throw error;
     });
-    if (isTaken) await this.#files.rename(ROOT, location, at);
+    if (isTaken) await this.#files.rename(this.creator, location, at);
     return ino;
   }
 
   async #create({ type, target, device, size }: Inode, at: Location): Promise<number> {
     const verifier = type === "file" ? INCOMPLETE : undefined;
     const file = { type, target, device, verifier, attributes: { mode: 0, size } };
-    const { value, directory } = await this.#files.create(ROOT, at, file);
+    const { value, directory } = await this.#files.create(this.creator, at, file);
     if (directory === undefined) throw new FileError("EXIST");
     return value;
   }
@@ -246,10 +255,14 @@ export class TreeCopier {
     const chunks = inode.type === "file" ? this.#source.listChunks(inode) : [];
     await forEachConcurrently(chunks, this.#chunkSlots, async (chunk) => {
       this.#options.controller.signal.throwIfAborted();
-      if (isEmpty ? !chunk.read : await this.#hasChunk(ino, chunk)) return;
+      const source = this.#isByReference && chunk.stored;
+      // Forking an extent costs less than comparing its data.
+      const exists = () => source ? this.#files.sharesExtent(ino, source) : this.#hasChunk(ino, chunk);
+      if (isEmpty ? !chunk.read : await exists()) return;
       if (chunk.read) bytes += chunk.length;
       if (this.#options.isDryRun) return;
       if (!chunk.read) return void (await this.#files.deallocate(ROOT, ino, chunk));
+      if (source && (await this.#files.restoreExtent(ino, source))) return;
       const data = await chunk.read();
       for (let done = 0; done < data.length; )
         done += (await this.#files.write(ROOT, ino, chunk.offset + done, data.subarray(done)))
@@ -261,7 +274,7 @@ export class TreeCopier {
 
   async #copyAttributes(inode: Inode, ino: number): Promise<void> {
     for (const [name, value] of await this.#listXattrChanges(inode, ino))
-      await this.#files.changeXattr(ROOT, ino, { name, value });
+      await this.#files.changeXattr(this.creator, ino, { name, value });
     await this.#files.setAttributes(ROOT, ino, { ...inode, size: undefined });
   }
 
@@ -287,13 +300,12 @@ export class TreeCopier {
     return true;
   }
 
-  async #hasChunk(ino: number, { offset, length, object, read }: Chunk): Promise<boolean> {
+  async #hasChunk(ino: number, { offset, length, stored, read }: Chunk): Promise<boolean> {
     this.#options.controller.signal.throwIfAborted();
     const data = await this.#files.seek(ROOT, ino, offset, "data");
     const isHole = data === undefined || data.offset >= offset + length;
     if (isHole || !read) return isHole && !read;
-    const extent = this.#options.ancestry && (await this.#files.findExtent(ino, offset));
-    if (extent && extent.object === object && extent.length === length) return true;
+    if (this.#options.ancestry && stored && (await this.#files.sharesExtent(ino, stored))) return true;
     const current = await ignoring(["IO"], this.#files.read(ROOT, ino, { offset, length }));
     return current !== undefined && Buffer.concat(current.parts).equals(await read());
   }

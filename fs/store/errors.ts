@@ -44,6 +44,18 @@ export class DamageError extends FileError {
   }
 }
 
+/** A stored object has no room for a change to one of its forks. The writer copies the data instead. */
+export class ForkLimitError extends FileError {
+  constructor(message: string) {
+    super("IO", message);
+  }
+}
+
+/** Turns a ForkLimitError into undefined. */
+export function ignoreForkLimit(error: unknown): undefined {
+  if (!(error instanceof ForkLimitError)) throw error;
+}
+
 /** Turns these errors into undefined. */
 export function ignoring<T>(
   codes: readonly FileErrorCode[],

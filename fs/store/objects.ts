@@ -1,9 +1,12 @@
 /** Object operations with the file system's error handling. */
 
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
+import { readForks } from "../../client/forks.ts";
 import { createChecks } from "../../client/service.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;
@@ -28,6 +31,14 @@ export async function readAttributes(client: StoreClient, address: ObjectAddress
   const result = await client.operate(address, [{ type: "getAttributes" }]);
   const first = checkResult(result, "NOT_FOUND")?.results[0];
   return first?.type === "attributes" ? first.attributes : undefined;
+}
+
+/** Like `readForks`, but fails with a FileError if the object is unfound or its index is invalid. */
+export function readForkIndex(client: StoreClient, address: ObjectAddress) {
+  return readForks(client, address).catch((error: unknown) => {
+    const isDamage = isOperationError(error) || error instanceof CodecError;
+    throw isDamage ? new FileError("IO", error.message) : error;
+  });
 }
 
 /** Whether an operation failed only because its PG is slow or unavailable. */

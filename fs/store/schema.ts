@@ -3,13 +3,14 @@
  *
  *   ID.journal    recent transactions and replies, and the list of shards (see journal.ts)
  *   ID.shard.N    the tables of 4,096 consecutive inodes, as omap entries
- *   ID.data.N     up to 1 MiB of one file
+ *   ID.data.N     up to 1 MiB of one file, and the forks of that data (invariant F24)
  *
  * Metadata consists of tables, each of which maps integers to items of one kind. Inode numbers and
  * data object numbers are never reused.
  */
 
 import type { ObjectAddress } from "../../client/cluster-client.ts";
+import type { ForkAddress } from "../../client/forks.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { readU53BE, transientBytes, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { Brand, PoolId } from "../../cluster/base/ids.ts";
@@ -27,7 +28,8 @@ import {
   u53,
   u64,
 } from "../../cluster/wire/codec.ts";
-import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
+import { extended, extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
+import { blockSet } from "./block-set.ts";
 
 export const ROOT_INO = 1;
 export const OBJECT_SIZE = 1 << 20;
@@ -125,8 +127,17 @@ const directoryEntry = extendedRecord({ name: byteString, ino: u53 }, stampField
 export type DirectoryEntry = TypeOf<typeof directoryEntry>;
 
 /** Only the first `length` bytes of the data object are valid. The rest reads as zeros. */
-const extent = extendedRecord({ object: u53, length: u32 }, stampField);
+const extent = extendedRecord({ object: u53, length: u32 }, stampField, {
+  /** If set, the data object is the fork with the ID `object` in this stored object. */
+  home: optional(u53),
+  /** The blocks in which a fork differs from the previous version (see retained-bytes.ts). */
+  changes: optional(blockSet),
+  /** The inode from whose old version a restore has forked the data. */
+  lender: optional(u53),
+});
 export type Extent = TypeOf<typeof extent>;
+export type DataObject = Pick<Extent, "object" | "home">;
+export const homeOf = ({ object, home }: DataObject) => home ?? object;
 
 const xattr = versioned(1, record({ name: byteString, value: byteString, ...stampField }));
 export type Xattr = TypeOf<typeof xattr>;
@@ -149,7 +160,20 @@ const versionsOf = <Item extends object>(item: Codec<Item>) =>
   }) as unknown as Codec<Versions<Item>>;
 
 const entryVersions = versioned(1, versionsOf(directoryEntry));
-const extentVersions = versioned(1, versionsOf(extent));
+const extentVersion = record({
+  item: extent,
+  end: u53,
+  /** The changes of the dropped versions that followed this one. */
+  laterChanges: optional(blockSet),
+  /** Set while the restored file `borrower` shares all but `retainedBytes` of the data. */
+  loan: optional(record({ borrower: u53, retainedBytes: u53 })),
+});
+export type ExtentVersion = TypeOf<typeof extentVersion>;
+const extentVersions = extended(
+  versioned(1, versionsOf(extent)),
+  record({ versions: list(extentVersion, { max: MAX_VERSIONS }) }),
+  ({ versions }) => versions.some(({ laterChanges, loan }) => laterChanges || loan),
+);
 const xattrVersions = versioned(1, versionsOf(xattr));
 const storedInodeVersions = versioned(1, versionsOf(inodeCodec));
 /** The target of a symbolic link can be large and never changes, so only the first version has it. */
@@ -214,13 +238,18 @@ const marker = versioned(1, record({}));
 /** An item of a table that is only a set of keys. */
 export const MARKER = {};
 
+const endedLoan = record({ lender: u53, borrower: u53, index: u53 });
+/** A data object that is reserved or garbage. The item's key is its number. */
+const unusedObject = extendedRecord({}, { home: optional(u53), endedLoan: optional(endedLoan) });
+export type UnusedObject = TypeOf<typeof unusedObject> & DataObject;
+
 /** A table's ID contains the position of its kind, so add new kinds only at the end. */
 const ITEM_CODECS = {
   inodes: inodeCodec,
   entries: directoryEntry,
   extents: extent,
-  reserved: marker,
-  garbage: marker,
+  reserved: unusedObject,
+  garbage: unusedObject,
   trims: marker,
   orphans: marker,
   xattrs: xattr,
@@ -339,6 +368,11 @@ export function shardAddress({ id, metadataPool }: Layout, shard: number): Objec
 
 export function dataAddress({ id, dataPool }: Layout, object: number): ObjectAddress {
   return { pool: dataPool, object: `${id}.data.${object}` };
+}
+
+export function forkAddress(layout: Layout, { object, home }: DataObject): ForkAddress {
+  if (home === undefined) return dataAddress(layout, object);
+  return { fork: object, ...dataAddress(layout, home) };
 }
 
 /** Returns undefined for an object that belongs to no file system. A journal has number 0. */

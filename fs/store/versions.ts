@@ -8,26 +8,29 @@
  * Each shard lists its stamps in a change table, so that comparing or deleting snapshots visits only
  * the items that have changed.
  */
-import { DamageError } from "./errors.ts";
+import { DamageError, FileError } from "./errors.ts";
 import type { ItemChange } from "./journal.ts";
+import { measureExtentVersions, removeExtentVersion } from "./retained-bytes.ts";
 import {
   CHANGED_SHARD_TABLE,
   type Change,
   changeTable,
   END_KEY,
   type Extent,
+  type ExtentVersion,
   extentTable,
   GARBAGE_TABLE,
+  homeOf,
   inoOf,
   isVersioned,
   kindOf,
-  MARKER,
   measureXattr,
   SNAPSHOT_TABLE,
   type Snapshot,
   type StampedItem,
   shardOf,
   type Table,
+  type UnusedObject,
   type Version,
   versionTable,
   type Xattr,
@@ -58,6 +61,12 @@ export function writeSnapshots(transaction: MetadataTransaction, snapshots: read
 }
 
 export const isLive = ({ isDeleting }: Snapshot) => !isDeleting;
+
+export function requireSnapshot(transaction: MetadataTransaction, id: number): Snapshot {
+  const snapshot = readSnapshots(transaction).find((each) => each.id === id && isLive(each));
+  if (snapshot === undefined) throw new FileError("STALE", `snapshot ${id} does not exist`);
+  return snapshot;
+}
 
 /** Whether the snapshot contains this item of inode `ino`. A current item has no `end`. */
 export function contains(snapshot: Snapshot, ino: number, item: StampedItem, end = END_KEY) {
@@ -120,22 +129,67 @@ export function measureVersions(
   if (kindOf(table) === "xattrs")
     return versions.reduce((sum, { item }) => sum + measureXattr(item as Xattr), 0);
   if (kindOf(table) !== "extents") return 0;
-  const counted = new Set<number>();
-  let bytes = 0;
-  // A shared object only shrinks, so its oldest version is the longest.
-  for (const { item } of versions as readonly Version<Extent>[]) {
-    if (!counted.has(item.object)) bytes += item.length;
-    counted.add(item.object);
-  }
-  const extent = current as Extent | undefined;
-  return extent !== undefined && counted.has(extent.object) ? bytes - extent.length : bytes;
+  const sizes = measureExtentVersions(versions as ExtentVersion[], current as Extent | undefined);
+  return sizes.reduce((sum, bytes) => sum + bytes, 0);
+}
+
+/** Queues the object of an extent for deletion. No version of the extent may still use it. */
+export function addGarbage(
+  transaction: MetadataTransaction,
+  ino: number,
+  index: number,
+  { object, home, lender }: Extent,
+): void {
+  const isBorrowed = (other?: Extent) => other?.home === home && other?.lender === lender;
+  const endsLoan = lender !== undefined && !listAll(transaction, ino, index).some(isBorrowed);
+  // The collector ends the loan, so that this transaction does not depend on the lender's shard.
+  const endedLoan = endsLoan ? { lender, borrower: ino, index } : undefined;
+  transaction.put(GARBAGE_TABLE, object, { home, endedLoan });
+}
+
+/** Stops counting the data that `borrower` has restored from a snapshot as that snapshot's. */
+export function startLoan(
+  transaction: MetadataTransaction,
+  snapshot: Snapshot,
+  { lender, borrower, index }: NonNullable<UnusedObject["endedLoan"]>,
+): void {
+  const isSource = ({ item, end }: ExtentVersion) => contains(snapshot, lender, item, end);
+  setLoan(transaction, { lender, index }, isSource, { borrower, retainedBytes: 0 });
+}
+
+export function endLoan(transaction: MetadataTransaction, { home, endedLoan }: UnusedObject): void {
+  if (endedLoan === undefined) return;
+  const isSource = ({ item, loan }: ExtentVersion) =>
+    homeOf(item) === home && loan?.borrower === endedLoan.borrower;
+  setLoan(transaction, endedLoan, isSource, undefined);
+}
+
+function setLoan(
+  transaction: MetadataTransaction,
+  { lender, index: key }: { lender: number; index: number },
+  isSource: (version: ExtentVersion) => boolean,
+  loan: ExtentVersion["loan"],
+): void {
+  const table = extentTable(lender);
+  const stored = readVersions(transaction, table, key);
+  if (!stored.some(isSource)) return;
+  const versions = stored.map((version) => (isSource(version) ? { ...version, loan } : version));
+  countRetainedBytes(transaction, { table, key }, () =>
+    transaction.put(versionTable(table), key, { versions }),
+  );
+}
+
+/** Returns the old versions of an extent, and the current one. */
+function listAll(transaction: MetadataTransaction, ino: number, index: number) {
+  const old = readVersions(transaction, extentTable(ino), index).map(({ item }) => item);
+  return [...old, transaction.get(extentTable(ino), index)];
 }
 
 function mayHaveVersions(snapshots: readonly Snapshot[], ino: number): boolean {
   return ino < (snapshots.at(-1)?.nextIno ?? 0);
 }
 
-function readVersions<Item extends StampedItem>(
+export function readVersions<Item extends StampedItem>(
   transaction: MetadataTransaction,
   table: Table<Item>,
   key: number,
@@ -187,17 +241,21 @@ function recordChange(transaction: MetadataTransaction, latest: Snapshot, change
 
 function dropVersion(transaction: MetadataTransaction, { table, key }: Change, end: number): void {
   const all = readVersions<StampedItem>(transaction, table, key);
-  const dropped = all.find((version) => version.end === end)?.item;
+  const position = all.findIndex((version) => version.end === end);
+  const dropped = all[position]?.item;
   if (dropped === undefined) throw new DamageError(`inode ${inoOf(table, key)} has lost a version`);
-  const versions = all.filter((version) => version.end !== end);
+  const isExtent = kindOf(table) === "extents";
+  const versions = isExtent
+    ? removeExtentVersion(all as ExtentVersion[], position)
+    : all.toSpliced(position, 1);
   if (versions.length > 0) transaction.put(versionTable(table), key, { versions });
   else transaction.delete(versionTable(table), key);
   if (dropped.stamp !== undefined) transaction.delete(changeTable(shardOf(table)), dropped.stamp);
-  if (kindOf(table) !== "extents") return;
-  const { object } = dropped as Extent;
-  const others = [transaction.get(table, key), ...versions.map(({ item }) => item)];
-  if (!others.some((other) => (other as Extent | undefined)?.object === object))
-    transaction.put(GARBAGE_TABLE, object, MARKER);
+  if (!isExtent) return;
+  const [ino, extent] = [inoOf(table, key), dropped as Extent];
+  const others = listAll(transaction, ino, key);
+  if (!others.some((other) => other?.object === extent.object))
+    addGarbage(transaction, ino, key, extent);
 }
 
 /** Runs `update`, which changes one item or its versions, and adjusts the snapshots' usage. */

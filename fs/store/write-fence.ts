@@ -3,10 +3,11 @@
  *
  * Each write is conditional on a counter in an attribute of its object, which is normally absent.
  * After a timeout, the next operation on that object first increments the counter. Unlike
- * blocklisting the client, this affects no other object.
+ * blocklisting the client, this affects no other object. The forks of an object share its counter.
  */
 
 import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { type ForkAddress, formatFork } from "../../client/forks.ts";
 import type { OperationResult } from "../../client/pg-queue.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -39,8 +40,8 @@ export class WriteFence {
     return this.#unsettled.size === 0;
   }
 
-  /** Writes a new object. After a timeout, do not use or delete the object until the next open. */
-  create(address: ObjectAddress, steps: readonly ObjectStep[], data: Uint8Array) {
+  /** Writes a new object or fork. After a timeout, do not use or delete it until the next open. */
+  create(address: ForkAddress, steps: readonly ObjectStep[], data: Uint8Array) {
     return this.#send(address, undefined, steps, data);
   }
 
@@ -79,7 +80,7 @@ export class WriteFence {
 
   /** `counter` is undefined if the steps create the object. */
   async #send(
-    address: ObjectAddress,
+    address: ForkAddress,
     counter: number | undefined,
     steps: readonly ObjectStep[],
     data: Uint8Array,
@@ -88,7 +89,8 @@ export class WriteFence {
       return await this.#client.operate(address, steps, { data });
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
-      const { object } = address;
+      // A creation ignores the counter, so settling another fork must not count as canceling it.
+      const object = counter === undefined ? formatFork(address) : address.object;
       this.#unsettled.set(object, Math.max(counter ?? 0, this.#unsettled.get(object) ?? 0));
       if (counter !== undefined && parseObjectName(object)?.kind === "data")
         this.#unsettledData.set(object, address);

@@ -1,4 +1,5 @@
 /** Finds a backup's extents in the destination of a restore, to save their download (invariant B25). */
+import { inFork } from "../../../client/forks.ts";
 import type { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
 import { hashName } from "../../../fs/core/directories.ts";
@@ -24,9 +25,9 @@ export async function openLocalCopies(
       ino &&= (await get(schema.entryTable(ino), key))?.ino;
     const extent = ino && (await get(schema.extentTable(ino), index));
     if (!extent) return undefined;
-    const address = schema.dataAddress(destination, extent.object);
-    const step = { type: "read", offset: 0, length: extent.length } as const;
-    const data = checkResult(await source.client.operate(address, [step]), "NOT_FOUND")?.data;
+    const address = schema.forkAddress(destination, extent);
+    const steps = inFork(address, [{ type: "read", offset: 0, length: extent.length }]);
+    const data = checkResult(await source.client.operate(address, steps), "NOT_FOUND")?.data;
     return data && repository.digest(data, directory) === digest ? data : undefined;
   };
 }

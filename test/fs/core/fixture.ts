@@ -40,6 +40,7 @@ export class MemoryStorage {
       isRetained: () => false,
       inodeGeneration: () => 7,
       hasSnapshotFeature: () => true,
+      canFork: () => this.cluster.features.has("object-forks"),
       budget: new StoreBudget(),
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),

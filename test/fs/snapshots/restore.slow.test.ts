@@ -97,9 +97,9 @@ test("visits only changed directories and objects, and sees through a forged mti
   await write(file, "bad", 2);
   await fs.setAttributes(ROOT, file, { mtimeNs });
   const change = changeOf(await fs.getAttributes(file));
-  const [reads, writes] = [vi.spyOn(fs, "read"), vi.spyOn(fs, "write")];
+  const [reads, forks] = [vi.spyOn(fs, "read"), vi.spyOn(fs, "restoreExtent")];
   expect(await restore()).not.toHaveProperty("/other/link");
-  expect(writes).toHaveBeenCalledTimes(1);
+  expect(forks).toHaveBeenCalledTimes(1);
   expect(reads.mock.calls.map(([, , { offset }]) => offset)).not.toContain(0);
   expect(changeOf(await fs.getAttributes(file))).toBeGreaterThan(change);
   expect(await describeTree(fs)).toEqual(expected);
