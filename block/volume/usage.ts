@@ -3,8 +3,10 @@
  * its further forks retain. Only the objects know those blocks, so a large volume reads a sample.
  */
 
+import { withFailFast } from "../../client/fencing.ts";
 import { type ForkAddress, readForks } from "../../client/forks.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { PgUnavailableError } from "../../cluster/base/error.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import {
@@ -73,13 +75,15 @@ export async function measureUsage(
         stride *= 3;
       }
   }
+  const read = new Map<DataObject, Fork[]>();
   await forEachConcurrently(sample, new Semaphore(CONCURRENCY), async (object) => {
-    const forks = await readForks(client, object.address).catch((error: unknown) => {
-      // An unfound object counts without its further forks.
-      if (!isOperationError(error, "IO")) throw error;
+    const forks = await readForks(withFailFast(client), object.address).catch((error: unknown) => {
+      // The rest of the sample stands in for an unavailable or unfound object.
+      if (!(error instanceof PgUnavailableError || isOperationError(error, "IO"))) throw error;
     });
-    tally.addBlocks(object, forks ?? [], forkedCount / sample.length);
+    if (forks) read.set(object, forks);
   });
+  for (const [object, forks] of read) tally.addBlocks(object, forks, forkedCount / read.size);
   return tally.finish();
 }
 
