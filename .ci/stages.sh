@@ -120,7 +120,7 @@ stage_failover() {
 }
 
 stage_interop() {
-  install_debian_packages system zookeeper tools swift s3-clients nbd-clients
+  install_debian_packages system zookeeper tools swift s3-clients nbd-clients pgbench
   if [[ $* == *minio* ]]; then install_minio; fi
   run_tests test:interop "$@"
 }

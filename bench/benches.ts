@@ -41,6 +41,8 @@ import { treeBench } from "./micro/tree.ts";
 import { upmapBench } from "./micro/upmap.ts";
 import { wireBench } from "./micro/wire.ts";
 import { scaleBench } from "./scale/scale.ts";
+import { pgbenchBench } from "./snapshots/pgbench.ts";
+import { snapshotsBench } from "./snapshots/snapshots.ts";
 import type { Bench } from "./support/bench.ts";
 
 /** All benchmarks, in the order in which `npm run bench` runs them. */
@@ -67,6 +69,8 @@ export const BENCHES: readonly Bench[] = [
   volumesBench,
   iscsiBench,
   filesBench,
+  snapshotsBench,
+  pgbenchBench,
   manyFileSystemsBench,
   isolationBench,
   fairnessBench,

@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { BENCHES } from "../../bench/benches.ts";
 import { s3Bench } from "../../bench/cluster/s3.ts";
+import { NEEDS_DEVICES } from "../../bench/snapshots/pgbench.ts";
 import { sourcePath } from "../harness/kelp-script.ts";
 
 const { CI } = process.env;
@@ -12,8 +13,8 @@ const TIMEOUT_MS = 300_000;
 
 describe.each(BENCHES)("bench $name", (bench) => {
   const reason = bench.unavailable?.();
-  // CI must have every prerequisite installed.
-  const isSkipped = reason !== undefined && !CI;
+  // CI must have every prerequisite that can be installed.
+  const isSkipped = reason === NEEDS_DEVICES || (reason !== undefined && !CI);
   test.skipIf(isSkipped)("produces measurements", { timeout: TIMEOUT_MS }, async () => {
     const steps: string[] = [];
     const measurements = await bench.run("tiny", (step) => steps.push(step));
