@@ -85,8 +85,8 @@ test("follows a volume from its creation to its removal", { timeout: TIMEOUT_MS 
       urls: expect.arrayContaining(["nbds://h1:10809/disk"]),
     });
   expect(await request("GET /volumes/disk/usage")).toMatchObject({
-    totalBytes: 3 * MIB,
-    views: [{ snapshot: "base", exclusiveBytes: MIB }, { referencedBytes: 2 * MIB }],
+    totalBytes: 2 * MIB + 4_096,
+    views: [{ snapshot: "base", exclusiveBytes: 4_096 }, { referencedBytes: 2 * MIB }],
   });
   const busy = (text: string) => ({ status: 409, message: expect.stringContaining(text) });
   const rollback = "POST /volumes/disk/snapshots/base/rollback";

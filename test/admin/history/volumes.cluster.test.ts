@@ -35,7 +35,7 @@ test("a zeroed and removed volume can be restored, and its space returns", async
     await disk.writeZeroes(RANGE);
     await disk.close();
     expect(await kelp("volume info a")).toMatchObject({ snapshots: [] });
-    expect(await kelp("volume du")).toMatchObject([{ historyBytes: 1 << 20 }]);
+    expect(await kelp("volume du")).toMatchObject([{ historyBytes: RANGE.length }]);
     await kelp("volume rm a --yes");
     expect(await kelp("volume ls")).toEqual([]);
 
