@@ -1,4 +1,4 @@
-/** Fuzzes batched calls, and the bucket index methods for copies, pending versions and history. */
+/** Fuzzes forks, batched calls, and the bucket index methods for copies, pending versions and history. */
 import { deepStrictEqual } from "node:assert";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { type ClassMethod, call, decodeOutput } from "../../../client/class/class-method.ts";
@@ -16,6 +16,7 @@ import {
   striped,
   summaryOf,
 } from "../../osd/class/bucket-index/index-fixture.ts";
+import { FORK_TRIALS } from "./fork-trials.ts";
 import { encodeInput, type RunTrial, trialTarget } from "./trial.ts";
 
 const replication = { epoch: "e", term: 0, isReplica: false };
@@ -105,6 +106,7 @@ function fuzzHistory<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<
 }
 
 export const indexTarget = trialTarget({
+  ...FORK_TRIALS,
   IndexBatchGet: fuzzBatch(indexClass.get, { ...KEY, selector: CURRENT }),
   // The index bounds only the size of a copy. A gateway measures that of any other version.
   IndexBatchPut: fuzzBatch(indexClass.put, { ...PUT, copy }),
