@@ -44,6 +44,12 @@ export class ForkLayout {
     return this.#users.length - end > Math.max(0, this.#users.length - newestEnd) * MAX_FREE_SHARE;
   }
 
+  /** Like `isWasteful`, but also counts the slots that packing reserves for the newest fork's holes. */
+  get hasManyFreeSlots(): boolean {
+    const { length } = this.#users;
+    return length - this.usedSlots > (length - countSlots(this.#newest)) * MAX_FREE_SHARE;
+  }
+
   get isScattered(): boolean {
     const chunks = new Set<number>();
     return this.#newest.some((slot, block) => {

@@ -5,7 +5,7 @@
  * of the stored data and its index. Replication, recovery and scrub see an ordinary object.
  */
 import { type ByteRange, splitRange } from "../../client/striping.ts";
-import { concatBytes } from "../../cluster/base/bytes.ts";
+import { concatBytes, equalBytes } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import {
   FORK_BLOCK_SIZE as BLOCK_SIZE,
@@ -103,7 +103,11 @@ export class OpenFork {
   }
 
   /** Returns the change to the stored object that has the effect of `draft` on the fork. */
-  async translate(draft: ObjectDraft, steps: readonly ObjectStep[]): Promise<DraftedChange> {
+  async translate(
+    draft: ObjectDraft,
+    steps: readonly ObjectStep[],
+    isNearlyFull: (() => boolean) | undefined,
+  ): Promise<DraftedChange> {
     const drafted = draft.finish();
     const { exists, resetsObject, attributes, omapEntries, removedRanges } = drafted.change;
     if (exists && (resetsObject || [...attributes, ...omapEntries, ...removedRanges].length > 0))
@@ -121,6 +125,11 @@ export class OpenFork {
         layout.claim(fork, index, length < Math.min(BLOCK_SIZE, fork.size - index * BLOCK_SIZE));
     // Any other change must work on a full OSD without writing data.
     const mayPack = writes.length > 0 || this.isShrunkBy(draft);
+    if (mayPack && writes.length === 0 && layout.hasManyFreeSlots) {
+      // Packing would leave the last of the history in the slots of the holes.
+      const isSparseRemainder = forks.length === 1 && forks[0]?.slots.includes(NO_SLOT);
+      if (isSparseRemainder || isNearlyFull?.()) return await this.#compact(forks);
+    }
     if (mayPack && (layout.isWasteful || (writes.length > 0 && layout.isScattered))) layout.pack();
     const index = encodeForks(forks);
     if (exists) checkRoom(HARD_LIMITS, layout, fork, index);
@@ -160,19 +169,49 @@ export class OpenFork {
     return length > 0 ? [{ offset: keepBytes, bytes: ZERO_BLOCK.subarray(0, length) }] : [];
   }
 
+  /**
+   * Rewrites the object without free slots and zero blocks. Packing writes less, but can take more
+   * disk space than it frees, because the store keeps partly overwritten extents (invariant O19).
+   */
+  async #compact(forks: readonly Fork[]): Promise<DraftedChange> {
+    const used = new Set<number>();
+    for (const { slots } of forks) for (const slot of slots) used.add(slot);
+    const sources = [...used];
+    const targets = new Map<number, number>();
+    const stored = new ObjectDraft(this.#object, this.#store);
+    stored.data.truncate(0);
+    for (const [position, block] of (await this.#readSlots(sources)).entries()) {
+      if (isZero(block)) continue;
+      stored.data.write(targets.size * BLOCK_SIZE, block);
+      targets.set(sources[position] as number, targets.size);
+    }
+    for (const { slots } of forks) slots.set(slots.map((old) => targets.get(old) ?? NO_SLOT));
+    stored.setAttributes([[FORK_ATTRIBUTE, encodeForks(forks)]]);
+    return stored.finish();
+  }
+
   async #copySlots(layout: ForkLayout): Promise<ObjectDraft> {
     const copies = layout.listCopies();
-    const sources = copies.map(({ source }) => {
-      const offset = source * BLOCK_SIZE;
-      const isLast = source === countBlocks(this.#head.size) - 1;
-      return { offset, length: isLast ? this.#head.size - offset : BLOCK_SIZE };
-    });
-    const blocks = await this.#readRuns(sources, undefined);
+    const blocks = await this.#readSlots(copies.map(({ source }) => source));
     const stored = new ObjectDraft(this.#object, this.#store);
     stored.data.truncate(Math.min(this.#head.size, layout.keptSlots * BLOCK_SIZE));
-    for (const [position, { target }] of copies.entries())
-      stored.data.write(target * BLOCK_SIZE, blocks[position] as Uint8Array);
+    for (const [position, { target }] of copies.entries()) {
+      const write = { offset: target * BLOCK_SIZE, bytes: blocks[position] as Uint8Array };
+      // The holes of a sparse object have slots too, but must not come to take space.
+      const isHole = write.offset >= stored.data.size && isZero(write.bytes);
+      if (isHole) stored.data.truncate(endOf(rangeOf(write)));
+      else stored.data.write(write.offset, write.bytes);
+    }
     return stored;
+  }
+
+  #readSlots(slots: readonly number[]): Promise<Uint8Array[]> {
+    const runs = slots.map((slot) => {
+      const offset = slot * BLOCK_SIZE;
+      const isLast = slot === countBlocks(this.#head.size) - 1;
+      return { offset, length: isLast ? this.#head.size - offset : BLOCK_SIZE };
+    });
+    return this.#readRuns(runs, undefined);
   }
 
   /** Reads each chunk of the store once. Returns a buffer for each run and chunk that it touches. */
@@ -226,5 +265,6 @@ function locate({ slots }: Fork, range: ByteRange): ByteRange[] {
   return runs;
 }
 
+const isZero = (block: Uint8Array) => equalBytes(block, ZERO_BLOCK.subarray(0, block.byteLength));
 const rangeOf = ({ offset, bytes }: DataWrite): ByteRange => ({ offset, length: bytes.byteLength });
 const endOf = ({ offset, length }: ByteRange) => offset + length;

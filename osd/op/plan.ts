@@ -62,6 +62,8 @@ export interface PlanContext {
   /** The object's data, if the store has only a fragment of it. */
   readonly decoded?: Uint8Array | undefined;
   readonly readMode?: ReadMode | undefined;
+  /** Whether an OSD that stores the object is short of space. */
+  readonly isNearlyFull?: (() => boolean) | undefined;
   readonly time: ClusterTime;
   readonly features: ReadonlySet<Feature>;
   /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
@@ -131,7 +133,7 @@ export async function plan(
     if (draft.omap.needsMeasuring) await draft.omap.measureReplaced();
     if (fork && !context.features.has("object-forks"))
       fail("FORK_LIMIT", 'the cluster lacks the feature "object-forks"');
-    drafted = fork ? await fork.translate(draft, steps) : draft.finish();
+    drafted = fork ? await fork.translate(draft, steps, context.isNearlyFull) : draft.finish();
     if (!fork && drafted.change.attributes.some(({ name }) => name === FORK_ATTRIBUTE))
       fail("INVALID", "the xattr of the fork index is reserved");
     shrinksFork = fork?.isShrunkBy(draft) ?? false;
@@ -269,7 +271,7 @@ export interface OperationPlanner {
     steps: readonly ObjectStep[],
     payload: Uint8Array,
     client: PeerName,
-    source?: Pick<PlanContext, "decoded" | "readMode">,
+    source?: Pick<PlanContext, "decoded" | "readMode" | "isNearlyFull">,
   ): Promise<Plan>;
   isMutation(steps: readonly ObjectStep[]): boolean;
 }
@@ -287,6 +289,7 @@ export function createPlanner(
         classes,
         client,
         decoded: source?.decoded,
+        isNearlyFull: source?.isNearlyFull,
         // The data of several reads would share the payload's checksum blocks (invariant R18).
         readMode:
           steps.filter(({ type }) => type === "read").length > 1 ? "cached" : source?.readMode,

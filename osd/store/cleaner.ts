@@ -108,8 +108,10 @@ export class Cleaner {
     const { unit, liveBytes, garbageBytes } = candidate;
     const onProgress = async (freedBytes: number): Promise<void> => {
       const excess = (this.#measurePressure(options) - PACING_PRESSURE) / (1 - PACING_PRESSURE);
-      // Pacing writers by a unit with very little garbage would all but stop them.
-      const isPaced = excess > 0 && garbageShare(candidate) >= MIN_SHARE.normal;
+      // Pacing writers by a unit with very little garbage would all but stop them. That is still
+      // better than a full disk: the failsafe does not refuse the writes of fork removals.
+      const isCritical = this.#store.units.garbageBytes > this.#spareBytes;
+      const isPaced = excess > 0 && (isCritical || garbageShare(candidate) >= MIN_SHARE.normal);
       this.pacer.update(isPaced ? Math.min(excess, MAX_PRICE) : 0, freedBytes);
       if (!isPaced) await options.throttle();
     };

@@ -3,6 +3,7 @@
  * primary pulls it if necessary, and then pushes it to its peers.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { ListedObject, OpenObject } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
@@ -36,8 +37,17 @@ export class ReplicatedBackend implements PgBackend {
 
   plan(object: OpenObject, request: ClientRequest): Promise<BackendPlan> {
     const { operation, payload, client, readMode } = request;
-    return this.#context.host.planner.plan(object, operation.steps, payload, client, { readMode });
+    const source = { readMode, isNearlyFull: this.#isNearlyFull };
+    return this.#context.host.planner.plan(object, operation.steps, payload, client, source);
   }
+
+  readonly #isNearlyFull = (): boolean => {
+    const { host, interval } = this.#context;
+    const { acting, up } = interval.mapping;
+    return [...membersOf(acting), ...membersOf(up)].some(
+      (osd) => host.isFailsafeFull(osd) || host.map.osds.get(osd)?.fullness !== "ok",
+    );
+  };
 
   isReadable(object: string): boolean {
     const { local, peers, interval } = this.#context;

@@ -80,6 +80,7 @@ export interface PlanOptions {
   readonly classes?: ClassRegistry;
   readonly store?: Partial<EntryStore>;
   readonly name?: string;
+  readonly isNearlyFull?: boolean;
   readonly onMethodError?: (method: string, error: unknown) => void;
 }
 
@@ -101,7 +102,8 @@ export function planFake(
   const { classes = OBJECT_CLASSES, onMethodError = rethrow } = options;
   const store = { ...fakeStore(object ?? EMPTY_OBJECT), ...options.store };
   const { time = exactTime(wallMs), features = ALL_FEATURES } = options;
-  const context = { store, classes, client, time, features, onMethodError };
+  const isNearlyFull = () => options.isNearlyFull === true;
+  const context = { store, classes, client, time, features, isNearlyFull, onMethodError };
   return plan(openFake(object, name), steps, payload, context);
 }
 

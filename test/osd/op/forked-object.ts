@@ -17,6 +17,7 @@ import {
 export class ForkedObject {
   stored: FakeObject | undefined;
   readonly models = new Map<number, FakeObject>();
+  isNearlyFull = false;
   /** The I/O of the last operation. */
   cost = { reads: 0, writtenBytes: 0 };
 
@@ -42,7 +43,8 @@ export class ForkedObject {
       return store.readParts(...args);
     };
     this.cost = { reads: 0, writtenBytes: 0 };
-    const plan = await planFake(this.stored, steps, { payload, store: { readParts } });
+    const options = { payload, store: { readParts }, isNearlyFull: this.isNearlyFull };
+    const plan = await planFake(this.stored, steps, options);
     if (plan.type !== "change") return plan;
     // Fails if the change is too large to replicate.
     encode(objectChange, { version: VERSION, ...plan.change });

@@ -20,6 +20,7 @@ function histories(blocks: number) {
     kind: fc.constantFrom("create", "create", "change", "change", "remove"),
     age: fc.oneof(fc.constant(0), fc.nat(20)),
     steps: fc.array(step, { maxLength: 4 }),
+    isNearlyFull: fc.boolean(),
     read: fc.record({ offset, length }),
   });
   return fc.tuple(offset, fc.array(operation, { maxLength: 40, size: "max" }));
@@ -31,7 +32,8 @@ test.for([
 ])("forks of about $blocks blocks behave like separate objects", async ({ blocks, numRuns }) => {
   const property = fc.asyncProperty(histories(blocks), async ([size, operations]) => {
     const object = new ForkedObject(randomBytes(size));
-    for (const [number, { kind, age, steps, read }] of operations.entries()) {
+    for (const [number, { kind, age, steps, isNearlyFull, read }] of operations.entries()) {
+      object.isNearlyFull = isNearlyFull;
       const source = [...object.models.keys()].at(-1 - (age % object.models.size)) as number;
       let payloadSize = 0;
       for (const step of steps)

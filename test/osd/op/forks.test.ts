@@ -121,6 +121,27 @@ describe("O19: forks cost their changed blocks", () => {
     });
   });
 
+  test("packing does not fill the holes of a sparse object", async () => {
+    const object = new ForkedObject(Buffer.alloc(60 * BLOCK).fill(1, 50 * BLOCK, 51 * BLOCK));
+    await object.write(1, 0, BLOCK, randomBytes(BLOCK));
+    await object.remove(0);
+    expect(object.cost.writtenBytes).toBe(2 * BLOCK);
+    await object.verify();
+  });
+
+  test("a compacted object has no zero blocks, and later frees the rest of its history", async () => {
+    const object = new ForkedObject(Buffer.alloc(60 * BLOCK).fill(1, 59 * BLOCK));
+    for (const id of [1, 2]) await object.write(id, id - 1, BLOCK, randomBytes(BLOCK));
+    object.isNearlyFull = true;
+    await object.remove(0);
+    expect(object.storedBytes).toBe(3 * BLOCK);
+    await object.verify();
+    object.isNearlyFull = false;
+    await object.remove(1);
+    expect(object.storedBytes).toBe(2 * BLOCK);
+    await object.verify();
+  });
+
   test("a chunk of the newest fork takes at most three reads", async () => {
     const object = new ForkedObject(randomBytes(MIB));
     for (let id = 1; id <= 12; id++) {

@@ -88,3 +88,16 @@ test("paces writers by its progress, and releases them when it fails", async () 
   expect(state.throttleCount).toBe(0);
   await Promise.all(writes);
 });
+
+test.each([
+  [200, true],
+  [1_000, false],
+])("with %d MiB free, thinly spread garbage paces writers: %s", async (free, expected) => {
+  const { state, run, pacer } = createCleaner(Array(100).fill(3), free * MIB);
+  let isPaced = false;
+  state.afterBatch = async () => {
+    isPaced ||= pacer.admit(MIB) !== undefined;
+  };
+  await run("urgent", 0);
+  expect(isPaced).toBe(expected);
+});
