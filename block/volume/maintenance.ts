@@ -124,16 +124,17 @@ async function* collect(writer: VolumeWriter, from: number): AsyncGenerator<numb
   for await (const page of map.scan(from, volume.objectSpan)) {
     const suspect = map.findSuspectMetadata(page.number);
     if (suspect !== undefined && !volume.isRemoving) throw revertedError(suspect);
-    // An intent may belong to a write in progress, which holds the object's lock.
-    await forEachConcurrently(page.intents, new Semaphore(CONCURRENCY), (object) =>
-      reader.locks.run(object.index, () => map.settleOrphan(object)).catch(defer),
-    );
     const garbage = listGarbage(writer, page);
     for (let start = 0; start < garbage.length; start += DELETE_BATCH) {
       const removed = garbage.slice(start, start + DELETE_BATCH);
       await map.settle(await map.commit(page.number, { removed })).catch(defer);
       yield (removed[0] as ObjectId).index;
     }
+    // Older intents come last, because a lost object goes only with its last version.
+    // An intent may belong to a write in progress, which holds the object's lock.
+    await forEachConcurrently(page.intents, new Semaphore(CONCURRENCY), (object) =>
+      reader.locks.run(object.index, () => map.settleOrphan(object)).catch(defer),
+    );
     yield (page.number + 1) * PAGE_OBJECTS;
   }
   if (unsettled !== undefined) throw unsettled;

@@ -37,6 +37,8 @@ import {
 import type { VolumeRecord } from "./record.ts";
 
 const REMOVE_STEPS: readonly ObjectStep[] = [{ type: "remove" }];
+/** Moves no blocks, and also deletes a lost object. */
+const REMOVE_FORKS_STEPS: readonly ObjectStep[] = [{ type: "removeForks" }];
 const WHITEOUT_STEPS: readonly ObjectStep[] = [{ type: "writeFull", length: 0 }, ALLOW_WHEN_FULL];
 const MAX_BATCH_STEPS = 96;
 
@@ -125,9 +127,11 @@ export class WritableMap extends ObjectMap {
     await forEachConcurrently(intents, new Semaphore(CONCURRENCY), async (intent) => {
       const address = this.dataAddress(intent);
       let steps = intent.isWhiteout ? WHITEOUT_STEPS : inFork(address, REMOVE_STEPS);
-      // This moves no blocks, and also deletes a lost object.
-      if (this.#volume.isRemoving && this.#lock.canFork()) steps = [{ type: "removeForks" }];
-      const result = await this.client.operate(address, steps);
+      if (this.#volume.isRemoving && this.#lock.canFork()) steps = REMOVE_FORKS_STEPS;
+      let result = await this.client.operate(address, steps);
+      const isUnfound = result.type === "failed" && result.failure.code === "UNFOUND";
+      if (isUnfound && this.#lock.canFork() && (await this.#isObjectUnused(intent)))
+        result = await this.client.operate(address, REMOVE_FORKS_STEPS);
       if (result.type === "failed" && result.failure.code === "UNFOUND") {
         unfound = result.failure.detail;
         return;
@@ -188,6 +192,13 @@ export class WritableMap extends ObjectMap {
       }
     });
     return await this.#lock.update((volume) => withPages({ ...volume, collectFrom }, existing));
+  }
+
+  /** Whether the data object of a removed version holds no other version. */
+  async #isObjectUnused({ index, layer, home = layer }: ObjectId): Promise<boolean> {
+    const versions = await this.readVersions(index);
+    const isInUse = versions.some((each) => (each.home ?? each.layer) === home);
+    return !isInUse && this.findSuspectMetadata(pageOf(index)) === undefined;
   }
 
   /** The fork of an interrupted write must not outlive its base (invariant B27). */

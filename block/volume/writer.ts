@@ -261,9 +261,10 @@ export class VolumeWriter {
       removed: removed.map((each) => ({ index, ...each })),
     });
     if (layer === this.volume.layer) await this.reader.resolver.update(index, added);
-    // A lost fork cannot be removed, but the write that replaces it has succeeded.
+    // A lost fork cannot be removed, but the write or whiteout that replaces it has succeeded.
+    const isReplaced = hasData || (!hidesNothing && replacedForks.length > 0);
     await this.map.settle(intents).catch((error: unknown) => {
-      if (!(hasData && error instanceof UnsettledError)) throw error;
+      if (!(isReplaced && error instanceof UnsettledError)) throw error;
     });
   }
 }

@@ -1,4 +1,5 @@
 import { expect, test, vi } from "vitest";
+import { removeBackupSnapshots } from "../../../admin/backup/subjects/volume-images.ts";
 import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
 import { DamageFixture, summarize } from "./fixture.ts";
 
@@ -88,6 +89,25 @@ test("an unfound object delays neither its replacement nor the expiry of others"
   await fixture.finish(removed);
   expect(forksOf(1)).toEqual([0]);
   expect(await fixture.readAll()).toEqual({ a: "xwc...", "a@two": "xbc..." });
+});
+
+test("a lost object can be discarded, and is deleted with its last version", async () => {
+  const { fixture, volumes, nameOf, forksOf, refuse } = await setUp();
+  refuse((name, [type]) => name === nameOf(1) && type !== "removeForks" && forksOf(1).length > 0);
+  await fixture.write("a", " .");
+  expect(await fixture.read("a")).toBe("x.c...");
+  expect(forksOf(1)).toEqual([3, 0]);
+  await volumes.removeSnapshot("a", "one");
+  await fixture.finish(volumes.removeSnapshot("a", "two"));
+  expect(forksOf(1)).toEqual([]);
+});
+
+test("a lost object that only snapshots need does not fail a backup", async () => {
+  const { fixture, volumes, nameOf, refuse } = await setUp();
+  refuse((name) => name === nameOf(1));
+  await fixture.write("a", " w");
+  await removeBackupSnapshots(volumes, await volumes.snapshot("a", "kelp-backup-1.tmp"));
+  expect((await volumes.catalog.require({ name: "a" })).snapshots).toHaveLength(2);
 });
 
 test("the fork of an interrupted write is invisible, and does not outlive its base", async () => {

@@ -211,7 +211,9 @@ describe("B5: every data object has a version entry or an intent", () => {
   test("an unfound object that interrupts a discard leaks nothing", () =>
     runInMemory(async (stage) => {
       const { disk } = await setUp(stage);
-      void intercept(stage.backend, isData).then((request) => request.refuse("UNFOUND"));
+      const refuse = async () => (await intercept(stage.backend, isData)).refuse("UNFOUND");
+      // The second request would remove the object with all its forks.
+      void refuse().then(refuse);
       await expect(disk.discard(FIRST)).rejects.toMatchObject({ code: "IO" });
     }));
 
