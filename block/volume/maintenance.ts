@@ -59,8 +59,11 @@ export function progressOf({
     : { task: "flatten", fraction: flattenFrom / objectSpan };
 }
 
-/** Performs the volume's pending work, until it is done or `shouldStop` returns true. */
-export async function runMaintenance(options: MaintenanceOptions): Promise<void> {
+/**
+ * Performs the volume's pending work, until it is done or `shouldStop` returns true. Returns
+ * "deferred" if only deletions in unfound objects remain, which the block servers' sweep retries.
+ */
+export async function runMaintenance(options: MaintenanceOptions): Promise<"deferred" | undefined> {
   const { lock, writer } = options;
   const { collectFrom, flattenFrom, isRemoving, parent } = writer.volume;
   const finish = (
@@ -71,24 +74,31 @@ export async function runMaintenance(options: MaintenanceOptions): Promise<void>
       lock.checkHeld(volume);
       await commit(transaction, volume);
     });
+  // One unfound object must not stop the expiry of others, a flatten or a backup.
+  let outcome: "deferred" | undefined;
+  const defer = (error: unknown): void => {
+    if (!(error instanceof UnsettledError) || isRemoving) throw error;
+    outcome = "deferred";
+  };
   if (collectFrom !== undefined) {
-    if (!(await runSteps(options, "collect", collect(writer, collectFrom)))) return;
+    if (!(await runSteps(options, "collect", collect(writer, collectFrom, defer)))) return;
     if (isRemoving && !(await writer.map.deletePages(options.shouldStop))) return;
     await finish(async (transaction, volume) => {
       if (isRemoving) {
         await releaseParent(transaction, volume);
         transaction.delete(volume.name);
-      } else
-        transaction.put({ ...volume, collectFrom: undefined, branches: pruneBranches(volume) });
+      } else if (outcome === "deferred") transaction.put({ ...volume, collectFrom: 0 });
+      else transaction.put({ ...volume, collectFrom: undefined, branches: pruneBranches(volume) });
     });
   }
-  if (flattenFrom === undefined || options.skipsFlatten) return;
+  if (flattenFrom === undefined || options.skipsFlatten) return outcome;
   if (!(await runSteps(options, "flatten", flatten(options, flattenFrom)))) return;
   await finish(async (transaction, volume) => {
     await releaseParent(transaction, volume);
     transaction.put({ ...volume, flattenFrom: undefined, parent: undefined });
   });
   if (parent !== undefined) options.onParentReleased?.(parent);
+  return outcome;
 }
 
 /** `steps` yields the object index at which the task would resume. Returns true if it finished. */
@@ -112,15 +122,13 @@ async function runSteps(
   return true;
 }
 
-async function* collect(writer: VolumeWriter, from: number): AsyncGenerator<number> {
+async function* collect(
+  writer: VolumeWriter,
+  from: number,
+  defer: (error: unknown) => void,
+): AsyncGenerator<number> {
   const { map, reader, volume } = writer;
   if (from >= volume.objectSpan) return;
-  // One unfound object must not keep the history of all others from expiring.
-  let unsettled: UnsettledError | undefined;
-  const defer = (error: unknown): void => {
-    if (!(error instanceof UnsettledError) || volume.isRemoving) throw error;
-    unsettled = error;
-  };
   for await (const page of map.scan(from, volume.objectSpan)) {
     const suspect = map.findSuspectMetadata(page.number);
     if (suspect !== undefined && !volume.isRemoving) throw revertedError(suspect);
@@ -137,7 +145,6 @@ async function* collect(writer: VolumeWriter, from: number): AsyncGenerator<numb
     );
     yield (page.number + 1) * PAGE_OBJECTS;
   }
-  if (unsettled !== undefined) throw unsettled;
 }
 
 function listGarbage({ views }: VolumeWriter, page: MapPage) {

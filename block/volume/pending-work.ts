@@ -46,6 +46,7 @@ export class PendingWork {
     const { clock } = this.#environment;
     let parent: VolumeRef | undefined;
     let retryCount = 0;
+    let isDeferred = false;
     let stall = { fraction: -1, durationMs: 0 };
     for (;;) {
       signal?.throwIfAborted();
@@ -53,7 +54,7 @@ export class PendingWork {
       if (volume === undefined) return parent;
       parent ??= volume.parent;
       const progress = progressOf(volume);
-      if (progress === undefined || (skipsFlatten && progress.task === "flatten"))
+      if (progress === undefined || isDeferred || (skipsFlatten && progress.task === "flatten"))
         return volume.parent === undefined ? parent : undefined;
       onProgress?.(progress);
       if (progress.fraction !== stall.fraction)
@@ -65,7 +66,7 @@ export class PendingWork {
         stall.durationMs += WATCH_POLL_MS;
         continue;
       }
-      await this.#work(volume, options).catch((error: unknown) => {
+      const outcome = await this.#work(volume, options).catch((error: unknown) => {
         if (!(error instanceof PgUnavailableError)) throw error;
         if (retryCount++ < MAX_WORK_RETRIES) return sleep(clock, STALL_MS);
         throw new ClusterError(
@@ -73,11 +74,12 @@ export class PendingWork {
           `cannot finish the work on volume ${ref.name}: ${error.message}`,
         );
       });
+      isDeferred = outcome === "deferred";
       stall.durationMs = 0;
     }
   }
 
-  async #work(ref: VolumeRef, { onProgress, signal, skipsFlatten }: WorkOptions): Promise<void> {
+  async #work(ref: VolumeRef, { onProgress, signal, skipsFlatten }: WorkOptions) {
     const acquired = await VolumeLock.acquire(this.#environment, ref, {
       signal,
       failFast: true,
@@ -88,7 +90,7 @@ export class PendingWork {
     const { lock } = acquired;
     try {
       const volume = await this.#dropUnusedSnapshots(lock, acquired.volume);
-      await runMaintenance({
+      return await runMaintenance({
         clock: this.#environment.clock,
         cache: this.#context.cache,
         lock,

@@ -21,7 +21,6 @@ import {
 } from "../../../block/volume/record.ts";
 import { addSnapshot } from "../../../block/volume/snapshots.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
-import { UnsettledError } from "../../../block/volume/writable-map.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { formatFork } from "../../../client/forks.ts";
 import { splitRange } from "../../../client/striping.ts";
@@ -68,8 +67,6 @@ export async function removeBackupSnapshots(
       await volumes.removeSnapshot(volume.name, name);
       await volumes.finishPendingWork(volume, { signal, skipsFlatten: true });
     } catch (error) {
-      // A volume with damaged history needs its backups most.
-      if (error instanceof UnsettledError) continue;
       if (!isOperationError(error, "NOT_FOUND") && !isOperationError(error, "BUSY")) throw error;
     }
   }

@@ -83,7 +83,7 @@ test("an unfound object delays neither its replacement nor the expiry of others"
   const find = refuse((object) => object === nameOf(1));
   await fixture.write("a", " w");
   const removed = volumes.removeSnapshot("a", "one");
-  await expect(fixture.finish(removed)).rejects.toMatchObject({ code: "IO" });
+  await fixture.finish(removed);
   expect(forksOf(0)).toEqual([2]);
   find();
   await fixture.finish(removed);
@@ -108,6 +108,19 @@ test("a lost object that only snapshots need does not fail a backup", async () =
   await fixture.write("a", " w");
   await removeBackupSnapshots(volumes, await volumes.snapshot("a", "kelp-backup-1.tmp"));
   expect((await volumes.catalog.require({ name: "a" })).snapshots).toHaveLength(2);
+});
+
+test("a lost object that only snapshots need does not stop a flatten", async () => {
+  const { fixture, volumes, refuse } = await setUp();
+  const { id } = await volumes.clone("a", "one", "b");
+  await fixture.write("b", "x");
+  await volumes.snapshot("b", "one");
+  await fixture.patch("b", "y");
+  refuse((name) => name === `data.${id}.0.1`);
+  await fixture.write("b", "z");
+  await fixture.finish(volumes.flatten("b"));
+  const { parent, collectFrom } = await volumes.catalog.require({ name: "b" });
+  expect([parent, collectFrom, await fixture.read("b")]).toEqual([undefined, 0, "zbc..."]);
 });
 
 test("the fork of an interrupted write is invisible, and does not outlive its base", async () => {

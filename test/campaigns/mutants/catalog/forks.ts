@@ -83,9 +83,9 @@ export const FORK_MUTANTS: readonly Mutant[] = [
   {
     name: "forks/lost-history-fails-backup",
     invariant: "B5: A pending deletion does not fail a backup.",
-    file: "admin/backup/subjects/volume-images.ts",
-    find: "UnsettledError) continue;",
-    replace: "UnsettledError) throw error;",
+    file: "block/volume/maintenance.ts",
+    find: "|| isRemoving) throw error;",
+    replace: "|| !isRemoving) throw error;",
     killedBy: afterLoss("does not fail a backup"),
   },
   {
