@@ -4,7 +4,13 @@ import { setTimeout as delay } from "node:timers/promises";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
-import { browseHistory, listHistory, restore, setHistory } from "../restore/operations.ts";
+import {
+  browseHistory,
+  listHistory,
+  restore,
+  setHistory,
+  sumHistoryUsage,
+} from "../restore/operations.ts";
 import { type RestoreView, restoreView } from "../view/history.ts";
 import { json, text } from "../view/json-schema.ts";
 import type { Caller } from "./access.ts";
@@ -45,6 +51,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
   };
   return {
     "GET /history": serve(listHistory, { respond }),
+    "GET /history/usage": serve(sumHistoryUsage),
     "PUT /history": serveEmpty(setHistory, {
       respond: (run, userId) => respond(() => volumes.admit(run), userId),
     }),

@@ -20,7 +20,7 @@ import { openUsers } from "../s3/users.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { PATH_HINT, type PastEntry } from "../view/history.ts";
 import { restoreBucket } from "./bucket-restore.ts";
-import type { HistoryEntry, HistoryProvider } from "./provider.ts";
+import { type HistoryEntry, type HistoryProvider, toProblem } from "./provider.ts";
 import { hasAny, VisibleBuckets } from "./visible-buckets.ts";
 
 const PAGE_ENTRIES = 100;
@@ -62,7 +62,7 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       const ranges = [];
       for (const bucket of await visible.require({ name, path })) {
         if (path && !(await hasAny(past.listChanges(bucket, past.rangeOfPath(path))))) continue;
-        const measured = await measurePurge(store, bucket, path, untilMs).catch(() => undefined);
+        const measured = await measurePurge(store, bucket, path, untilMs).catch(toProblem);
         ranges.push({ ...measured, untilMs, removedAtMs: readHistory(bucket).deletedAtMs });
       }
       if (ranges.length > 0) return ranges;

@@ -10,7 +10,6 @@ import {
 import { checkName } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
-import { measureReleased } from "../../fs/core/snapshot-changes.ts";
 import { SnapshotView } from "../../fs/core/snapshot-view.ts";
 import { INDEX_NAMES } from "../../fs/nfs/file-identity.ts";
 import { escapePath, splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
@@ -23,10 +22,12 @@ import {
   dateSnapshot,
   type FileTimeline,
   isUnchangedSince,
+  measureFileHistory,
   nameSnapshot,
   openTimeline,
 } from "./file-timeline.ts";
 import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
+import { toProblem } from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 import { beginRestore } from "./unfinished-restores.ts";
 
@@ -45,17 +46,22 @@ export class FileHistory implements HistoryProvider {
 
   async *listSubjects(name?: string) {
     for (const record of await this.#fileSystems.catalog.readAll()) {
-      const { historyMs: periodMs, removedAtMs } = record;
+      const { id, historyMs: periodMs, historyBudgetBytes: budgetBytes, removedAtMs } = record;
       if (!periodMs || record.isRemoving || (name && name !== formerNameOf(record))) continue;
-      // One damaged file system must not make a listing fail.
-      const reads = Promise.all([this.#open(record), this.#fileSystems.measure(record)]);
-      const [timeline, usage] = await reads.catch(() => []);
-      const total = usage && (usage.snapshotBytes ?? 0) + (removedAtMs ? usage.usedBytes : 0);
-      // The counter does not tell history from named snapshots, which a purge keeps.
-      const bytes = removedAtMs || timeline?.all.every(isHistorySnapshot) ? total : undefined;
-      const sinceMs = timeline?.points[0]?.atMs;
-      yield { name: formerNameOf(record), periodMs, removedAtMs, sinceMs, bytes };
+      const state = await this.#describe(record).catch(toProblem);
+      yield { id, name: formerNameOf(record), periodMs, budgetBytes, removedAtMs, ...state };
     }
+  }
+
+  async #describe(record: FileSystemRecord) {
+    const { points, all } = await this.#open(record);
+    const [sinceMs, measure] = [points[0]?.atMs, () => this.#measure(record)];
+    const needsScan = !record.removedAtMs && !all.every(isHistorySnapshot);
+    return needsScan ? { sinceMs, measure } : { sinceMs, ...(await measure()) };
+  }
+
+  async #measure(record: FileSystemRecord, isKept?: (snapshot: Snapshot) => boolean) {
+    return { bytes: (await measureFileHistory(this.#fileSystems, record, isKept)).bytes };
   }
 
   async *listEntries({ name, path }: HistoryTarget) {
@@ -92,6 +98,11 @@ export class FileHistory implements HistoryProvider {
       if (historyMs < (record.historyMs ?? 0)) confirm();
       return historyMs === (record.historyMs ?? 0) ? record : { ...record, historyMs };
     });
+  }
+
+  async setBudget(name: string, historyBudgetBytes: number | undefined) {
+    const ref = await this.#fileSystems.require(name);
+    await this.#fileSystems.catalog.update(ref, (record) => ({ ...record, historyBudgetBytes }));
   }
 
   async findPoint(name: string, atMs: number) {
@@ -146,7 +157,8 @@ export class FileHistory implements HistoryProvider {
         demand.samples.push({ ...item, pool, path: item.path.slice(start) });
       return demand;
     };
-    const bound = hasQuota || isByReference ? undefined : { bytes: snapshot.usedBytes, pools: [pool] };
+    const bound =
+      hasQuota || isByReference ? undefined : { bytes: snapshot.usedBytes, pools: [pool] };
     const restore = { kind: "fs", input, bound, measure } as const;
     if (isHistorySnapshot(snapshot)) await beginRestore(this.#context, restore, { usedMs });
     else await requirePathSpace(this.#context, restore);
@@ -189,21 +201,15 @@ export class FileHistory implements HistoryProvider {
     const ranges = [];
     for (const record of await this.#findRecords(name)) {
       const { removedAtMs } = record;
-      const usage = await this.#fileSystems.measure(record).catch(() => undefined);
-      const retained = usage && (usage.snapshotBytes ?? 0);
       if (removedAtMs && removedAtMs <= untilMs)
-        ranges.push({ untilMs, removedAtMs, bytes: usage && usage.usedBytes + (retained ?? 0) });
+        ranges.push({ untilMs, removedAtMs, ...(await this.#measure(record).catch(toProblem)) });
       else if (!record.isRemoving) {
         const timeline = await this.#open(record);
         const purged = selectPurged(timeline, untilMs);
         if (purged.length === 0) continue;
-        const kept = timeline.all.filter(
-          (each) => !purged.some(({ snapshot }) => snapshot === each),
-        );
-        const bytes =
-          retained &&
-          (await measureReleased(timeline.source, kept, retained).catch(() => undefined));
-        ranges.push({ ...rangeOfPurged(timeline, purged), bytes });
+        const isKept = ({ id }: Snapshot) => !purged.some(({ snapshot }) => snapshot?.id === id);
+        const usage = await this.#measure(record, isKept).catch(toProblem);
+        ranges.push({ ...rangeOfPurged(timeline, purged), ...usage });
       }
     }
     return ranges;

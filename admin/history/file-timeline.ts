@@ -6,7 +6,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
-import { listChangedShards } from "../../fs/core/snapshot-changes.ts";
+import { listChangedShards, measureReleased } from "../../fs/core/snapshot-changes.ts";
 import { type SnapshotRequest, sendSnapshotRequest } from "../../fs/daemon/admin-requests.ts";
 import { isBackupSnapshot, isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { HistoryAdapter } from "./scheduler.ts";
@@ -66,6 +66,21 @@ export async function isUnchangedSince({ source }: FileTimeline, snapshot: Snaps
   return snapshot !== undefined && (await listChangedShards(source, snapshot).next()).done === true;
 }
 
+/** Measures what a purge frees. That takes a scan if it keeps snapshots, such as the named ones. */
+export async function measureFileHistory(
+  fileSystems: FileSystems,
+  record: FileSystemRecord,
+  isKept?: (snapshot: Snapshot) => boolean,
+) {
+  const { usedBytes, snapshotBytes = 0 } = await fileSystems.measure(record);
+  if (record.removedAtMs && !isKept) return { bytes: usedBytes + snapshotBytes, liveBytes: 0 };
+  if (snapshotBytes === 0) return { bytes: 0, liveBytes: usedBytes };
+  const source = await fileSystems.openSnapshots(record);
+  const all = await source.listSnapshots();
+  const kept = all.filter((each) => isKept?.(each) ?? !isHistorySnapshot(each));
+  return { bytes: await measureReleased(source, kept, snapshotBytes), liveBytes: usedBytes };
+}
+
 export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
   const connection = new FileSystemConnection(options);
   const { fileSystems } = connection;
@@ -100,5 +115,9 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
     if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
     return undefined;
   };
-  return { connection, maintain };
+  const measure: HistoryAdapter["measure"] = async (subject) => {
+    const record = await fileSystems.catalog.find(subject);
+    return record?.isRemoving === false ? await measureFileHistory(fileSystems, record) : undefined;
+  };
+  return { connection, maintain, measure };
 }

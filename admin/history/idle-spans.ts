@@ -9,8 +9,6 @@ import { encode, map, record, tryDecode, u53 } from "../../cluster/wire/codec.ts
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
-import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
-import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { HistoryKind } from "../view/history.ts";
 import type { HistoryPoint } from "./timeline.ts";
@@ -48,11 +46,5 @@ export class IdleSpans {
       }
       return encode(idleSpans, { ends });
     });
-  }
-
-  async removeExcept(ids: ReadonlySet<string>): Promise<void> {
-    const listed = await ignoreError("NONODE", this.#client.getChildren(this.#path));
-    for (const id of listed?.children ?? [])
-      if (!ids.has(id)) await deleteIfExists(this.#client, `${this.#path}/${id}`);
   }
 }

@@ -1,16 +1,20 @@
 /** Starts the snapshot schedules in the active controller. Their libraries load on first use. */
-import { volumeRecord } from "../../block/volume/record.ts";
+import { isRemoved, volumeRecord } from "../../block/volume/record.ts";
 import type { ConnectionOptions } from "../../client/service-connection.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
+import type { Job } from "../../cluster/jobs/job-runner.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
+import { HistoryBudgets } from "./budgets.ts";
+import { describePool } from "./pool-space.ts";
 import { type HistoryAdapter, HistoryScheduler, type ScheduledKind } from "./scheduler.ts";
 
 const POLL_MS = 2_000;
 
-interface Kind extends Omit<ScheduledKind, "open"> {
+interface Kind extends Omit<ScheduledKind, "open" | "readPool"> {
   open(options: ConnectionOptions): Promise<HistoryAdapter>;
 }
 
@@ -21,15 +25,14 @@ const KINDS: Partial<Record<ServiceRole, Kind>> = {
     parse(value) {
       const volume = tryDecode(volumeRecord, value);
       if (!volume?.historyMs) return undefined;
-      return { name: volume.name, id: volume.id, periodMs: volume.historyMs, pools: [volume.pool] };
+      const { name, id, historyMs: periodMs, historyBudgetBytes: budgetBytes } = volume;
+      const isIdle = volume.emptyLayer === volume.layer;
+      const snapshots = volume.snapshots.map((each) => `${each.name} ${each.cloneCount}`);
+      const fingerprint = [name, isIdle, volume.layer, volume.size, ...snapshots].join();
+      const state = { maxBytes: volume.size, isRemoved: isRemoved(volume), isIdle, fingerprint };
+      return { name, id, periodMs, budgetBytes, pools: [volume.pool], ...state };
     },
-    async open(options) {
-      const { BlockConnection } = await import("../../block/connect/connect.ts");
-      const { maintainVolume } = await import("./volume-schedule.ts");
-      const connection = new BlockConnection(options);
-      const { volumes, fencing } = connection;
-      return { connection, maintain: (...run) => maintainVolume(volumes, fencing.clock, ...run) };
-    },
+    open: async (options) => (await import("./volume-schedule.ts")).openVolumeAdapter(options),
   },
   nfs: {
     name: "fs",
@@ -37,8 +40,11 @@ const KINDS: Partial<Record<ServiceRole, Kind>> = {
     parse(value) {
       const record = tryDecode(fileSystemRecord, value);
       if (record?.historyMs === undefined) return undefined;
-      const { name, id, historyMs, dataPool, metadataPool } = record;
-      return { name, id, periodMs: historyMs, pools: [dataPool, metadataPool] };
+      const { name, id, historyMs: periodMs, historyBudgetBytes: budgetBytes } = record;
+      const { dataPool, metadataPool, settings, removedAtMs } = record;
+      const isRemoved = removedAtMs !== undefined;
+      const state = { maxBytes: settings.maxBytes, isRemoved, isIdle: false, fingerprint: name };
+      return { name, id, periodMs, budgetBytes, pools: [dataPool, metadataPool], ...state };
     },
     open: async (options) => (await import("./file-timeline.ts")).openFileAdapter(options),
   },
@@ -58,8 +64,21 @@ export function startHistory(
     const io = processIo({ keyring, log, fail });
     return await kind.open({ zookeeper, io, log, label, fail });
   };
-  const scheduler = new HistoryScheduler({ ...kind, open }, zookeeper);
-  const run = () => scheduler.update(copier.backup, signal);
+  const readPool = (pool: PoolId) => describePool(context.controller.state.leader, pool);
+  const scheduler = new HistoryScheduler({ ...kind, open, readPool }, zookeeper);
+  const budgets = new HistoryBudgets(kind.name, zookeeper, log);
+  const run: Job["run"] = async (_, alerts) => {
+    await scheduler.update(copier.backup, signal);
+    if (scheduler.subjects && context.map()?.features.has("object-forks"))
+      await budgets.review(scheduler.subjects, readPool, alerts);
+  };
   jobs.start({ name: `${kind.noun} history`, deletesData: false, intervalMs: POLL_MS, run });
+  jobs.start({
+    name: `${kind.noun} history sizes`,
+    deletesData: false,
+    isLongRunning: true,
+    intervalMs: () => budgets.pauseMs ?? POLL_MS,
+    run: (signal) => budgets.measureNext(scheduler.measure, signal),
+  });
   signal.addEventListener("abort", () => scheduler.stop());
 }

@@ -1,4 +1,6 @@
 /** What the history operations need from buckets, volumes and file systems. */
+import { AssertionError } from "../../cluster/base/assert.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import type { PastPage } from "../view/history.ts";
 
 export interface HistoryTarget {
@@ -16,6 +18,13 @@ export interface HistorySubject {
   readonly removedAtMs?: number | undefined;
   /** What a purge would free, before replication. Undefined if it has not been measured. */
   readonly bytes?: number | undefined;
+  /** Why `sinceMs` or `bytes` is unknown. */
+  readonly problem?: string | undefined;
+  /** Only volumes and file systems have these. `budgetBytes` is undefined for the default. */
+  readonly id?: string;
+  readonly budgetBytes?: number | undefined;
+  /** Provides `bytes` if that takes a scan. */
+  readonly measure?: () => Promise<{ bytes: number }>;
 }
 
 /** One state of a path. A restore at any time from `fromMs` until `untilMs` yields it. */
@@ -79,7 +88,7 @@ export interface ChosenPoint extends Pick<HistorySubject, "periodMs" | "removedA
 }
 
 /** The times of one subject that a purge erases. `untilMs` can be Infinity. */
-export interface PurgedRange extends Pick<HistorySubject, "removedAtMs" | "bytes"> {
+export interface PurgedRange extends Pick<HistorySubject, "removedAtMs" | "bytes" | "problem"> {
   readonly fromMs?: number | undefined;
   readonly untilMs: number;
 }
@@ -94,6 +103,8 @@ export interface HistoryProvider {
   browse?(folder: HistoryTarget, atMs: number, after?: string): Promise<PastPage>;
   /** Calls `confirm` before it shortens the period. */
   setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void>;
+  /** Undefined selects the default budget. Buckets have quotas instead (invariant H11). */
+  setBudget?(name: string, bytes: number | undefined): Promise<void>;
   /** Throws like `restore`. Buckets lack this, because they can return to any instant. */
   findPoint?(name: string, atMs: number): Promise<ChosenPoint>;
   /** Repeating a restore resumes it. Throws with the reason BEFORE_HISTORY if `atMs` is too early. */
@@ -102,4 +113,10 @@ export interface HistoryProvider {
   previewPurge(target: HistoryTarget, untilMs: number): Promise<PurgedRange[]>;
   /** Erases the history up to `untilMs`, including removed subjects. Only buckets accept a path. */
   purge(target: HistoryTarget, untilMs: number): Promise<void>;
+}
+
+/** Turns an error into a result, so that one damaged subject fails no listing or purge. */
+export function toProblem(error: unknown): { problem: string } {
+  if (error instanceof AssertionError) throw error;
+  return { problem: messageOf(error) };
 }

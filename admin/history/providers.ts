@@ -7,7 +7,9 @@ import {
   type HistoryKind,
   type SubjectView,
 } from "../view/history.ts";
-import type { HistoryProvider } from "./provider.ts";
+import { type HistoryProvider, type HistorySubject, toProblem } from "./provider.ts";
+import { computeCurrentInterval } from "./timeline.ts";
+import { readSavedUsage } from "./usage.ts";
 
 export async function openProvider(
   context: OperationContext,
@@ -30,8 +32,20 @@ export async function listAllSubjects(
     const provider = await openProvider(context, kind).catch((error: unknown) => {
       if (!isOperationError(error, "NO_GATEWAY")) throw error;
     });
-    for await (const { name: found, ...subject } of provider?.listSubjects(name) ?? [])
-      subjects.push({ target: formatTarget({ kind, name: found }), ...subject });
+    for await (const subject of provider?.listSubjects(name) ?? [])
+      subjects.push(await describe(context, kind, subject));
   }
   return subjects;
+}
+
+/** Scans a subject only if the controller has no recent measurement of it. */
+async function describe({ session }: OperationContext, kind: HistoryKind, found: HistorySubject) {
+  const { id, name, measure, budgetBytes, ...subject } = found;
+  const saved = id ? await readSavedUsage(session.client, kind, id) : undefined;
+  const recent = saved?.measured && { bytes: saved.measured.bytes };
+  const size = measure && (recent ?? (await measure().catch(toProblem)));
+  const view = { target: formatTarget({ kind, name }), ...subject, ...size };
+  if (subject.removedAtMs) return view;
+  const intervalMs = saved && computeCurrentInterval(subject.periodMs, saved);
+  return { ...view, budgetBytes: budgetBytes ?? saved?.defaultBytes, intervalMs };
 }

@@ -8,14 +8,20 @@ import type { ServiceConnection } from "../../client/service-connection.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { pause, Semaphore } from "../../cluster/base/waiters.ts";
 import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
-import { ALERTS_PATH } from "../../cluster/coordination/paths.ts";
+import {
+  ALERTS_PATH,
+  HISTORY_IDLE_PATH,
+  historySizePath,
+} from "../../cluster/coordination/paths.ts";
 import type { JobRunner, ScheduledJob } from "../../cluster/jobs/job-runner.ts";
-import { isPoolNearlyFull } from "../../cluster/map/osd-map-placement.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { decodeBackup, type StoredBackup } from "../recovery/catalog-backup.ts";
 import type { HistoryKind } from "../view/history.ts";
 import { type IdleSpan, IdleSpans } from "./idle-spans.ts";
 import { computeInterval, type PlanInput } from "./timeline.ts";
+import { readSavedUsage } from "./usage.ts";
 
 const MAX_CONCURRENT_RUNS = 4;
 /** A run that takes longer no longer counts towards MAX_CONCURRENT_RUNS. */
@@ -25,14 +31,24 @@ export type ScheduledSubject = Readonly<{
   name: string;
   id: string;
   periodMs: number;
-  pools: PoolId[];
+  pools: [data: PoolId, ...others: PoolId[]];
+  /** The volume's size, or the file system's quota. 0 means no limit. */
+  maxBytes: number;
+  budgetBytes?: number | undefined;
+  isRemoved: boolean;
+  /** A change makes a measurement due. While `isIdle`, nothing else changes the history's size. */
+  fingerprint: string;
+  isIdle: boolean;
 }>;
+type HistorySizes = Readonly<{ bytes: number; liveBytes: number }>;
 export type RunInput = Omit<PlanInput, "time"> & { readonly signal: AbortSignal };
 
 export interface HistoryAdapter {
   readonly connection: Pick<ServiceConnection, "client" | "close" | "createJobRunner">;
   /** Carries out `planHistory`, and reports unchanged data. The subject may no longer exist. */
   maintain(subject: ScheduledSubject, input: RunInput): Promise<IdleSpan | undefined>;
+  /** Fails instead of waiting for unavailable data. Returns undefined if the subject is gone. */
+  measure(ref: ScheduledSubject, signal: AbortSignal): Promise<HistorySizes | undefined>;
 }
 
 export interface ScheduledKind {
@@ -41,9 +57,12 @@ export interface ScheduledKind {
   /** Decodes a catalog record. Returns undefined unless it has history. */
   parse(value: Uint8Array): ScheduledSubject | undefined;
   open(): Promise<HistoryAdapter>;
+  readPool(pool: PoolId): Readonly<{ bytes?: number; isNearlyFull: boolean }>;
 }
 
 export class HistoryScheduler {
+  /** Undefined until the backup of the catalog has been read. */
+  subjects: readonly ScheduledSubject[] | undefined;
   readonly #kind: ScheduledKind;
   readonly #client: ZooKeeperClient;
   readonly #idleSpans: IdleSpans;
@@ -57,6 +76,8 @@ export class HistoryScheduler {
     this.#client = client;
     this.#idleSpans = new IdleSpans(client, kind.name);
   }
+
+  measure: HistoryAdapter["measure"] = async (...run) => this.#opened?.adapter.measure(...run);
 
   /** Starts and stops jobs to match the catalog. `signal` must abort before `stop` is called. */
   async update(backup: StoredBackup | undefined, signal: AbortSignal): Promise<void> {
@@ -81,7 +102,8 @@ export class HistoryScheduler {
       });
       this.#jobs.set(key, job);
     }
-    if (all) await this.#idleSpans.removeExcept(new Set(all.map(({ id }) => id)));
+    this.subjects = all;
+    if (all) await this.#removeRecordsExcept(new Set(all.map(({ id }) => id)));
     this.#backup = backup;
   }
 
@@ -92,6 +114,15 @@ export class HistoryScheduler {
     stopped.then(() => this.#opened?.adapter.connection.close()).catch(() => {});
   }
 
+  async #removeRecordsExcept(ids: ReadonlySet<string>): Promise<void> {
+    const { name } = this.#kind;
+    for (const path of [`${HISTORY_IDLE_PATH}/${name}`, historySizePath(name)]) {
+      const listed = await ignoreError("NONODE", this.#client.getChildren(path));
+      for (const id of listed?.children ?? [])
+        if (!ids.has(id)) await deleteIfExists(this.#client, `${path}/${id}`);
+    }
+  }
+
   async #open() {
     const adapter = await this.#kind.open();
     return { adapter, runner: adapter.connection.createJobRunner(ALERTS_PATH) };
@@ -99,11 +130,13 @@ export class HistoryScheduler {
 
   async #run(adapter: HistoryAdapter, subject: ScheduledSubject, signal: AbortSignal) {
     const maintain = async () => {
-      const map = await adapter.connection.client.ready();
-      const isNearlyFull = subject.pools.some((pool) => isPoolNearlyFull(map, pool));
+      await adapter.connection.client.ready();
+      const isNearlyFull = subject.pools.some((pool) => this.#kind.readPool(pool).isNearlyFull);
+      const { doublings } = (await readSavedUsage(this.#client, this.#kind.name, subject.id)) ?? {};
       const historyClock = await readHistoryClock(this.#client);
       signal.throwIfAborted();
-      const idle = await adapter.maintain(subject, { historyClock, isNearlyFull, signal });
+      const input = { historyClock, isNearlyFull, doublings, signal };
+      const idle = await adapter.maintain(subject, input);
       if (idle && !signal.aborted) await this.#idleSpans.record(subject.id, idle);
     };
     await this.#slots.acquire();

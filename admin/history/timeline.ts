@@ -6,7 +6,7 @@ import { findHorizon, type HistoryClock } from "../../cluster/coordination/histo
 const MIN_INTERVAL_MS = 5_000;
 const MAX_INTERVAL_MS = 15 * 60_000;
 const INTERVALS_PER_PERIOD = 672;
-const NEARLY_FULL_POINTS_PER_PERIOD = 7;
+const MIN_POINTS_PER_PERIOD = 7;
 /** Allows for slow runs if the interval is only seconds. */
 const MIN_NORMAL_GAP_MS = 30_000;
 /** Thinning keeps this many snapshots for each doubling of their age. */
@@ -27,15 +27,29 @@ export interface Timeline<Point extends HistoryPoint = HistoryPoint> {
   readonly points: readonly Point[];
 }
 
-export interface PlanInput {
+/** The reasons for a longer interval. */
+interface Slowdown {
+  readonly isNearlyFull: boolean;
+  /** How often the budget doubles the interval (invariant H19). */
+  readonly doublings?: number | undefined;
+}
+
+export interface PlanInput extends Slowdown {
   readonly historyClock: HistoryClock;
   /** The OSDs' time (invariant G20). */
   readonly time: { readonly wallMs: number; readonly earliestMs: number };
-  readonly isNearlyFull: boolean;
 }
 
 export function computeInterval(periodMs: number): number {
   return Math.min(Math.max(MIN_INTERVAL_MS, periodMs / INTERVALS_PER_PERIOD), MAX_INTERVAL_MS);
+}
+
+/** A snapshot expires only through its successor, so this has an upper limit (invariant H14). */
+export function computeCurrentInterval(periodMs: number, slowdown: Slowdown): number {
+  const { isNearlyFull, doublings = 0 } = slowdown;
+  const usualMs = computeInterval(periodMs);
+  const sparseMs = Math.max(usualMs, Math.min(DAY_MS, periodMs / MIN_POINTS_PER_PERIOD));
+  return Math.round(isNearlyFull ? sparseMs : Math.min(sparseMs, usualMs * 2 ** doublings));
 }
 
 /** Returns the longest time that a working schedule leaves between the snapshots of some age. */
@@ -55,7 +69,7 @@ function listSlots(periodMs: number): number[] {
 /** Returns the points to drop, and whether to take a snapshot if the data has changed. */
 export function planHistory<Point extends HistoryPoint>(
   { periodMs, removedAtMs, points }: Timeline<Point>,
-  { historyClock, time, isNearlyFull }: PlanInput,
+  { historyClock, time, ...slowdown }: PlanInput,
 ): { isDue: boolean; dropped: readonly Point[] } {
   const horizonOf = (ageMs: number) =>
     Math.min(findHorizon(historyClock, ageMs), time.earliestMs - ageMs);
@@ -79,9 +93,7 @@ export function planHistory<Point extends HistoryPoint>(
     const [shortest] = listThinnable(kept).sort((left, right) => left.spanMs - right.spanMs);
     kept = kept.filter((each) => each !== shortest?.point);
   }
-  // A snapshot expires only through its successor, so a full pool needs some too (invariant H14).
-  const sparseMs = Math.min(DAY_MS, periodMs / NEARLY_FULL_POINTS_PER_PERIOD);
-  const waitMs = Math.max(intervalMs, isNearlyFull ? sparseMs : 0) - intervalMs / 2;
+  const waitMs = computeCurrentInterval(periodMs, slowdown) - intervalMs / 2;
   const isRecent = Math.abs(time.wallMs - (points.at(-1)?.atMs ?? -Infinity)) < waitMs;
   const isDue = removedAtMs === undefined && !isRecent;
   return { isDue, dropped: points.filter((each) => !kept.includes(each)) };

@@ -1,10 +1,15 @@
 /** Carries out the history schedule of one volume. */
+
+import { BlockConnection } from "../../block/connect/connect.ts";
 import { addPoint, isUnchangedSince, timelineOf } from "../../block/volume/history.ts";
 import { isRemoved, type VolumeRef } from "../../block/volume/record.ts";
 import { hideSnapshots } from "../../block/volume/removal.ts";
+import { measureUsage } from "../../block/volume/usage.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
+import { withFailFast } from "../../client/fencing.ts";
+import type { ConnectionOptions } from "../../client/service-connection.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import type { RunInput } from "./scheduler.ts";
+import type { HistoryAdapter, RunInput } from "./scheduler.ts";
 import { planHistory } from "./timeline.ts";
 
 /** Longer garbage collection is left to the block servers and to later runs. */
@@ -39,4 +44,18 @@ export async function maintainVolume(
   const { points } = timelineOf(thinned);
   const isIdle = !isRemoved(thinned) && isUnchangedSince(thinned, points.at(-1));
   return isIdle ? { points, untilMs: input.time.wallMs } : undefined;
+}
+
+export function openVolumeAdapter(options: ConnectionOptions): HistoryAdapter {
+  const connection = new BlockConnection(options);
+  const { volumes, fencing } = connection;
+  const { client, clock } = fencing;
+  const measure: HistoryAdapter["measure"] = async (subject, signal) => {
+    const volume = await volumes.catalog.find(subject);
+    if (volume === undefined || volume.isRemoving) return undefined;
+    const usage = await measureUsage(withFailFast(client), volume, () => signal.throwIfAborted());
+    const liveBytes = usage.views.at(-1)?.referencedBytes ?? 0;
+    return { bytes: Math.max(0, usage.historyBytes), liveBytes };
+  };
+  return { connection, measure, maintain: (...run) => maintainVolume(volumes, clock, ...run) };
 }

@@ -26,6 +26,7 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OperationContext } from "../core/context.ts";
 import { openVolumes } from "../volumes/volumes.ts";
 import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
+import { toProblem } from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 
 /** Leaves room in the record for the snapshots of users and clones. */
@@ -48,9 +49,9 @@ export class VolumeHistory implements HistoryProvider {
 
   async *listSubjects(name?: string) {
     for (const { volume, points, ...setting } of await this.#list(name)) {
-      // One damaged volume must not hide the others.
-      const bytes = (await this.#volumes.measure(volume).catch(() => undefined))?.historyBytes;
-      yield { ...setting, name: visibleNameOf(volume), sinceMs: points[0]?.atMs, bytes };
+      const { id, historyBudgetBytes: budgetBytes } = volume;
+      const [sinceMs, measure] = [points[0]?.atMs, () => this.#measure(volume)];
+      yield { ...setting, id, name: visibleNameOf(volume), sinceMs, budgetBytes, measure };
     }
   }
 
@@ -71,6 +72,11 @@ export class VolumeHistory implements HistoryProvider {
       return old.periodMs === 0 ? addPoint(next, "scheduled", atMs) : next;
     });
     await this.#volumes.finishPendingWork(changed, { signal, skipsFlatten: true });
+  }
+
+  async setBudget(name: string, historyBudgetBytes: number | undefined): Promise<void> {
+    const ref = { name: checkName("volume", name) };
+    await this.#volumes.catalog.update(ref, (volume) => ({ ...volume, historyBudgetBytes }));
   }
 
   async findPoint(name: string, atMs: number) {
@@ -123,6 +129,8 @@ export class VolumeHistory implements HistoryProvider {
         throw errorWithHint("EXISTS", `another volume is named ${name}`, "Restore to a new name.");
       const options = { signal, isRestore: true, historyMs: volume.historyMs };
       if (!isDryRun) await this.#volumes.clone(volume, point.name, name, options);
+      if (!isDryRun && volume.historyBudgetBytes)
+        await this.setBudget(name, volume.historyBudgetBytes);
       return { ...report, notes: [CLONE_NOTE] };
     }
     if (isUnchangedSince(volume, point) && volume.transfer === undefined)
@@ -143,8 +151,8 @@ export class VolumeHistory implements HistoryProvider {
       if (purged.length === 0) continue;
       // Hidden snapshots count as needed, which leaves only the purged points as history.
       const kept = timeline.points.filter((each) => !purged.includes(each));
-      const usage = await this.#volumes.measure(hideSnapshots(volume, kept)).catch(() => undefined);
-      ranges.push({ ...rangeOfPurged(timeline, purged), bytes: usage?.historyBytes });
+      const usage = await this.#measure(hideSnapshots(volume, kept)).catch(toProblem);
+      ranges.push({ ...rangeOfPurged(timeline, purged), ...usage });
     }
     return ranges;
   }
@@ -155,6 +163,10 @@ export class VolumeHistory implements HistoryProvider {
       await this.#volumes.catalog.update(volume, (current) => hideSnapshots(current, purged));
       await this.#volumes.finishPendingWork(volume, { signal: this.#signal, skipsFlatten: true });
     }
+  }
+
+  async #measure(volume: VolumeRecord) {
+    return { bytes: (await this.#volumes.measure(volume)).historyBytes };
   }
 
   async #require({ name }: HistoryTarget) {

@@ -5,7 +5,6 @@ import { announce } from "../../cluster/coordination/announcements.ts";
 import { REBUILD_LIMIT_PATH, USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
 import { readRebuildLimit, rebuildLimit } from "../../cluster/coordination/rebuild-limit.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
-import { isPoolNearlyFull } from "../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import {
@@ -24,6 +23,7 @@ import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { summarizePgs } from "../../controller/stats/pg-stats.ts";
 import { computeRebuildLimit } from "../../controller/stats/rebuild-limit.ts";
 import type { OperationContext } from "../core/context.ts";
+import { describePool } from "../history/pool-space.ts";
 import { listUnfinishedRestores, MAX_UNFINISHED_RESTORES } from "../history/unfinished-restores.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
@@ -132,7 +132,9 @@ export async function describeUsage(context: OperationContext, leader: LeaderSta
   if (sizes.get("buckets"))
     lines.push(await describeBuckets(context).catch(() => "The buckets cannot be measured."));
   if (!map.features.has("history")) return lines;
-  const isNearlyFull = [...map.pools.keys()].some((pool) => isPoolNearlyFull(map, pool));
+  const isNearlyFull = [...map.pools.keys()].some(
+    (pool) => describePool(leader, pool).isNearlyFull,
+  );
   const history = describeHistory(context, isNearlyFull);
   return lines.concat(await history.catch(() => "History cannot be measured; see kelp history."));
 }
@@ -144,6 +146,8 @@ async function describeHistory(context: OperationContext, isNearlyFull: boolean)
     if (bytes) sizes.set(target, (sizes.get(target) ?? 0) + bytes);
   const total = formatBytes([...sizes.values()].reduce((sum, bytes) => sum + bytes, 0));
   const lines = sizes.size > 0 ? [`History uses ${total}.`] : [];
+  if (subjects.some(({ bytes }) => bytes === undefined))
+    lines.push("Some history cannot be measured; see kelp history.");
   const restores = await listUnfinishedRestores(context.session.client);
   const sources = new Map(
     [...sizes].filter(([name]) => restores?.some(({ subject }) => subject === name)),

@@ -18,13 +18,16 @@ import { defineOperation } from "../core/operation.ts";
 import type { HistoryEntry, HistoryProvider, PurgedRange } from "../history/provider.ts";
 import { listAllSubjects, openProvider } from "../history/providers.ts";
 import { endRestores, listUnfinishedRestores } from "../history/unfinished-restores.ts";
+import { readTotalUsage } from "../history/usage.ts";
 import * as views from "../view/history.ts";
 import { count, json, optionalFlag, optionalText, timeMs } from "../view/json-schema.ts";
 import { accountForLosses } from "./losses.ts";
 import { mayUseBackups, restoreLatest } from "./restore-source.ts";
 
+const CLI_HINT = "Use the kelp command with the cluster key or an admin credential.";
 const allow = ["apiAdmin", "apiUser"] as const;
 const target = json.string({ maxLength: 16_384, description: views.TARGET_SYNTAX });
+const budget = json.integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const time = json.integer({ ...timeMs, minimum: 0, maximum: MAX_TIME_MS });
 
 export const listHistory = defineOperation({
@@ -34,6 +37,16 @@ export const listHistory = defineOperation({
   input: { kind: json.optional(json.enum(views.HISTORY_KINDS)), name: optionalText },
   output: json.array(views.subjectView),
   run: (context, { kind, name }) => listAllSubjects(context, kind, name),
+  audit: "read-only",
+});
+
+export const sumHistoryUsage = defineOperation({
+  name: "history.usage.get",
+  summary: "Get the last measured size of the history of all volumes and file systems",
+  allow: ["apiAdmin"],
+  input: {},
+  output: json.object({ bytes: count, isComplete: json.boolean() }),
+  run: (context) => readTotalUsage(context),
   audit: "read-only",
 });
 
@@ -67,31 +80,53 @@ export const browseHistory = defineOperation({
 
 export const setHistory = defineOperation({
   name: "history.set",
-  summary: "Turn history on, or extend it",
+  summary: "Turn history on, extend it, or raise its budget",
   allow: ["apiAdmin"],
-  input: { target, periodMs: count },
+  input: { target, ...json.partial({ periodMs: count, budgetBytes: budget }) },
   output: "internal",
-  async run(context, { target, periodMs }) {
-    checkHistoryPeriod(periodMs);
+  async run(context, { target, periodMs, budgetBytes }) {
+    if ((periodMs ?? budgetBytes) === undefined) throw usageError("specify a period or a budget");
+    checkHistoryPeriod(periodMs ?? 0);
     const { provider, name, path } = await openTarget(context, target);
-    if (path !== "") throw usageError(`cannot set a period for a path; use the name ${name}`);
-    const hint = "Use the kelp command with the cluster key or an admin credential.";
-    const refusal = errorWithHint("DENIED", "the admin API cannot shorten history", hint);
-    try {
-      await provider.setPeriod(name, periodMs, () => {
-        throw refusal;
-      });
-    } catch (error) {
-      if (error !== refusal || context.caller.role === "apiAdmin") throw error;
-      const age = periodMs === 0 ? "" : ` that is older than ${views.formatPeriod(periodMs)}`;
-      context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
-      await context.audit(`started to erase the history of ${target}${age}`);
-      await context.announce("protection", `is erasing the history of ${target}${age}`);
-      await provider.setPeriod(name, periodMs, () => {});
-    }
+    if (path !== "") throw usageError(`cannot set the history of a path; use the name ${name}`);
+    const mayLower = budgetBytes !== undefined && (await checkBudget(context, target, budgetBytes));
+    if (periodMs !== undefined) await setPeriod(context, target, periodMs);
+    if (budgetBytes !== undefined) await provider.setBudget?.(name, budgetBytes || undefined);
+    if (mayLower) await context.announce("protection", `changed the history budget of ${target}`);
   },
-  audit: ({ target, periodMs }) => `set history of ${target} to ${views.formatPeriod(periodMs)}`,
+  audit: (input) => `set history of ${input.target} to ${views.formatSettings(input)}`,
 });
+
+async function setPeriod(context: OperationContext, target: string, periodMs: number) {
+  const { provider, name } = await openTarget(context, target);
+  const refusal = errorWithHint("DENIED", "the admin API cannot shorten history", CLI_HINT);
+  try {
+    await provider.setPeriod(name, periodMs, () => {
+      throw refusal;
+    });
+  } catch (error) {
+    if (error !== refusal || context.caller.role === "apiAdmin") throw error;
+    const age = periodMs === 0 ? "" : ` that is older than ${views.formatPeriod(periodMs)}`;
+    context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
+    await context.audit(`started to erase the history of ${target}${age}`);
+    await context.announce("protection", `is erasing the history of ${target}${age}`);
+    await provider.setPeriod(name, periodMs, () => {});
+  }
+}
+
+/** Returns whether the budget may be lower than the current one (invariant H20). */
+async function checkBudget(context: OperationContext, target: string, bytes: number) {
+  const { kind, name } = views.parseTarget(target);
+  if (kind === "bucket") throw usageError(`${target} has no history budget; set a quota instead`);
+  if (!(await context.map()).features.has("object-forks"))
+    throw errorWithHint("REJECTED", "a budget needs a finished upgrade", "See kelp versions.");
+  const subject = (await listAllSubjects(context, kind, name)).find((each) => !each.removedAtMs);
+  if (bytes >= (subject?.budgetBytes ?? Infinity)) return false;
+  if (context.caller.role !== "apiAdmin") return subject !== undefined;
+  const current = subject?.budgetBytes ? formatBytes(subject.budgetBytes) : "not known yet";
+  const problem = `the admin API can only raise the history budget of ${target}, which is ${current}`;
+  throw errorWithHint("DENIED", problem, CLI_HINT);
+}
 
 export const purgeHistory = defineOperation({
   name: "history.purge",
@@ -114,6 +149,7 @@ export const purgeHistory = defineOperation({
     const bytes = isMeasured ? ranges.reduce((sum, each) => sum + (each.bytes ?? 0), 0) : undefined;
     const heading = `this permanently erases history of ${target}. You can no longer restore:`;
     const losses = ranges.map((each) => `- ${describeRange(each)}`);
+    for (const { problem } of ranges) if (problem) losses.push(`Cannot measure it: ${problem}`);
     const { client } = context.session;
     const subject = views.formatTarget({ ...source, path: "" });
     if ((await listUnfinishedRestores(client))?.some((each) => each.subject === subject))

@@ -33,6 +33,14 @@ export function formatPeriod(periodMs = 0): string {
   return periodMs === 0 ? "off" : formatDuration(periodMs);
 }
 
+/** A budget of 0 stands for the default. */
+export function formatSettings(input: { [K in "periodMs" | "budgetBytes"]?: number | undefined }) {
+  const { periodMs, budgetBytes } = input;
+  if (budgetBytes === undefined) return formatPeriod(periodMs);
+  const budget = budgetBytes ? `a budget of ${formatBytes(budgetBytes)}` : "the default budget";
+  return periodMs === undefined ? budget : `${formatPeriod(periodMs)}, with ${budget}`;
+}
+
 export function formatOutcomes(report: RestoreView): string {
   const counts = OUTCOMES.map((outcome) => `${formatCount(report[outcome])} ${outcome}`);
   return `${counts[0]} (${formatBytes(report.bytes)}), ${counts.slice(1).join(", ")}`;
@@ -46,6 +54,9 @@ export const subjectView = json.object({
   target: text,
   periodMs: count,
   ...json.partial({ sinceMs: timeMs, removedAtMs: timeMs, bytes: count }),
+  budgetBytes: json.optional(count),
+  intervalMs: json.optional(json.integer({ description: "The current time between snapshots." })),
+  problem: json.optional(json.string({ description: "Why `sinceMs` or `bytes` is unknown." })),
 });
 export type SubjectView = View<typeof subjectView>;
 

@@ -152,6 +152,7 @@ export const volumeRecord = extendedRecord(
     /** Equals `layer` until the first write after a history point or a restore. */
     emptyLayer: optional(u32),
   },
+  { historyBudgetBytes: optional(u53) },
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;
 export type VolumeRef = Pick<VolumeRecord, "name" | "id">;

@@ -48,6 +48,7 @@
  *   /kelp/restore-lock/...    locks of the file systems in which restores stage their files
  *   /kelp/unfinished-restores    the restores from history that were refused or have not finished
  *   /kelp/history-idle/<kind>/<id>    how long a volume or file system equalled each snapshot
+ *   /kelp/history-size/<kind>/<id>    the size and budget of its history
  *   /kelp/losses              the losses that are neither restored nor accepted
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
@@ -130,6 +131,7 @@ export const USAGE_HISTORY_PATH = `${KELP}/usage-history`;
 export const REBUILD_LIMIT_PATH = `${KELP}/rebuild-limit`;
 export const HISTORY_CLOCK_PATH = `${KELP}/history-clock`;
 export const HISTORY_IDLE_PATH = `${KELP}/history-idle`;
+export const historySizePath = (kind: string) => `${KELP}/history-size/${kind}`;
 export const RESTART_PATH = `${KELP}/restart`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;

@@ -1,7 +1,7 @@
 /** Builds a `Placement` from an OSD map, caching the parts that consecutive epochs share. */
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId, type PoolId } from "../base/ids.ts";
-import type { Fullness } from "./osd-info.ts";
+import type { Fullness, OsdInfo } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
 import type { PlacementMap, PlacementOsd } from "./placement.ts";
 import { CrushMapper, Placement } from "./placement.ts";
@@ -31,9 +31,11 @@ export function placementOf(map: OsdMap): Placement {
 
 /** Whether any PG of the pool is on an OSD with one of these levels of fullness. */
 export function hasOsdWith(map: OsdMap, pool: PoolId, levels: readonly Fullness[]): boolean {
-  const matching = new Set<number>(
-    [...map.osds].flatMap(([osd, { fullness }]) => (levels.includes(fullness) ? osd : [])),
-  );
+  return usesAnyOsd(map, pool, ([, { fullness }]) => levels.includes(fullness));
+}
+
+export function usesAnyOsd(map: OsdMap, pool: PoolId, matches: (osd: [OsdId, OsdInfo]) => boolean) {
+  const matching = new Set<number>([...map.osds].filter(matches).map(([osd]) => osd));
   if (matching.size === 0) return false;
   const placement = placementOf(map);
   for (let seed = 0; seed < (map.pools.get(pool)?.pgNum ?? 0); seed++) {
@@ -41,10 +43,6 @@ export function hasOsdWith(map: OsdMap, pool: PoolId, levels: readonly Fullness[
     if (sets.some(({ osds }) => osds.some((osd) => matching.has(osd)))) return true;
   }
   return false;
-}
-
-export function isPoolNearlyFull(map: OsdMap, pool: PoolId): boolean {
-  return hasOsdWith(map, pool, ["nearfull", "backfillfull", "full"]);
 }
 
 export function placementMapOf(map: OsdMap): PlacementMap {

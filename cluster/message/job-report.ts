@@ -36,6 +36,7 @@ export const JOB_HEALTH_CODES = [
   "CAPACITY_FORECAST",
   "ALERT_FAILED",
   "ENDPOINT_PORT",
+  "HISTORY_OVER_BUDGET",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -166,6 +166,12 @@ export const HEALTH_CODES = {
     explanation: "At the recent rate of growth, the cluster will be full within weeks.",
     command: "kelp df",
   },
+  HISTORY_OVER_BUDGET: {
+    ...warning("History is over its budget, so snapshots are less frequent"),
+    explanation:
+      "If you did not expect so many changes, check the data while its history lasts. Otherwise, raise the budget if the cluster has room, or wait for history to expire. No snapshot is dropped early, and writes continue.",
+    command: "kelp history",
+  },
   OSD_FLAPPING: {
     ...warning("An OSD keeps going down", "osds"),
     explanation:

@@ -4432,8 +4432,7 @@ paths:
       x-audience: admin
       responses:
         "200":
-          description: In whole objects, before replication, and without the data of the
-            parent.
+          description: Approximate, before replication, and without the data of the parent.
           content:
             application/json:
               schema:
@@ -4444,7 +4443,7 @@ paths:
                   - historyBytes
                   - removedAncestors
                   - views
-                description: In whole objects, before replication, and without the data of the
+                description: Approximate, before replication, and without the data of the
                   parent.
                 properties:
                   totalBytes:
@@ -5693,6 +5692,16 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
+                    budgetBytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    intervalMs:
+                      type: integer
+                      description: The current time between snapshots.
+                    problem:
+                      type: string
+                      description: Why `sinceMs` or `bytes` is unknown.
         default:
           description: Default Response
           content:
@@ -5700,7 +5709,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     put:
-      summary: Turn history on, or extend it
+      summary: Turn history on, extend it, or raise its budget
       requestBody:
         required: true
         content:
@@ -5709,7 +5718,6 @@ paths:
               type: object
               required:
                 - target
-                - periodMs
               additionalProperties: false
               properties:
                 target:
@@ -5720,11 +5728,43 @@ paths:
                   type: integer
                   minimum: 0
                   maximum: 9007199254740991
+                budgetBytes:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
       x-operation: history.set
       x-audience: admin
       responses:
         "204":
           description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/history/usage:
+    get:
+      summary: Get the last measured size of the history of all volumes and file systems
+      x-operation: history.usage.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - bytes
+                  - isComplete
+                properties:
+                  bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  isComplete:
+                    type: boolean
         default:
           description: Default Response
           content:

@@ -168,11 +168,14 @@ const cloneFields = { origin: optional(cloneOrigin), isCloning: optional(bool) }
 const version7Fields = { ...version6Fields, ...cloneFields };
 const version7 = extended(version6, record(version7Fields), ({ origin }) => origin !== undefined);
 
+const version8Fields = { ...version7Fields, historyMs: optional(u53), removedAtMs: optional(u53) };
+const version8 = extended(version7, record(version8Fields), (each) => each.historyMs !== undefined);
+
 /** A record is also the file system's `Layout`. `historyMs` is 0 while history is being dropped. */
 export const fileSystemRecord = extended(
-  version7,
-  record({ ...version7Fields, historyMs: optional(u53), removedAtMs: optional(u53) }),
-  ({ historyMs }) => historyMs !== undefined,
+  version8,
+  record({ ...version8Fields, historyBudgetBytes: optional(u53) }),
+  ({ historyBudgetBytes }) => historyBudgetBytes !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 

@@ -116,6 +116,7 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
         settings,
         isCloning: record.isCloning,
         historyMs: record.historyMs,
+        historyBudgetBytes: record.historyBudgetBytes,
         grants: record.grants,
         provisioner: record.provisioner,
         generation,

@@ -109,6 +109,30 @@ describeInBrowser("history", () => {
     await expect(kelp("restore s3://letters --at yesterday")).rejects.toThrow("kelp backup ls");
   });
 
+  test("a file system's history counts against its budget, and its named snapshots do not", async () => {
+    await kelp("fs create busy");
+    const client = await NfsClient.mount(cluster.info.nfs ?? "", "/busy", { reconnectMs: 50 });
+    onTestFinished(() => client.close());
+    const names = ["named", "scheduled"];
+    for (const name of names) {
+      await client.create(client.root, name);
+      await client.write(await client.lookup(client.root, name), 0, Buffer.alloc(65_536, name));
+      if (name === "named") await kelp("fs snapshot busy@kept");
+    }
+    await kelp("fs set busy --history 1h --history-budget 16K");
+    await expect.poll(() => kelp("history fs:busy --json"), POLL).toContain("fromMs");
+    for (const name of names) await client.remove(client.root, name);
+    await expect.poll(() => kelp("health --json"), POLL).toContain("HISTORY_OVER_BUDGET");
+
+    const overview = await open("#/");
+    await overview.getByText(/^Includes .* of history/).waitFor();
+    await expectPresentable(overview, "history-over-budget");
+    const page = await open("#/file-systems/busy");
+    await click(page, "History");
+    await page.getByText(/64 KiB.*16 KiB.*8m/).waitFor();
+    await expectPresentable(page, "history-budget");
+  });
+
   test("the risks of unlocked backups are shown as notices", async () => {
     const [risk] = JSON.parse(await kelp("backup status --json")).risks;
     const page = await open("#/backup");

@@ -49,7 +49,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
-import { addHistoryOption, applyHistoryOption } from "../history/history.ts";
+import { addBudgetOption, addHistoryOption, applyHistoryOption } from "../history/history.ts";
 import { registerClients } from "./clients.ts";
 import { listFiles, listSnapshots, parseSnapshot, registerSnapshots } from "./snapshots.ts";
 
@@ -76,7 +76,9 @@ type SettingFlags = FlagsOf<typeof declareSet>;
 function declareSet(fs: Command) {
   return addSettingOptions(
     addHistoryOption(
-      subcommand(fs, "set", "change a file system's access, quota, history or group"),
+      addBudgetOption(
+        subcommand(fs, "set", "change a file system's access, quota, history or group"),
+      ),
     ),
   )
     .argument("<fs>", "file system name")

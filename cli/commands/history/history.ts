@@ -1,5 +1,5 @@
 /** `kelp history`, `kelp restore`, and the --history option of the `set` commands. */
-import type { Command } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { NoSpaceError } from "../../../admin/cluster/restore-space.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import type { HistoryEntry } from "../../../admin/history/provider.ts";
@@ -11,7 +11,7 @@ import {
   isOperationError,
   OperationError,
 } from "../../../cluster/base/operation-error.ts";
-import { parseDuration, parseTime } from "../../args/parsers.ts";
+import { parseDuration, parseSize, parseTime } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import {
   addOsdOptions,
@@ -37,13 +37,23 @@ export const addHistoryOption = optionGroup((command) =>
   ),
 );
 
-/** Returns whether the option was given. It may need a confirmation, so apply it first. */
+export const addBudgetOption = optionGroup((command) =>
+  command.option("--history-budget <size>", "slow snapshots beyond this, or default", parseBudget),
+);
+
+function parseBudget(text: string): number {
+  if (text === "default") return 0;
+  if (parseSize(text) > 0) return parseSize(text);
+  throw new InvalidArgumentError('Expected a size above 0, or "default".');
+}
+
+/** Returns whether an option was given. It may need a confirmation, so apply it first. */
 export async function applyHistoryOption(
   target: string,
-  flags: ControllerFlags & { history?: number },
+  flags: ControllerFlags & { history?: number; historyBudget?: number },
 ) {
-  if (flags.history === undefined) return false;
-  const input = { target, periodMs: flags.history };
+  if ((flags.history ?? flags.historyBudget) === undefined) return false;
+  const input = { target, periodMs: flags.history, budgetBytes: flags.historyBudget };
   await withInterrupt(flags, (context) => runOperation(context, operations.setHistory, input));
   return true;
 }
@@ -71,15 +81,22 @@ async function printSubjects(flags: ControllerFlags): Promise<void> {
   const subjects = await perform(flags, operations.listHistory, {});
   const hint = "Nothing keeps history. Turn it on with kelp bucket|volume|fs set --history.";
   if (subjects.length === 0) return await printLine(flags, [], hint);
-  await print(flags, subjects, (rows) =>
-    tabulate(rows, {}, [
+  await print(flags, subjects, (rows) => [
+    ...tabulate(rows, {}, [
       textColumn("KEEPS", ({ periodMs }) => views.formatPeriod(periodMs)),
       textColumn("EARLIEST", ({ sinceMs }) => (sinceMs ? formatInstant(sinceMs) : "-")),
       numberColumn("SIZE", ({ bytes }) => (bytes === undefined ? "?" : formatBytes(bytes))),
-      textColumn("REMOVED", ({ removedAtMs }) => (removedAtMs ? formatAge(removedAtMs) : "-")),
+      numberColumn("BUDGET", ({ budgetBytes }) => (budgetBytes ? formatBytes(budgetBytes) : "-")),
+      textColumn("EVERY", ({ intervalMs, removedAtMs }) =>
+        removedAtMs ? "removed" : intervalMs ? formatDuration(intervalMs) : "-",
+      ),
       textColumn("TARGET", ({ target }) => target),
     ]),
-  );
+    ...rows.flatMap(({ target, removedAtMs, problem }) => [
+      ...(removedAtMs ? [wrapLine(`${target} was removed ${formatAge(removedAtMs)}.`)] : []),
+      ...(problem ? [wrapLine(`Cannot read the history of ${target}: ${problem}`)] : []),
+    ]),
+  ]);
 }
 
 function printEntries(target: string, flags: ControllerFlags): Promise<void> {

@@ -1,6 +1,7 @@
 /** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
 import type { Command } from "@commander-js/extra-typings";
 import { storeUsage } from "../../../admin/cluster/osds.ts";
+import { readTotalUsage } from "../../../admin/history/usage.ts";
 import { measureStored } from "../../../admin/s3/gateway.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
@@ -22,6 +23,8 @@ export interface SpaceReport {
   readonly usedBytes: number;
   readonly storedBytes: number;
   readonly historyBytes?: number | undefined;
+  /** Some history has not been measured, and is part of `storedBytes`. */
+  readonly isHistoryPartial?: boolean;
   readonly rawUsedBytes: number;
   /** Undefined if a bucket index could not be read. */
   readonly pendingGcBytes: number | undefined;
@@ -43,18 +46,23 @@ async function showPools(flags: ControllerFlags): Promise<void> {
 }
 
 async function showSpace(flags: ControllerFlags): Promise<void> {
-  const [{ status }, { df }, { rows: pools }] = await withContext(flags, (context) =>
+  const [{ status }, { df }, { rows: pools }, history] = await withContext(flags, (context) =>
     Promise.all([
       context.request({ type: "queryStatus" }, "status"),
       context.request({ type: "queryOsdDf" }, "osdDf"),
       context.request({ type: "queryPoolDf" }, "poolDf"),
+      readTotalUsage(context),
     ]),
   );
   const osdFlags = { timeout: INDEX_TIMEOUT_MS, ...flags };
+  const stored = await withContext(osdFlags, (context) => measureStored(context, pools));
   const report: SpaceReport = {
     totalBytes: status.totalBytes,
     usedBytes: status.usedBytes,
-    ...(await withContext(osdFlags, (context) => measureStored(context, pools))),
+    storedBytes: Math.max(0, stored.storedBytes - history.bytes),
+    historyBytes: (stored.historyBytes ?? 0) + history.bytes,
+    isHistoryPartial: !history.isComplete || stored.pendingGcBytes === undefined,
+    pendingGcBytes: stored.pendingGcBytes,
     rawUsedBytes: df.rows.reduce((sum, row) => sum + storeUsage(row), 0),
     pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
     pools,
@@ -71,6 +79,10 @@ export function formatSpaceReport(report: SpaceReport, options: TableOptions = {
     pendingGcBytes === undefined
       ? ["unknown", "a bucket index is unreadable; see kelp health"]
       : [formatBytes(pendingGcBytes), "deleted S3 data, without redundancy"];
+  const history = [
+    historyBytes ? formatBytes(historyBytes) : "unknown",
+    report.isHistoryPartial ? "unmeasured history counts as stored" : "see kelp history",
+  ];
   const rows = [
     [
       "capacity",
@@ -78,9 +90,7 @@ export function formatSpaceReport(report: SpaceReport, options: TableOptions = {
       `${used} of OSD file systems used, ${available} available`,
     ],
     ["stored", formatBytes(report.storedBytes), "live data, without redundancy"],
-    ...(historyBytes
-      ? [["history", formatBytes(historyBytes), "of buckets; see kelp history"]]
-      : []),
+    ...(historyBytes || report.isHistoryPartial ? [["history", ...history]] : []),
     ["raw used", formatBytes(report.rawUsedBytes), "with redundancy, journals and deleted data"],
     ["pending reclamation"],
     ["  garbage collection", ...pendingGc],

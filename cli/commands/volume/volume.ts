@@ -1,7 +1,7 @@
 /** `kelp volume`: creates, changes and removes volumes and their snapshots. */
 import type { Command } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
-import { formatPeriod } from "../../../admin/view/history.ts";
+import { formatSettings } from "../../../admin/view/history.ts";
 import {
   cloneVolume,
   createSnapshot,
@@ -19,7 +19,7 @@ import { parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
 import { printLine } from "../../output/output.ts";
-import { addHistoryOption, applyHistoryOption } from "../history/history.ts";
+import { addBudgetOption, addHistoryOption, applyHistoryOption } from "../history/history.ts";
 import { registerGrants } from "./grants.ts";
 import { registerLibvirtXml } from "./libvirt-xml.ts";
 import { registerMap } from "./map.ts";
@@ -63,13 +63,14 @@ function registerVolumes(volume: Command): void {
       );
       await printLine(flags, summary, `Created volume ${name} (${formatBytes(size)}).`);
     });
-  addHistoryOption(volumeCommand(volume, "set", "change how long a volume keeps history"))
+  addBudgetOption(addHistoryOption(volumeCommand(volume, "set", "change a volume's history")))
     .argument("<volume>", "volume name", parseVolumeName)
     .action(async (name, flags) => {
       if (!(await applyHistoryOption(`volume:${name}`, flags)))
-        throw usageError("nothing to change; pass --history");
-      const line = `Set the history of volume ${name} to ${formatPeriod(flags.history)}.`;
-      await printLine(flags, { name, historyMs: flags.history }, line);
+        throw usageError("nothing to change; pass --history or --history-budget");
+      const { history: periodMs, historyBudget: budgetBytes } = flags;
+      const line = `Set the history of volume ${name} to ${formatSettings({ periodMs, budgetBytes })}.`;
+      await printLine(flags, { name, historyMs: periodMs, budgetBytes }, line);
     });
   addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
     .argument("<volume>", "volume name", parseVolumeName)

@@ -1,7 +1,7 @@
 /** The dialog that browses and restores the history of a bucket, a volume or a file system. */
 import { useState } from "preact/hooks";
 import * as views from "../../../admin/view/history.ts";
-import { formatBytes } from "../../../cluster/base/format.ts";
+import { formatBytes, formatDuration } from "../../../cluster/base/format.ts";
 import { DAY_MS, HOUR_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
 import { request, session } from "../../client/api.ts";
 import { refreshListings } from "../../client/use-listing.ts";
@@ -48,6 +48,7 @@ function HistoryDialog({ kind, name, path = "", onClose }: Scope & { onClose: ()
           {options}
         </select>
       )}
+      {subject && <Usage {...subject} />}
       <Loaded query={query}>
         {() => (subject ? <RestoreForm key={choice.value} subject={subject} start={path} /> : none)}
       </Loaded>
@@ -59,6 +60,17 @@ function HistoryDialog({ kind, name, path = "", onClose }: Scope & { onClose: ()
       )}
       {extension.errorNotice}
     </Dialog>
+  );
+}
+
+function Usage({ bytes, budgetBytes, intervalMs, problem }: views.SubjectView) {
+  if (bytes === undefined) return <Notice tone="bad">Cannot read the history: {problem}</Notice>;
+  return (
+    <p>
+      History uses {formatBytes(bytes)}
+      {budgetBytes && `, and has a budget of ${formatBytes(budgetBytes)}`}.
+      {intervalMs && ` Changed data gets a snapshot every ${formatDuration(intervalMs)}.`}
+    </p>
   );
 }
 

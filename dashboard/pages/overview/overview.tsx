@@ -110,11 +110,16 @@ function DataStored({ bytes }: { bytes: number }) {
   const hasGateway = useStore(session)?.s3Url !== undefined;
   const limitBytes = useStore(live.rebuildLimit)?.bytes;
   const load = async () => hasGateway && (await request("GET /s3/usage", {}));
-  const { data } = useQuery("usage", load, usePolling(POLL_INTERVAL_MS));
+  const tick = usePolling(POLL_INTERVAL_MS);
+  const { data } = useQuery("usage", load, tick);
+  const history = useApi("GET /history/usage", {}, tick).data;
+  const historyBytes = (data ? (data.historyBytes ?? 0) : 0) + (history?.bytes ?? 0);
+  const bound = history?.isComplete && data !== undefined ? "" : "at least ";
   return (
     <Stat label="Data stored" value={formatBytes(bytes)}>
       {data &&
         `${formatQuantity(data.objects, "object")} in ${formatQuantity(data.buckets, "bucket")}`}
+      {historyBytes > 0 && <p>Includes {bound + formatBytes(historyBytes)} of history</p>}
       {limitBytes !== undefined && <p>{describeRebuildLimit(limitBytes, bytes)}</p>}
     </Stat>
   );

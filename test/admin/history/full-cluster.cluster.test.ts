@@ -79,7 +79,7 @@ test("a restore asks before it uses a stale snapshot", LONG, async () => {
   await json("volume create vm --size 1M");
   await writeVolume("old");
   await json("volume set vm --history 2h");
-  await setRatios("--nearfull 0.0001", "OSD_NEARFULL");
+  await setRatios("--nearfull 0.0001 --backfillfull 0.0002", "OSD_BACKFILLFULL");
   const { read, write } = await mount("share");
   await write("new");
   await writeVolume("new");
@@ -140,7 +140,7 @@ test("a hanging remote does not block a restore from history", async () => {
 });
 
 test("deleting files on a full cluster frees their space", LONG, async () => {
-  await setRatios("--backfillfull 0.0002 --full 0.0003", "OSD_FULL");
+  await setRatios("--full 0.0003", "OSD_FULL");
   const { client } = await mount("junk");
   await client.remove(client.root, "file");
   await json("fs set junk --history 30s --yes");

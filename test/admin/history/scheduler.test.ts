@@ -1,13 +1,16 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
-import { type HistoryAdapter, HistoryScheduler } from "../../../admin/history/scheduler.ts";
+import {
+  type HistoryAdapter,
+  HistoryScheduler,
+  type ScheduledKind,
+} from "../../../admin/history/scheduler.ts";
+import { saveUsage } from "../../../admin/history/usage.ts";
 import { decodeUtf8Lossy, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
-import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { bytes, encode, list, record } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
-import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { createMemoryCoordinator } from "./memory-coordinator.ts";
 
@@ -16,10 +19,9 @@ const partition = versioned(
   record({ entries: list(record({ key: bytes, value: bytes }), { max: 99 }) }),
 );
 
-const TREE = { racks: 1, hosts: 8, osds: 4 };
-const POOLS = [{ pgNum: 1 }, { pgNum: 1 }];
+const FULL_POOL = poolId(2);
 
-function setUp(isReverted = false, map = buildOsdMap(TREE, { pools: POOLS })) {
+function setUp(isReverted = false) {
   const clock = new FakeClock();
   const metadata = {
     mayHaveReverted: () => isReverted,
@@ -27,29 +29,33 @@ function setUp(isReverted = false, map = buildOsdMap(TREE, { pools: POOLS })) {
   };
   const runner = createJobRunner(clock, { metadata });
   const runs: string[] = [];
-  const client = { ready: async () => map };
+  const client = { ready: async () => {} };
   const open = vi.fn(
     async (): Promise<HistoryAdapter> => ({
       connection: {
         client,
         createJobRunner: () => runner,
       } as unknown as HistoryAdapter["connection"],
-      async maintain({ name }, { isNearlyFull }) {
+      measure: async () => undefined,
+      async maintain({ name }, { isNearlyFull, doublings }) {
         if (name.startsWith("hung")) await new Promise(() => {});
         if (name === "failing") throw new Error("injected");
-        runs.push(isNearlyFull ? `${name} sparsely` : name);
+        runs.push(isNearlyFull || doublings ? `${name} sparsely` : name);
         return { points: [], untilMs: 0 };
       },
     }),
   );
-  const parse = (value: Uint8Array) => {
+  const parse: ScheduledKind["parse"] = (value) => {
     const name = decodeUtf8Lossy(value);
-    const pools = [poolId(name === "b" ? 2 : 1)];
-    return name === "off" ? undefined : { name, id: name, periodMs: 30_000, pools };
+    if (name === "off") return undefined;
+    const state = { maxBytes: 0, isRemoved: false, isIdle: false, fingerprint: "" };
+    const metadataPool = name === "crowded" ? FULL_POOL : poolId(1);
+    return { name, id: name, periodMs: 30_000, pools: [poolId(1), metadataPool], ...state };
   };
+  const readPool: ScheduledKind["readPool"] = (pool) => ({ isNearlyFull: pool === FULL_POOL });
   const { client: zookeeper, nodes } = createMemoryCoordinator(clock);
   const scheduler = new HistoryScheduler(
-    { name: "volume", noun: "volume", parse, open },
+    { name: "volume", noun: "volume", parse, open, readPool },
     zookeeper,
   );
   const run = async (names: string[], seconds: number) => {
@@ -63,7 +69,11 @@ function setUp(isReverted = false, map = buildOsdMap(TREE, { pools: POOLS })) {
     }
     return runs.splice(0);
   };
-  return { run, open, runner, nodes };
+  const exceedBudget = (id: string) => {
+    const measured = { bytes: 2, liveBytes: 1, atMs: clock.wallMs() };
+    return saveUsage(zookeeper, "volume", id, { measured, doublings: 7, isNearlyFull: false });
+  };
+  return { run, open, runner, nodes, exceedBudget };
 }
 
 test("opens no connection until something has history", async () => {
@@ -82,23 +92,21 @@ test("schedules that hang or fail raise alerts, and do not stop the others", asy
   expect(runner.alerts).toEqual([]);
 });
 
-test.each(["nearfull", "backfillfull", "full"] as const)(
-  "a %s OSD affects only its own pools",
-  async (fullness) => {
-    const map = buildOsdMap(TREE, { pools: POOLS });
-    const osdsOf = (id: number) => placementOf(map).pgToUp({ pool: poolId(id), seed: 0 }).osds;
-    const full = osdsOf(1).find((osd) => !osdsOf(2).includes(osd));
-    const osds = new Map(
-      [...map.osds].map(([id, info]) => [id, id === full ? { ...info, fullness } : info]),
-    );
-    expect(await setUp(false, { ...map, osds }).run(["a", "b"], 1)).toEqual(["a sparsely", "b"]);
-  },
-);
+test("a nearly full pool or an exceeded budget slows only its own subjects", async () => {
+  const { run, exceedBudget } = setUp();
+  await exceedBudget("busy");
+  expect(await run(["a", "busy", "crowded"], 1)).toEqual([
+    "a",
+    "busy sparsely",
+    "crowded sparsely",
+  ]);
+});
 
-test("removes the idle spans of a subject that is gone", async () => {
-  const { run, nodes } = setUp();
+test("removes the records of a subject that is gone", async () => {
+  const { run, nodes, exceedBudget } = setUp();
+  await exceedBudget("b");
   await run(["a", "b"], 1);
-  expect(nodes.size).toBe(2);
+  expect(nodes.size).toBe(3);
   await run(["a"], 0);
   expect([...nodes.keys()]).toEqual([expect.stringMatching(/\/a$/)]);
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import {
+  computeCurrentInterval,
   computeInterval,
   computeNormalGap,
   type HistoryPoint,
@@ -54,6 +55,23 @@ test.each([
   const isDue = (wallMs: number) =>
     planHistory({ periodMs, points: onDays(0) }, { ...at(wallMs), isNearlyFull: true }).isDue;
   expect([isDue(0.9 * waitMs), isDue(waitMs)]).toEqual([false, true]);
+});
+
+test("the budget doubles the interval, up to a day or a seventh of the period", () => {
+  const minutesOf = (periodMs: number, doublings: number) =>
+    computeCurrentInterval(periodMs, { isNearlyFull: false, doublings }) / 60_000;
+  expect([0, 1, 2, 7].map((each) => minutesOf(30 * DAY_MS, each))).toEqual([15, 30, 60, 1_440]);
+  expect(minutesOf(70 * 60_000, 7)).toBe(10);
+});
+
+test("an exceeded budget drops no snapshot earlier, and history still expires", () => {
+  const attackMs = 8 * DAY_MS;
+  const attacked = (wallMs: number) => ({ ...at(wallMs), doublings: wallMs > attackMs ? 7 : 0 });
+  for (const endMs of [8.1 * DAY_MS, 10 * DAY_MS]) {
+    const usual = runSchedule(endMs, at).filter(({ atMs }) => atMs <= attackMs);
+    expect(runSchedule(endMs, attacked)).toEqual(expect.arrayContaining(usual));
+  }
+  expect(runSchedule(17 * DAY_MS, attacked)).toEqual(onDays(9, 10, 11, 12, 13, 14, 15, 16, 17));
 });
 
 test("the gaps that thinning leaves are normal", () => {

@@ -154,6 +154,14 @@ test("the history of a removed volume is checked, and survives the loss of the c
   expect(await site.readAll()).toEqual({ a: "abc.e." });
 });
 
+test("the preview of a purge names the damage that prevents a measurement", async () => {
+  const { site, history, ref } = await setUp();
+  await site.lose(`map.${ref.id}.0`);
+  const [range] = await history.previewPurge(TARGET, Infinity);
+  expect(range).not.toHaveProperty("bytes");
+  expect(range).toMatchObject({ problem: expect.stringContaining(ref.id) });
+});
+
 test("rebuilding a page does not visit every layer that history has added", async () => {
   const { site, volumes, ref } = await setUp();
   await volumes.catalog.update(ref, (volume) => ({ ...volume, layer: 1_000 }));

@@ -164,6 +164,11 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     }),
     AdminRevoke: json(`POST /v1/buckets/${name}/revocations`, { type: "group", name }),
     AdminSetHistory: json("PUT /v1/history", { target: `s3://${name}`, periodMs: 60_000 }),
+    AdminSetHistoryBudget: json("PUT /v1/history", {
+      target: `volume:${name}`,
+      budgetBytes: 2 ** 40,
+    }),
+    AdminSumHistory: createDraft("GET /v1/history/usage"),
     AdminListHistory: createDraft(`GET /v1/history?kind=bucket&name=${name}`),
     AdminSumUsage: createDraft("GET /v1/s3/usage"),
     AdminListGateways: createDraft("GET /v1/s3/gateways"),

@@ -114,6 +114,11 @@ describe("df", () => {
   `);
   });
 
+  test("does not omit unmeasured history", () => {
+    const text = formatSpaceReport({ ...REPORT, historyBytes: 0, isHistoryPartial: true }).join("");
+    expect(text).toMatch(/history +unknown/);
+  });
+
   test("does not report zero garbage when the bucket index is unreadable", () => {
     const text = formatSpaceReport({ ...REPORT, pendingGcBytes: undefined }).join("");
     expect(text).toMatch(/garbage collection +unknown/);

@@ -1,0 +1,142 @@
+/**
+ * Measures the history of each volume or file system, and compares it with its budget (invariant
+ * H19). The snapshot jobs only read the saved result, so a slow measurement never delays them.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { formatBytes, formatDuration } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { HOUR_MS, MINUTE_MS } from "../../cluster/base/units.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import type { HistoryKind } from "../view/history.ts";
+import type { HistoryAdapter, ScheduledKind, ScheduledSubject } from "./scheduler.ts";
+import { computeCurrentInterval, computeInterval } from "./timeline.ts";
+import { isFresh, readSavedUsage, type SavedUsage, saveTotal, saveUsage } from "./usage.ts";
+
+const POOL_SHARE = 0.1;
+/** Each excess of this share of the budget doubles the interval. It is also the hysteresis. */
+const STEP_SHARE = 0.1;
+const MAX_DOUBLINGS = 7;
+/** After a measurement, all subjects wait for this multiple of its duration. */
+const PAUSE_FACTOR = 10;
+/** The measured subject waits for this multiple, unless its snapshots change. */
+const REPEAT_FACTOR = 1_000;
+const IDLE_REPEAT_MS = 6 * HOUR_MS;
+
+type ReadPool = ScheduledKind["readPool"];
+
+interface Entry {
+  subject: ScheduledSubject;
+  saved: SavedUsage | undefined;
+  measured: SavedUsage["measured"];
+  /** The next measurement is due at this time, or once the subject has another fingerprint. */
+  dueMs: number;
+  fingerprint?: string;
+}
+
+export class HistoryBudgets {
+  /** The pause before the next measurement. Undefined if none was due. */
+  pauseMs: number | undefined;
+  readonly #kind: HistoryKind;
+  readonly #client: ZooKeeperClient;
+  readonly #log: Log;
+  readonly #entries = new Map<string, Entry>();
+  #total: { bytes: number; isComplete: boolean } | undefined;
+
+  constructor(kind: HistoryKind, client: ZooKeeperClient, log: Log) {
+    this.#kind = kind;
+    this.#client = client;
+    this.#log = log;
+  }
+
+  /** Saves each changed result, and raises an alert for each subject that is over its budget. */
+  async review(subjects: readonly ScheduledSubject[], readPool: ReadPool, alerts: JobAlerts) {
+    const [client, kind] = [this.#client, this.#kind];
+    const ids = new Set(subjects.map(({ id }) => id));
+    for (const id of this.#entries.keys()) if (!ids.has(id)) this.#entries.delete(id);
+    const poolIds = new Set(subjects.flatMap(({ pools }) => pools));
+    const pools = new Map([...poolIds].map((id) => [id, readPool(id)]));
+    const total = { bytes: 0, isComplete: true };
+    for (const subject of subjects) {
+      const entry = this.#entries.get(subject.id) ?? (await this.#load(subject));
+      entry.subject = subject;
+      const usage = applyBudget(entry, pools, Math.round(client.clock.wallMs()));
+      if (!isDeepStrictEqual(usage, entry.saved)) await saveUsage(client, kind, subject.id, usage);
+      entry.saved = usage;
+      if (usage.measured) total.bytes += usage.measured.bytes;
+      else total.isComplete = false;
+      if (usage.doublings)
+        alerts.raise("HISTORY_OVER_BUDGET", describeExcess(kind, subject, usage));
+    }
+    if (!isDeepStrictEqual(total, this.#total)) await saveTotal(client, kind, total);
+    this.#total = total;
+  }
+
+  async measureNext(measure: HistoryAdapter["measure"], signal: AbortSignal) {
+    const { clock } = this.#client;
+    const startMs = clock.nowMs();
+    const entry = [...this.#entries.values()].find(
+      ({ subject, dueMs, fingerprint }) => dueMs <= startMs || fingerprint !== subject.fingerprint,
+    );
+    this.pauseMs = undefined;
+    if (entry === undefined) return;
+    const { subject } = entry;
+    // Moving the entry to the end gives every other subject its turn first.
+    this.#entries.delete(subject.id);
+    this.#entries.set(subject.id, entry);
+    const sizes = await measure(subject, signal).catch((error: unknown) => {
+      signal.throwIfAborted();
+      this.#log.warn(`cannot measure the history of ${this.#kind}:${subject.name}`, { error });
+    });
+    if (sizes) entry.measured = { ...sizes, atMs: Math.round(clock.wallMs()) };
+    const [durationMs, intervalMs] = [clock.nowMs() - startMs, computeInterval(subject.periodMs)];
+    const repeatMs = Math.min(Math.max(MINUTE_MS, REPEAT_FACTOR * durationMs), intervalMs);
+    entry.dueMs = clock.nowMs() + (sizes && subject.isIdle ? IDLE_REPEAT_MS : repeatMs);
+    entry.fingerprint = subject.fingerprint;
+    this.pauseMs = Math.min(PAUSE_FACTOR * durationMs, HOUR_MS);
+  }
+
+  async #load(subject: ScheduledSubject): Promise<Entry> {
+    const saved = await readSavedUsage(this.#client, this.#kind, subject.id);
+    const entry = { subject, saved, measured: saved?.measured, dueMs: -Infinity };
+    this.#entries.set(subject.id, entry);
+    return entry;
+  }
+}
+
+function applyBudget(entry: Entry, pools: Map<PoolId, ReturnType<ReadPool>>, wallMs: number) {
+  const { subject, saved } = entry;
+  const measured = isFresh(entry.measured, wallMs) ? entry.measured : undefined;
+  const poolBytes = pools.get(subject.pools[0])?.bytes;
+  const computedBytes =
+    subject.maxBytes ||
+    (measured && poolBytes && Math.max(measured.liveBytes, Math.ceil(POOL_SHARE * poolBytes)));
+  const held = holdDefault(entry, computedBytes, wallMs);
+  const budgetBytes = subject.budgetBytes ?? held.defaultBytes;
+  let doublings = 0;
+  if (measured && budgetBytes && !subject.isRemoved && subject.periodMs > 0) {
+    const steps = Math.ceil((measured.bytes / budgetBytes - 1) / STEP_SHARE);
+    const wasOver = saved?.budgetBytes === budgetBytes && saved.doublings > 0;
+    doublings = Math.min(Math.max(steps, wasOver && steps === 0 ? 1 : 0), MAX_DOUBLINGS);
+  }
+  const isNearlyFull = subject.pools.some((pool) => pools.get(pool)?.isNearlyFull);
+  return { measured, ...held, budgetBytes, doublings, isNearlyFull };
+}
+
+/** A default falls only after a period, because an API key can lower its inputs (invariant H20). */
+function holdDefault({ subject, saved }: Entry, bytes: number | undefined, wallMs: number) {
+  const { defaultBytes, heldSinceMs = wallMs } = saved ?? {};
+  if (bytes === undefined) return { defaultBytes, heldSinceMs: saved?.heldSinceMs };
+  const isHeld = bytes < (defaultBytes ?? 0) && Math.abs(wallMs - heldSinceMs) < subject.periodMs;
+  return isHeld ? { defaultBytes, heldSinceMs } : { defaultBytes: bytes, heldSinceMs: undefined };
+}
+
+function describeExcess(kind: HistoryKind, subject: ScheduledSubject, usage: SavedUsage): string {
+  const { measured, budgetBytes = 0 } = usage;
+  const interval = formatDuration(computeCurrentInterval(subject.periodMs, usage));
+  // A power of two keeps the text the same from one measurement to the next.
+  const enough = formatBytes(2 ** Math.ceil(Math.log2(1.5 * (measured?.bytes ?? 0))));
+  const command = `kelp ${kind} set ${subject.name} --history-budget ${enough.replace(" ", "")}`;
+  return `${kind}:${subject.name} has exceeded its budget of ${formatBytes(budgetBytes)}, and now gets a snapshot every ${interval}. To allow more, run "${command}".`;
+}

@@ -1,0 +1,30 @@
+/** What the snapshot schedule needs to know about a pool's space. */
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { usesAnyOsd } from "../../cluster/map/osd-map-placement.ts";
+import { peakUtilization } from "../../cluster/message/osd-report.ts";
+import type { LeaderState } from "../../controller/core/controller-state.ts";
+import { capacityOf, groupByDisk } from "../../controller/stats/osd-stats.ts";
+import { osdFractions, rawFactor } from "../../controller/stats/pool-df.ts";
+
+/** A rebuild can stop just above the backfillfull ratio, so that flag alone is not enough. */
+const REBUILD_MARGIN = 0.01;
+
+/**
+ * `bytes` ignores the free space, which a rebuild uses up, and is omitted until an OSD reports.
+ * A nearly full pool has too little room for snapshots at the usual interval (invariant H14).
+ */
+export function describePool(leader: LeaderState | undefined, pool: PoolId) {
+  if (leader === undefined) return { isNearlyFull: false };
+  const [map, stats] = [leader.pipeline.published, leader.osds];
+  const isNearlyFull = usesAnyOsd(map, pool, ([osd, { fullness }]) => {
+    // Without forks, a small write after a snapshot copies a whole object.
+    if (!map.features.has("object-forks")) return fullness !== "ok";
+    const stat = stats.entries.get(osd)?.stat;
+    if (fullness !== "backfillfull" || stat === undefined) return fullness === "full";
+    return peakUtilization(stat) > map.ratios.backfillfull * (1 + REBUILD_MARGIN);
+  });
+  const { totalBytes } = capacityOf(groupByDisk(stats, osdFractions(map, pool).keys()));
+  if (totalBytes === 0) return { isNearlyFull };
+  const quotaBytes = map.poolSettings.get(pool)?.quotaBytes || Infinity;
+  return { bytes: Math.min(totalBytes / rawFactor(map, pool), quotaBytes), isNearlyFull };
+}
