@@ -1,5 +1,6 @@
 /** Compares two snapshots by reading the change tables. */
 import { DamageError } from "../store/errors.ts";
+import { measureExtentVersions } from "../store/retained-bytes.ts";
 import {
   CHANGED_SHARD_TABLE,
   changeTable,
@@ -7,7 +8,6 @@ import {
   type Inode,
   inoOf,
   kindOf,
-  OBJECT_SIZE,
   type Snapshot,
   type StampedItem,
   type Table,
@@ -17,7 +17,7 @@ import { contains } from "../store/versions.ts";
 import { type SnapshotSource, scanTable } from "./snapshot-source.ts";
 import type { SnapshotView } from "./snapshot-view.ts";
 
-/** Measuring an extent takes a read, so extents beyond this number count as whole objects. */
+/** Measuring an extent takes two reads, so further extents count as the mean of these. */
 const MAX_MEASURED_EXTENTS = 1_000;
 
 /** An inode, directory entry, extent or extended attribute. */
@@ -33,7 +33,7 @@ export async function* listChangedShards(source: SnapshotSource, since: Snapshot
     if (stamp > since.id) yield shard;
 }
 
-/** Returns an upper bound of the part of the snapshots' `retainedBytes` that `kept` does not use. */
+/** Estimates an upper bound of the part of the snapshots' `retainedBytes` that `kept` does not use. */
 export async function measureReleased(
   source: SnapshotSource,
   kept: readonly Snapshot[],
@@ -46,14 +46,21 @@ export async function measureReleased(
       if (endedStamp === undefined || kindOf(table) !== "extents") continue;
       const ino = inoOf(table, key);
       if (kept.some((each) => contains(each, ino, { stamp: endedStamp }, end))) continue;
-      const old = scanTable(source, versionTable(extentTable(ino)), key, key + 1);
-      if (++count > MAX_MEASURED_EXTENTS) bytes += OBJECT_SIZE;
-      else
-        for await (const [, { versions }] of old)
-          bytes += versions.find((each) => each.end === end)?.item.length ?? 0;
+      bytes += count < MAX_MEASURED_EXTENTS ? await measureVersion(source, ino, key, end) : bytes / count;
+      count += 1;
       if (bytes >= retainedBytes) return retainedBytes;
     }
-  return bytes;
+  return Math.round(bytes);
+}
+
+async function measureVersion(source: SnapshotSource, ino: number, index: number, end: number) {
+  const read = async <Item extends object>(table: Table<Item>) =>
+    (await source.readPage(table, index, index + 1)).items[0] as Item | undefined;
+  const [current, old] = await Promise.all([read(extentTable(ino)), read(versionTable(extentTable(ino)))]);
+  // A direct source can list a version twice.
+  const versions = [...new Map(old?.versions.map((each) => [each.end, each])).values()];
+  versions.sort((left, right) => left.end - right.end);
+  return measureExtentVersions(versions, current)[versions.findIndex((each) => each.end === end)] ?? 0;
 }
 
 /**

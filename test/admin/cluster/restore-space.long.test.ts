@@ -1,5 +1,5 @@
 /** Restores on clusters that lack space or have lost data (invariants H16 and H17). */
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
@@ -115,24 +115,23 @@ async function start() {
   };
 }
 
-test("deleted files return in parts, and their snapshot is neither advertised nor expired", async () => {
+test("deleted files are copied in parts, and their snapshot is neither advertised nor expired", async () => {
   const { cluster, setFree, fillShare } = await start();
-  const { removeAll, count } = await fillShare();
-  const restore = `restore fs:share ${await markTime()}`;
+  const { removeAll } = await fillShare();
+  const restore = `restore fs:share ${await markTime()} --to fs:copy`;
   await removeAll();
   await skipTime(11_000);
   await setFree(3, 100 * MIB);
   const part = await expectRefusal(restore);
-  expect(await count()).toBe(0);
+  expect(await json("fs ls")).toHaveLength(1);
   const health = () => cluster.run("health --json");
   await expect.poll(health, POLL).toContain("Unfinished restores");
   expect(await health()).not.toContain("history purge");
   expect((await kelp("history purge fs:share")).err).toContain("unfinished");
-  await json(part);
-  expect(await count()).toBe(2);
+  expect(await json(part)).toMatchObject({ bytes: 2 * MIB });
   await skipTime(4 * 60_000);
   expect(await json(restore)).toMatchObject({ bytes: 2 * MIB });
-  expect(await count()).toBe(4);
+  expect((await json("fs info copy")).usage).toMatchObject({ bytes: 4 * MIB });
   expect((await kelp("history purge fs:share")).err).not.toContain("unfinished");
 });
 
@@ -147,7 +146,7 @@ test("a purge is announced only if it erases history", async () => {
   expect(await listDeletions()).toHaveLength(1);
 });
 
-test("a file needs space only for its changed data, and must fit in the quotas", async () => {
+test("a restore replaces only the changed data of a file, and must fit in the quotas", async () => {
   const { setFree, fillShare } = await start();
   const { client, removeAll, count } = await fillShare();
   await json("fs set share --history 10m");
@@ -189,6 +188,21 @@ test("a full cluster restores by reference, and refuses copies", async () => {
   await expectRefusal(copy);
   await json("user quota alice --objects 8");
   expect(await json(copy)).toMatchObject({ restored: 2, unchanged: 2 });
+});
+
+test("deleted files return to a full cluster, which still refuses its clients", async () => {
+  const { setFree, fillShare } = await start();
+  const { client, removeAll, count } = await fillShare();
+  await json("fs set share --history 10m");
+  const restore = `restore fs:share ${await markTime()}`;
+  await removeAll();
+  await setFree(-3, 100 * MIB);
+  const create = () => client.create(client.root, randomUUID()).catch(String);
+  await expect.poll(create, POLL).toContain("NOSPC");
+  for (const line of [`${restore} --dry-run`, restore, `${restore} --to fs:share/old`])
+    expect(await json(line)).toMatchObject({ bytes: 4 * MIB, failed: 0 });
+  expect(await count()).toBe(4);
+  expect(await create()).toContain("NOSPC");
 });
 
 test("restores from backups count staging copies, and the pools that share a disk", async () => {

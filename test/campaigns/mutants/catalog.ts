@@ -27,6 +27,7 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FORK_MUTANTS } from "./catalog/forks.ts";
+import { FS_FORK_MUTANTS } from "./catalog/fs-forks.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
 import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { BUCKET_HISTORY_MUTANTS } from "./catalog/history-buckets.ts";
@@ -142,6 +143,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
+  ...FS_FORK_MUTANTS,
   ...FS_SNAPSHOT_MUTANTS,
   ...FILE_HISTORY_MUTANTS,
   ...ZOOKEEPER_MUTANTS,

@@ -43,6 +43,7 @@ import { createCheckContext } from "../../harness/check-context.ts";
 import { LAYOUT, MemoryStorage, ROOT, skipToNextShard } from "../core/fixture.ts";
 import { findDamage, listStoredKinds, waitUntilIdle } from "../core/snapshot-fixture.ts";
 import { ServerFixture } from "../server/fixture.ts";
+import { emptyDirectory } from "../snapshots/restore-fixture.ts";
 
 /** The inodes of /a, /d, /d/b and /d/c. The data objects 0 and 1 belong to the first /a. */
 const [A, D, B, C] = [2, 4_096, 4_097, 4_098];
@@ -81,14 +82,6 @@ async function readPaths(
   } catch (error) {
     if (!(error instanceof FileError)) throw error;
     paths.set(path, FAILED);
-  }
-}
-
-async function emptyDirectory(fs: FileSystem, directory: number): Promise<void> {
-  const { entries } = await fs.list(ROOT, directory, { cookie: 2, limit: 99, withInodes: true });
-  for (const { name, inode } of entries) {
-    if (inode?.type === "directory") await emptyDirectory(fs, inode.ino);
-    await fs.removeAny(ROOT, at(name, directory));
   }
 }
 

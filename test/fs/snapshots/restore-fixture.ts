@@ -27,6 +27,13 @@ export async function runRestore(
   return outcomes;
 }
 
+export async function emptyDirectory(files: FileSystem, directory = ROOT_INO): Promise<void> {
+  for await (const { name, inode } of listDirectory(files, directory, true)) {
+    if (inode?.type === "directory") await emptyDirectory(files, inode.ino);
+    await files.removeAny(SUPERUSER, { directory, name });
+  }
+}
+
 /** Identifies each inode by its first path, which shows the hard links. */
 export async function describeTree(files: FileReader, top = ROOT_INO) {
   const tree: Record<string, object> = {};

@@ -1,8 +1,12 @@
 /** The checks of stored state. */
+import { readForks } from "../../../client/forks.ts";
+import { countBlocks, ORIGINAL_FORK } from "../../../cluster/message/fork-index.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
+import { inspect } from "../../../fs/check/inspection.ts";
+import { listObjects } from "../../../fs/check/objects.ts";
 import { readUsage } from "../../../fs/store/journal.ts";
-import { ROOT_INO } from "../../../fs/store/schema.ts";
+import { dataAddress, ROOT_INO } from "../../../fs/store/schema.ts";
 import { createCheckContext } from "../../harness/check-context.ts";
 import { ZEROS } from "./data-model.ts";
 import type { Mount } from "./mount.ts";
@@ -45,20 +49,48 @@ export async function expectEmpty(mount: Subject): Promise<void> {
   const { world, record } = mount;
   const { reportViolation } = world.simulation;
   await world.runCommand(async (environment) => {
-    for (let waitedMs = 0; ; waitedMs += POLL_MS) {
-      const name = await findDataObject(mount, environment);
-      if (name === undefined) break;
-      if (waitedMs > COLLECTION_TIMEOUT_MS) return reportViolation(`object ${name} has leaked`);
-      // Only the next tenure deletes an object whose creation has timed out.
-      if (waitedMs === RESTART_AFTER_MS)
-        await world.servers.find((server) => server.findOpen(record.name))?.restart();
-      await world.sleep(POLL_MS);
-    }
+    await waitForCollection(mount, () => findDataObject(mount, environment));
     await expectConsistent(mount, environment);
     const { inodeCount, usedBytes } = await readUsage(environment.client, record);
     if (inodeCount !== 1 || usedBytes !== 0)
       reportViolation(`${record.name} still has ${inodeCount} inodes and ${usedBytes} bytes`);
   });
+}
+
+/** Waits for the deletion of all snapshots, after which only the data of files may be stored. */
+export function expectOnlyCurrentData(mount: Subject): Promise<void> {
+  return mount.world.runCommand((environment) =>
+    waitForCollection(mount, () => findOldData(mount, environment)),
+  );
+}
+
+async function waitForCollection({ world, record }: Subject, findLeak: () => Promise<string | undefined>) {
+  for (let waitedMs = 0; ; waitedMs += POLL_MS) {
+    const leak = await findLeak();
+    if (leak === undefined) return;
+    if (waitedMs > COLLECTION_TIMEOUT_MS) return world.simulation.reportViolation(`${leak} has leaked`);
+    // Only the next tenure deletes an object whose creation has timed out.
+    if (waitedMs === RESTART_AFTER_MS)
+      await world.servers.find((server) => server.findOpen(record.name))?.restart();
+    await world.sleep(POLL_MS);
+  }
+}
+
+async function findOldData({ record }: Subject, { client }: FileSystemEnvironment) {
+  const { snapshotRevision, snapshotBytes } = await readUsage(client, record);
+  if (snapshotRevision !== undefined || snapshotBytes) return `a snapshot of ${record.name}`;
+  const context = createCheckContext(client);
+  const used = (await inspect(context, record))?.metadata.extentLengths;
+  for await (const { id, kind, number, size } of listObjects(context, record.dataPool)) {
+    if (id !== record.id || kind !== "data") continue;
+    const address = dataAddress(record, number);
+    const forks = (await readForks(client, address)) ?? [{ id: ORIGINAL_FORK, size }];
+    const unused = forks.find((fork) => !used?.get(fork.id === ORIGINAL_FORK ? number : fork.id));
+    if (unused !== undefined) return `fork ${unused.id} of ${address.object}`;
+    const neededBlocks = forks.reduce((sum, fork) => sum + countBlocks(fork.size), 0);
+    if (countBlocks(size) > neededBlocks) return `a block of ${address.object}`;
+  }
+  return undefined;
 }
 
 /** Reads all attributes, and every range that a client has tried to write. */

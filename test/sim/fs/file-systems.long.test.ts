@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { fileSystems, fileSystemsInMemory } from "./file-systems.ts";
+import { fileSystemSnapshots } from "./snapshots.ts";
 
 const SCALE = IS_LONG_RUN ? 20 : 1;
 const OUTCOMES = [
@@ -26,6 +27,12 @@ describe("file system simulations", () => {
     const summaries = await runSeeds(fileSystemsInMemory, seedsUpTo(6 * SCALE));
     expect(sumCounter(summaries, "write")).toBeGreaterThan(200 * SCALE);
     for (const outcome of OUTCOMES)
+      expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
+  });
+
+  test("the fs-snapshots scenario forks extents in writes and in restores", async () => {
+    const summaries = await runSeeds(fileSystemSnapshots, seedsUpTo(4 * SCALE));
+    for (const outcome of ["forking writes", "restored extents"])
       expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
   });
 

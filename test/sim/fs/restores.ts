@@ -7,7 +7,7 @@ import { randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { FileError } from "../../../fs/store/errors.ts";
 import { ROOT_INO, type Snapshot } from "../../../fs/store/schema.ts";
-import { describeTree, runRestore } from "../../fs/snapshots/restore-fixture.ts";
+import { describeTree, emptyDirectory, runRestore } from "../../fs/snapshots/restore-fixture.ts";
 import { injectServerFault } from "./file-systems.ts";
 import { type Mount, NAMES } from "./mount.ts";
 import { ROOT } from "./transport.ts";
@@ -49,6 +49,10 @@ export async function damageFiles(mount: Mount): Promise<void> {
       ]);
       await Promise.allSettled([change()]);
     });
+}
+
+export async function removeFiles(mount: Mount): Promise<void> {
+  await run(mount, (fs) => emptyDirectory(fs, ROOT_INO));
 }
 
 /** As with the polls of a restore, a retransmission joins the attempt that is running. */

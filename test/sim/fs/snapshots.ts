@@ -13,12 +13,11 @@ import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
 import { DirectSource } from "../../../fs/core/snapshot-source.ts";
 import { SnapshotView } from "../../../fs/core/snapshot-view.ts";
 import { FileError } from "../../../fs/store/errors.ts";
-import { readUsage } from "../../../fs/store/journal.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { ROOT_INO, type Snapshot } from "../../../fs/store/schema.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import type { Scenario } from "../engine/simulation.ts";
-import { audit, expectConsistent } from "./audit.ts";
+import { audit, expectConsistent, expectEmpty, expectOnlyCurrentData } from "./audit.ts";
 import { MemoryFileCluster } from "./backend.ts";
 import {
   BURST_PERIOD_MS,
@@ -28,15 +27,18 @@ import {
   startWorkload,
 } from "./file-systems.ts";
 import { Mount, type SnapshotContents } from "./mount.ts";
-import { checkRestore, damageFiles } from "./restores.ts";
+import { checkRestore, damageFiles, removeFiles } from "./restores.ts";
 import { ROOT } from "./transport.ts";
 import { describeAttributes, describeEntries } from "./tree-model.ts";
-import { ContendedWorkload, ZONE_SIZE, ZONES } from "./workload.ts";
+import { BOUNDARY_ZONE, ContendedWorkload, ZONE_SIZE, ZONES } from "./workload.ts";
 import { World } from "./world.ts";
 
 /** Each operator has one snapshot at a time. */
 const OPERATOR_COUNT = 4;
 const LIFETIMES_MS_MEAN = [50, 3_000, 8_000];
+const UPGRADE_AFTER_MS = 10_000;
+/** Only the extents that reach the zone at the end of an object are long enough to be forked. */
+const BUSY_ZONES = [...ZONES, BOUNDARY_ZONE, BOUNDARY_ZONE];
 
 export function fileSystemSnapshots(): Scenario {
   return {
@@ -45,8 +47,19 @@ export function fileSystemSnapshots(): Scenario {
     description: "file system snapshots under load and failovers, on an in-memory cluster",
     faultPhaseMs: { min: 20_000, max: 40_000 },
     intervalMs: { min: 5_000, max: 30_000 },
-    build: (simulation) =>
-      startWorkload(new World(simulation, () => new MemoryFileCluster(simulation)), run),
+    build(simulation) {
+      const backend = new MemoryFileCluster(simulation);
+      backend.canFork = simulation.choose("starts with forks", 0, 3) > 0;
+      simulation.scheduler.after(UPGRADE_AFTER_MS, () => {
+        backend.canFork = true;
+      });
+      const world = new World(simulation, () => backend);
+      backend.onRequest = (steps) => {
+        if (steps[0]?.type !== "createFork") return;
+        world.count(steps.at(-1)?.type === "write" ? "forking writes" : "restored extents");
+      };
+      return startWorkload(world, run);
+    },
   };
 }
 
@@ -54,7 +67,7 @@ async function run(world: World): Promise<void> {
   startServers(world);
   const mount = new Mount(world, await world.createFileSystem("contended"));
   const copy = new Mount(world, await world.createFileSystem("copy"));
-  const workload = new ContendedWorkload(mount);
+  const workload = new ContendedWorkload(mount, BUSY_ZONES);
   const length = world.simulation.choose("clients", 2, 3);
   await Promise.all([
     runChecks(mount),
@@ -63,14 +76,18 @@ async function run(world: World): Promise<void> {
     runOperator(mount, copy),
   ]);
   await Promise.all(world.servers.map((server) => server.restart()));
+  await world.runCommand((environment) => expectConsistent(copy, environment));
+  for (const each of [mount, copy]) await expireSnapshots(each);
+  await audit(mount);
+  await removeFiles(copy);
+  await expectEmpty(copy);
+}
+
+async function expireSnapshots(mount: Mount): Promise<void> {
   // A delayed copy of a request can have created a deleted snapshot again.
   for (const { id } of await call(mount, (fs) => fs.snapshots.list()))
     await call(mount, (fs) => fs.snapshots.delete(id));
-  await world.runCommand((environment) => expectConsistent(copy, environment));
-  await audit(mount);
-  const usage = await world.runCommand(({ client }) => readUsage(client, mount.record));
-  if (usage.snapshotRevision !== undefined)
-    world.simulation.reportViolation("the deletion of a snapshot has not finished");
+  await expectOnlyCurrentData(mount);
 }
 
 async function runOperator(mount: Mount, copy?: Mount): Promise<void> {
@@ -103,8 +120,14 @@ async function runRestores(mount: Mount, snapshot: Snapshot, copy: Mount): Promi
   const name = copy.world.newId();
   const own = await call(copy, (fs) => takeSnapshot(fs, name));
   if (own === undefined) return;
-  await damageFiles(copy);
+  const { prng, reportViolation } = copy.world.simulation;
+  const contents = await readSnapshot(copy, own);
+  await randomPick(prng, [damageFiles, removeFiles])(copy);
   await checkRestore(copy, own, copy);
+  await damageFiles(copy);
+  if (!isDeepStrictEqual(await readSnapshot(copy, own), contents))
+    reportViolation(`snapshot ${name} has changed with the files that were restored from it`);
+  if (randomChance(prng, 0.5)) await call(copy, (fs) => fs.snapshots.delete(own.id));
 }
 
 /** Retries after an injected read error. The transport reports every other I/O error. */

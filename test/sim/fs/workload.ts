@@ -15,8 +15,9 @@ import { type Mount, NAMES } from "./mount.ts";
 import type { NodeSpec, Outcome } from "./tree-model.ts";
 
 export const ZONE_SIZE = 400;
+export const BOUNDARY_ZONE = OBJECT_SIZE - ZONE_SIZE / 2;
 /** Reads and writes start in these zones. One spans an object boundary, and one follows a hole. */
-export const ZONES = [0, 0, OBJECT_SIZE - ZONE_SIZE / 2, 70 * OBJECT_SIZE];
+export const ZONES = [0, 0, BOUNDARY_ZONE, 70 * OBJECT_SIZE];
 const HOLE_SIZES = [ZONE_SIZE / 4, ZONE_SIZE, 100 * OBJECT_SIZE];
 /** Clients share a few recent handles, so that their calls conflict. */
 const MAX_HANDLES = 3;
@@ -30,11 +31,13 @@ const MAX_CONCURRENT_CALLS = 64;
 /** Clients that contend for a few names and files. */
 export class ContendedWorkload {
   readonly #mount: Mount;
+  readonly #zones: readonly number[];
   readonly #prng: Prng;
   readonly #files: number[] = [];
   readonly #directories: number[] = [];
 
-  constructor(mount: Mount) {
+  constructor(mount: Mount, zones = ZONES) {
+    this.#zones = zones;
     this.#mount = mount;
     this.#prng = mount.world.simulation.prng;
   }
@@ -56,7 +59,7 @@ export class ContendedWorkload {
     const mount = this.#mount;
     const prng = this.#prng;
     const ino = randomPick(prng, this.#files);
-    const zone = randomPick(prng, ZONES);
+    const zone = randomPick(prng, this.#zones);
     const offset = zone + randomInt(prng, ZONE_SIZE);
     const write = () => mount.write(ino, offset, randomBetween(prng, 1, ZONE_SIZE / 2));
     const call = randomPick(prng, [

@@ -58,6 +58,8 @@ export interface Request {
 export class MemoryBackend implements Backend {
   /** Decides what happens to each request. */
   route = (request: Request): void => request.deliver();
+  /** Observes each request as it is sent. */
+  onRequest: ((steps: readonly ObjectStep[]) => void) | undefined;
   /** Added to the time of the OSDs. */
   wallOffsetMs = 0;
   canFork = true;
@@ -196,6 +198,7 @@ export class MemoryBackend implements Backend {
             );
           const execute = () =>
             this.#refuse(sender, address, steps) ?? this.#store.operate(address, steps, options);
+          this.onRequest?.(steps);
           this.route({
             process,
             object: address.object,
