@@ -36,7 +36,7 @@ export async function checkRestore(source: Mount, { id }: Snapshot, target: Moun
 
 export async function damageFiles(mount: Mount): Promise<void> {
   const { prng } = mount.world.simulation;
-  const pick = () => ({ directory: ROOT_INO, name: randomPick(prng, NAMES) });
+  const pick = () => ({ directory: ROOT_INO, name: randomPick(prng, [...NAMES, "image"]) });
   for (let count = 0; count < 3; count++)
     await run(mount, async (fs) => {
       const { ino = ROOT_INO } = (await fs.lookup(ROOT, pick())).inode ?? {};

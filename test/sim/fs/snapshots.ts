@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
 import { randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import type { ObjectStep, OperationFailure } from "../../../cluster/message/osd-op.ts";
 import type { FileReader } from "../../../fs/core/file-reader.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
@@ -30,15 +31,14 @@ import { Mount, type SnapshotContents } from "./mount.ts";
 import { checkRestore, damageFiles, removeFiles } from "./restores.ts";
 import { ROOT } from "./transport.ts";
 import { describeAttributes, describeEntries } from "./tree-model.ts";
-import { BOUNDARY_ZONE, ContendedWorkload, ZONE_SIZE, ZONES } from "./workload.ts";
+import { ContendedWorkload, runImageClient, ZONE_SIZE, ZONES } from "./workload.ts";
 import { World } from "./world.ts";
 
 /** Each operator has one snapshot at a time. */
 const OPERATOR_COUNT = 4;
 const LIFETIMES_MS_MEAN = [50, 3_000, 8_000];
 const UPGRADE_AFTER_MS = 10_000;
-/** Only the extents that reach the zone at the end of an object are long enough to be forked. */
-const BUSY_ZONES = [...ZONES, BOUNDARY_ZONE, BOUNDARY_ZONE];
+const FORK_LIMIT_CHANCE = 0.05;
 
 export function fileSystemSnapshots(): Scenario {
   return {
@@ -54,23 +54,30 @@ export function fileSystemSnapshots(): Scenario {
         backend.canFork = true;
       });
       const world = new World(simulation, () => backend);
-      backend.onRequest = (steps) => {
-        if (steps[0]?.type !== "createFork") return;
-        world.count(steps.at(-1)?.type === "write" ? "forking writes" : "restored extents");
-      };
+      backend.onRequest = (steps) => observeForks(world, steps);
       return startWorkload(world, run);
     },
   };
+}
+
+/** Counts the new forks. A run is too short to fill an object, so some requests get FORK_LIMIT. */
+function observeForks(world: World, steps: readonly ObjectStep[]): OperationFailure | undefined {
+  const has = (type: ObjectStep["type"]) => steps.some((step) => step.type === type);
+  const needsRoom = has("createFork") || (has("useFork") && has("write"));
+  if (needsRoom && randomChance(world.simulation.prng, FORK_LIMIT_CHANCE)) return "FORK_LIMIT";
+  if (has("createFork")) world.count(has("write") ? "forking writes" : "restored extents");
+  return undefined;
 }
 
 async function run(world: World): Promise<void> {
   startServers(world);
   const mount = new Mount(world, await world.createFileSystem("contended"));
   const copy = new Mount(world, await world.createFileSystem("copy"));
-  const workload = new ContendedWorkload(mount, BUSY_ZONES);
+  const workload = new ContendedWorkload(mount);
   const length = world.simulation.choose("clients", 2, 3);
   await Promise.all([
     runChecks(mount),
+    runImageClient(mount, BURST_PERIOD_MS),
     ...Array.from({ length }, () => workload.runClient(BURST_PERIOD_MS)),
     ...Array.from({ length: OPERATOR_COUNT }, () => runOperator(mount)),
     runOperator(mount, copy),

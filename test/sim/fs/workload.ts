@@ -15,13 +15,14 @@ import { type Mount, NAMES } from "./mount.ts";
 import type { NodeSpec, Outcome } from "./tree-model.ts";
 
 export const ZONE_SIZE = 400;
-export const BOUNDARY_ZONE = OBJECT_SIZE - ZONE_SIZE / 2;
+const BOUNDARY_ZONE = OBJECT_SIZE - ZONE_SIZE / 2;
 /** Reads and writes start in these zones. One spans an object boundary, and one follows a hole. */
 export const ZONES = [0, 0, BOUNDARY_ZONE, 70 * OBJECT_SIZE];
 const HOLE_SIZES = [ZONE_SIZE / 4, ZONE_SIZE, 100 * OBJECT_SIZE];
 /** Clients share a few recent handles, so that their calls conflict. */
 const MAX_HANDLES = 3;
 const CALLS_PER_BURST = 8;
+const IMAGE_ROUNDS_PER_BURST = 2;
 /** More extents than one transaction releases. */
 export const MANY_EXTENTS = 270;
 /** More entries than one cached page holds. */
@@ -31,13 +32,11 @@ const MAX_CONCURRENT_CALLS = 64;
 /** Clients that contend for a few names and files. */
 export class ContendedWorkload {
   readonly #mount: Mount;
-  readonly #zones: readonly number[];
   readonly #prng: Prng;
   readonly #files: number[] = [];
   readonly #directories: number[] = [];
 
-  constructor(mount: Mount, zones = ZONES) {
-    this.#zones = zones;
+  constructor(mount: Mount) {
     this.#mount = mount;
     this.#prng = mount.world.simulation.prng;
   }
@@ -59,7 +58,7 @@ export class ContendedWorkload {
     const mount = this.#mount;
     const prng = this.#prng;
     const ino = randomPick(prng, this.#files);
-    const zone = randomPick(prng, this.#zones);
+    const zone = randomPick(prng, ZONES);
     const offset = zone + randomInt(prng, ZONE_SIZE);
     const write = () => mount.write(ino, offset, randomBetween(prng, 1, ZONE_SIZE / 2));
     const call = randomPick(prng, [
@@ -142,6 +141,22 @@ export function writeManyExtents(mount: Mount, ino: number): Promise<void> {
   return callForEach(Array(MANY_EXTENTS).keys(), (index) =>
     mount.write(ino, index * OBJECT_SIZE, 8),
   );
+}
+
+/** Overwrites a lasting file in bursts. Its first extent is long enough to be forked. */
+export async function runImageClient(mount: Mount, periodMs: number): Promise<void> {
+  const { prng, isHealed, scheduler } = mount.world.simulation;
+  let ino: Outcome | undefined;
+  while (!isHealed()) {
+    if (typeof ino !== "number") ino = await mount.createOrTruncate({ directory: ROOT_INO, name: "image" });
+    for (let count = 0; typeof ino === "number" && count < IMAGE_ROUNDS_PER_BURST; count++) {
+      const file = ino;
+      await callForEach([0, BOUNDARY_ZONE], (zone) =>
+        mount.write(file, zone + randomInt(prng, ZONE_SIZE / 4), ZONE_SIZE / 4),
+      );
+    }
+    await mount.world.sleep(periodMs - (scheduler.nowMs % periodMs));
+  }
 }
 
 /** One client that works on a large directory and on a file with many extents. */

@@ -58,8 +58,8 @@ export interface Request {
 export class MemoryBackend implements Backend {
   /** Decides what happens to each request. */
   route = (request: Request): void => request.deliver();
-  /** Observes each request as it is sent. */
-  onRequest: ((steps: readonly ObjectStep[]) => void) | undefined;
+  /** Observes each request as it is sent, and may return a failure for it. */
+  onRequest: ((steps: readonly ObjectStep[]) => OperationFailure | undefined) | undefined;
   /** Added to the time of the OSDs. */
   wallOffsetMs = 0;
   canFork = true;
@@ -198,7 +198,8 @@ export class MemoryBackend implements Backend {
             );
           const execute = () =>
             this.#refuse(sender, address, steps) ?? this.#store.operate(address, steps, options);
-          this.onRequest?.(steps);
+          const failure = this.onRequest?.(steps);
+          if (failure !== undefined) return void respond(failWith(failure));
           this.route({
             process,
             object: address.object,
