@@ -174,7 +174,8 @@ async function listData(
   const add = (found: Extent) => {
     const length = extentLengths.get(found.object);
     if (length > 0 && found.length >= length) extentLengths.set(found.object, VERIFIED);
-    if (length === 0 && !copy.get(GARBAGE_TABLE, found.object)) orphanObjects.set(found.object, found);
+    if (length === 0 && !copy.get(GARBAGE_TABLE, found.object))
+      orphanObjects.set(found.object, found);
   };
   try {
     const slots = new Semaphore(MAX_CONCURRENT_REQUESTS);

@@ -68,7 +68,9 @@ export async function confirmFaults(
       );
       await copy.catchUp();
       const items = new Set(batch.flatMap((extent) => findItem(extent) ?? []));
-      const current = batch.filter(findItem).map((extent) => ({ ...extent, home: undefined, ...findItem(extent) }));
+      const current = batch
+        .filter(findItem)
+        .map((extent) => ({ ...extent, home: undefined, ...findItem(extent) }));
       const faulty = await findFaultyExtents(context, layout, current);
       await copy.catchUp();
       for (const extent of faulty) {

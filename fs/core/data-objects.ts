@@ -10,7 +10,14 @@ import type { Failure, ObjectStep } from "../../cluster/message/osd-op.ts";
 import { DamageError, ForkLimitError, ignoring } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import { checkResult, isStall, readForkIndex } from "../store/objects.ts";
-import { type DataObject, type Extent, forkAddress, homeOf, type Layout, OBJECT_SIZE } from "../store/schema.ts";
+import {
+  type DataObject,
+  type Extent,
+  forkAddress,
+  homeOf,
+  type Layout,
+  OBJECT_SIZE,
+} from "../store/schema.ts";
 import { listExtents } from "./extents.ts";
 import { requireInode } from "./inodes.ts";
 import { ReadAhead, type ReadStream } from "./read-ahead.ts";
@@ -74,7 +81,11 @@ export class DataObjects {
   }
 
   /** Creates the object if there are no `firstSteps`. */
-  async write(write: DataWrite, object: DataObject, firstSteps: readonly ObjectStep[]): Promise<void> {
+  async write(
+    write: DataWrite,
+    object: DataObject,
+    firstSteps: readonly ObjectStep[],
+  ): Promise<void> {
     const { ino, offset, length, data } = write;
     const step = { type: "write", offset, length } as const;
     const result = await (firstSteps.length === 0

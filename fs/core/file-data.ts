@@ -279,8 +279,7 @@ export class FileData {
         return await this.#withLock(overwriteLock, "exclusive", () =>
           this.#createObject(write, extent),
         );
-      if (offset + length > extent.length)
-        return await this.#writeExtent(write, extent, extent);
+      if (offset + length > extent.length) return await this.#writeExtent(write, extent, extent);
       await this.#locks.acquire(overwriteLock, false);
       return extent;
     });

@@ -233,7 +233,10 @@ export class ObjectAllocator {
   async #deleteObject(garbage: UnusedObject): Promise<void> {
     const { layout, canFork } = this.#options;
     // Unless it names its fork, a removal discards an unfound object whole (invariant F24).
-    const address = { fork: canFork() ? ORIGINAL_FORK : undefined, ...forkAddress(layout, garbage) };
+    const address = {
+      fork: canFork() ? ORIGINAL_FORK : undefined,
+      ...forkAddress(layout, garbage),
+    };
     const steps = inFork(address, [{ type: "remove" }]);
     const options = { timeoutMs: DELETE_TIMEOUT_MS };
     checkResult(await this.#store.client.operate(address, steps, options), "NOT_FOUND");

@@ -46,7 +46,8 @@ export async function measureReleased(
       if (endedStamp === undefined || kindOf(table) !== "extents") continue;
       const ino = inoOf(table, key);
       if (kept.some((each) => contains(each, ino, { stamp: endedStamp }, end))) continue;
-      bytes += count < MAX_MEASURED_EXTENTS ? await measureVersion(source, ino, key, end) : bytes / count;
+      bytes +=
+        count < MAX_MEASURED_EXTENTS ? await measureVersion(source, ino, key, end) : bytes / count;
       count += 1;
       if (bytes >= retainedBytes) return retainedBytes;
     }
@@ -56,11 +57,16 @@ export async function measureReleased(
 async function measureVersion(source: SnapshotSource, ino: number, index: number, end: number) {
   const read = async <Item extends object>(table: Table<Item>) =>
     (await source.readPage(table, index, index + 1)).items[0] as Item | undefined;
-  const [current, old] = await Promise.all([read(extentTable(ino)), read(versionTable(extentTable(ino)))]);
+  const [current, old] = await Promise.all([
+    read(extentTable(ino)),
+    read(versionTable(extentTable(ino))),
+  ]);
   // A direct source can list a version twice.
   const versions = [...new Map(old?.versions.map((each) => [each.end, each])).values()];
   versions.sort((left, right) => left.end - right.end);
-  return measureExtentVersions(versions, current)[versions.findIndex((each) => each.end === end)] ?? 0;
+  return (
+    measureExtentVersions(versions, current)[versions.findIndex((each) => each.end === end)] ?? 0
+  );
 }
 
 /**

@@ -10,7 +10,12 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { hashName } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
-import { type Caller, type Location, type SnapshotExtent, SUPERUSER as ROOT } from "../core/types.ts";
+import {
+  type Caller,
+  type Location,
+  SUPERUSER as ROOT,
+  type SnapshotExtent,
+} from "../core/types.ts";
 import { FileError, ignoring } from "../store/errors.ts";
 import type { ByteString, Inode, Xattr } from "../store/schema.ts";
 import { checkPathSize, listDirectory } from "./files.ts";
@@ -257,7 +262,8 @@ export class TreeCopier {
       this.#options.controller.signal.throwIfAborted();
       const source = this.#isByReference && chunk.stored;
       // Forking an extent costs less than comparing its data.
-      const exists = () => source ? this.#files.sharesExtent(ino, source) : this.#hasChunk(ino, chunk);
+      const exists = () =>
+        source ? this.#files.sharesExtent(ino, source) : this.#hasChunk(ino, chunk);
       if (isEmpty ? !chunk.read : await exists()) return;
       if (chunk.read) bytes += chunk.length;
       if (this.#options.isDryRun) return;
@@ -305,7 +311,8 @@ export class TreeCopier {
     const data = await this.#files.seek(ROOT, ino, offset, "data");
     const isHole = data === undefined || data.offset >= offset + length;
     if (isHole || !read) return isHole && !read;
-    if (this.#options.ancestry && stored && (await this.#files.sharesExtent(ino, stored))) return true;
+    if (this.#options.ancestry && stored && (await this.#files.sharesExtent(ino, stored)))
+      return true;
     const current = await ignoring(["IO"], this.#files.read(ROOT, ino, { offset, length }));
     return current !== undefined && Buffer.concat(current.parts).equals(await read());
   }

@@ -115,7 +115,7 @@ async function start() {
   };
 }
 
-test("deleted files are copied in parts, and their snapshot is neither advertised nor expired", async () => {
+test("copied files return in parts, and their snapshot is neither advertised nor expired", async () => {
   const { cluster, setFree, fillShare } = await start();
   const { removeAll } = await fillShare();
   const restore = `restore fs:share ${await markTime()} --to fs:copy`;

@@ -4,7 +4,12 @@ import { createCatalog } from "../../../client/record-catalog.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { repairFileSystem } from "../../../fs/check/repair.ts";
 import { resolvePath } from "../../../fs/snapshots/files.ts";
-import { dataAddress, journalAddress, type Snapshot, shardAddress } from "../../../fs/store/schema.ts";
+import {
+  dataAddress,
+  journalAddress,
+  type Snapshot,
+  shardAddress,
+} from "../../../fs/store/schema.ts";
 import { createCheckContext } from "../../harness/check-context.ts";
 import { LAYOUT } from "../core/fixture.ts";
 import { A, ForkFixture, failWith, HOME, SIZE } from "../core/fork-fixture.ts";
@@ -52,7 +57,10 @@ test("finds a missing original in an object of the expected size", async () => {
 });
 
 test("finds a fork that is too short", async () => {
-  await f.client.operate(HOME, [{ type: "useFork", id: fork }, { type: "truncate", size: 1 }]);
+  await f.client.operate(HOME, [
+    { type: "useFork", id: fork },
+    { type: "truncate", size: 1 },
+  ]);
   expect(await findDamage(f.client)).toEqual(["/a"]);
 });
 

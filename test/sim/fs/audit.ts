@@ -64,11 +64,15 @@ export function expectOnlyCurrentData(mount: Subject): Promise<void> {
   );
 }
 
-async function waitForCollection({ world, record }: Subject, findLeak: () => Promise<string | undefined>) {
+async function waitForCollection(
+  { world, record }: Subject,
+  findLeak: () => Promise<string | undefined>,
+) {
   for (let waitedMs = 0; ; waitedMs += POLL_MS) {
     const leak = await findLeak();
     if (leak === undefined) return;
-    if (waitedMs > COLLECTION_TIMEOUT_MS) return world.simulation.reportViolation(`${leak} has leaked`);
+    if (waitedMs > COLLECTION_TIMEOUT_MS)
+      return world.simulation.reportViolation(`${leak} has leaked`);
     // Only the next tenure deletes an object whose creation has timed out.
     if (waitedMs === RESTART_AFTER_MS)
       await world.servers.find((server) => server.findOpen(record.name))?.restart();

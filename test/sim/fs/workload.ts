@@ -148,7 +148,8 @@ export async function runImageClient(mount: Mount, periodMs: number): Promise<vo
   const { prng, isHealed, scheduler } = mount.world.simulation;
   let ino: Outcome | undefined;
   while (!isHealed()) {
-    if (typeof ino !== "number") ino = await mount.createOrTruncate({ directory: ROOT_INO, name: "image" });
+    if (typeof ino !== "number")
+      ino = await mount.createOrTruncate({ directory: ROOT_INO, name: "image" });
     for (let count = 0; typeof ino === "number" && count < IMAGE_ROUNDS_PER_BURST; count++) {
       const file = ino;
       await callForEach([0, BOUNDARY_ZONE], (zone) =>
