@@ -1,12 +1,16 @@
 /** Addresses the forks in which volumes and files keep the versions of an object (invariant O18). */
+
+import { OperationError } from "../cluster/base/operation-error.ts";
 import {
   decodeForks,
   FORK_ATTRIBUTE,
   FORK_BLOCK_SIZE,
   type Fork,
   NO_SLOT,
+  ORIGINAL_FORK,
 } from "../cluster/message/fork-index.ts";
 import type { ObjectStep } from "../cluster/message/osd-op.ts";
+import { CodecError } from "../cluster/wire/codec-error.ts";
 import type { ObjectAddress } from "./cluster-client.ts";
 import type { ObjectClient } from "./fencing.ts";
 import { createChecks } from "./service.ts";
@@ -38,7 +42,17 @@ export async function readForks(
   const result = done?.results[0];
   if (result?.type !== "attributes") return [];
   const index = result.attributes.get(FORK_ATTRIBUTE);
-  return index && [...decodeForks(index, 0)];
+  try {
+    return index && [...decodeForks(index, 0)];
+  } catch (error) {
+    if (!(error instanceof CodecError)) throw error;
+    const message = `invalid fork index in ${address.object}: ${error.message}`;
+    throw new OperationError("IO", message, { cause: error });
+  }
+}
+
+export function findFork(forks: readonly Fork[] | undefined, address: ForkAddress) {
+  return forks?.find(({ id }) => id === (address.fork ?? ORIGINAL_FORK));
 }
 
 /** Lists the ranges of whole blocks in which two forks of one object may differ. */

@@ -126,10 +126,12 @@ function applyBudget(entry: Entry, pools: Map<PoolId, ReturnType<ReadPool>>, wal
 
 /** A default falls only after a period, because an API key can lower its inputs (invariant H20). */
 function holdDefault({ subject, saved }: Entry, bytes: number | undefined, wallMs: number) {
-  const { defaultBytes, heldSinceMs = wallMs } = saved ?? {};
-  if (bytes === undefined) return { defaultBytes, heldSinceMs: saved?.heldSinceMs };
-  const isHeld = bytes < (defaultBytes ?? 0) && Math.abs(wallMs - heldSinceMs) < subject.periodMs;
-  return isHeld ? { defaultBytes, heldSinceMs } : { defaultBytes: bytes, heldSinceMs: undefined };
+  const { defaultBytes, hold } = saved ?? {};
+  if (bytes === undefined) return { defaultBytes, hold };
+  const [sinceMs, maxBytes] = [hold?.sinceMs ?? wallMs, Math.max(bytes, hold?.maxBytes ?? 0)];
+  const isHeld = bytes < (defaultBytes ?? 0) && Math.abs(wallMs - sinceMs) < subject.periodMs;
+  if (isHeld) return { defaultBytes, hold: { sinceMs, maxBytes } };
+  return { defaultBytes: maxBytes, hold: undefined };
 }
 
 function describeExcess(kind: HistoryKind, subject: ScheduledSubject, usage: SavedUsage): string {

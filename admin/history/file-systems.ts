@@ -26,8 +26,13 @@ import {
   nameSnapshot,
   openTimeline,
 } from "./file-timeline.ts";
-import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
-import { toProblem } from "./provider.ts";
+import {
+  type HistoryEntry,
+  type HistoryProvider,
+  type HistoryTarget,
+  type RestoreInput,
+  toProblem,
+} from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 import { beginRestore } from "./unfinished-restores.ts";
 

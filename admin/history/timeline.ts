@@ -30,7 +30,7 @@ export interface Timeline<Point extends HistoryPoint = HistoryPoint> {
 /** The reasons for a longer interval. */
 interface Slowdown {
   readonly isNearlyFull: boolean;
-  /** How often the budget doubles the interval (invariant H19). */
+  /** How many times the budget doubles the interval (invariant H19). */
   readonly doublings?: number | undefined;
 }
 

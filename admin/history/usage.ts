@@ -14,11 +14,11 @@ import type { OperationContext } from "../core/context.ts";
 
 const usageFields = record({
   measured: optional(record({ bytes: u53, liveBytes: u53, atMs: u53 })),
-  /** The default budget, and since when it has been held above its computed value. */
   defaultBytes: optional(u53),
-  heldSinceMs: optional(u53),
+  /** Since when the computed default has been below `defaultBytes`, and its highest value since. */
+  hold: optional(record({ sinceMs: u53, maxBytes: u53 })),
   budgetBytes: optional(u53),
-  /** How often the budget doubles the interval. */
+  /** How many times the budget doubles the interval. */
   doublings: u53,
   isNearlyFull: bool,
 });

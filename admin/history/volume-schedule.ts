@@ -55,7 +55,7 @@ export function openVolumeAdapter(options: ConnectionOptions): HistoryAdapter {
     if (volume === undefined || volume.isRemoving) return undefined;
     const usage = await measureUsage(withFailFast(client), volume, () => signal.throwIfAborted());
     const liveBytes = usage.views.at(-1)?.referencedBytes ?? 0;
-    return { bytes: Math.max(0, usage.historyBytes), liveBytes };
+    return { bytes: usage.historyBytes, liveBytes };
   };
   return { connection, measure, maintain: (...run) => maintainVolume(volumes, clock, ...run) };
 }

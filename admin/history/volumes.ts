@@ -25,8 +25,13 @@ import {
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OperationContext } from "../core/context.ts";
 import { openVolumes } from "../volumes/volumes.ts";
-import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
-import { toProblem } from "./provider.ts";
+import {
+  type HistoryProvider,
+  type HistoryTarget,
+  type RestoreInput,
+  type RestoreReport,
+  toProblem,
+} from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 
 /** Leaves room in the record for the snapshots of users and clones. */

@@ -168,7 +168,14 @@ export class VolumeLock {
     });
     if (this.mayHaveReverted(this.catalog.address)) await this.#checkTopLayer(volume);
     if (volume.pages !== undefined) return volume;
-    const held = { ...this, client: this.#waitingClient, update: this.update.bind(this) };
+    const { catalog, canFork, mayHaveReverted } = this;
+    const held = {
+      catalog,
+      canFork,
+      mayHaveReverted,
+      client: this.#waitingClient,
+      update: this.update.bind(this),
+    };
     return await new WritableMap(held, volume).upgrade();
   }
 

@@ -3,6 +3,7 @@
 import {
   compareForks,
   type ForkAddress,
+  findFork,
   formatFork,
   inFork,
   readForks,
@@ -11,7 +12,6 @@ import { type ByteRange, type ObjectRange, splitRange } from "../../client/strip
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import { checkResult, MissingObjectError, type ObjectClient } from "./environment.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { type ReadContext, type ResolvedPage, Resolver, type ViewRef } from "./resolver.ts";
@@ -124,8 +124,7 @@ export class VolumeReader {
   /** Lists the ranges in which two versions may differ, if they are forks of one object. */
   async compare(left: ForkAddress, right: ForkAddress): Promise<ByteRange[] | undefined> {
     const forks = left.object === right.object ? await readForks(this.#client, left) : undefined;
-    const find = ({ fork = ORIGINAL_FORK }: ForkAddress) => forks?.find(({ id }) => id === fork);
-    const [first, second] = [find(left), find(right)];
+    const [first, second] = [findFork(forks, left), findFork(forks, right)];
     return first && second && compareForks(first, second);
   }
 

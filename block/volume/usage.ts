@@ -50,7 +50,7 @@ interface Viewer {
 }
 
 /** A data object, and the views that see each of its recorded forks. */
-interface DataObject {
+interface StoredObject {
   readonly address: ForkAddress;
   readonly forks: Map<number, Viewer[]>;
 }
@@ -62,7 +62,7 @@ export async function measureUsage(
 ): Promise<Usage> {
   const map = new ObjectMap(client, volume);
   const tally = new Tally(map, volume);
-  let sample: DataObject[] = [];
+  let sample: StoredObject[] = [];
   let [forkedCount, stride] = [0, 1];
   for await (const page of map.scan(0, volume.objectSpan)) {
     onProgress?.((page.number * PAGE_OBJECTS) / volume.objectSpan);
@@ -75,14 +75,17 @@ export async function measureUsage(
         stride *= 3;
       }
   }
-  const read = new Map<DataObject, Fork[]>();
+  const read = new Map<StoredObject, Fork[]>();
+  let outage: PgUnavailableError | undefined;
   await forEachConcurrently(sample, new Semaphore(CONCURRENCY), async (object) => {
     const forks = await readForks(withFailFast(client), object.address).catch((error: unknown) => {
-      // The rest of the sample stands in for an unavailable or unfound object.
-      if (!(error instanceof PgUnavailableError || isOperationError(error, "IO"))) throw error;
+      if (error instanceof PgUnavailableError) outage = error;
+      else if (!isOperationError(error, "IO")) throw error;
     });
-    if (forks) read.set(object, forks);
+    if (forks?.length) read.set(object, forks);
   });
+  // The rest of the sample stands in for unavailable and lost objects.
+  if (outage !== undefined && read.size === 0) throw outage;
   for (const [object, forks] of read) tally.addBlocks(object, forks, forkedCount / read.size);
   return tally.finish();
 }
@@ -107,7 +110,7 @@ class Tally {
   }
 
   /** Counts and returns the data objects at one index. */
-  addObjects(index: number, versions: readonly Version[]): Iterable<DataObject> {
+  addObjects(index: number, versions: readonly Version[]): Iterable<StoredObject> {
     const viewersOf = new Map(versions.map((version) => [version, [] as Viewer[]]));
     for (const viewer of this.#viewers) {
       const visible = findVisible(viewer.view, versions);
@@ -115,7 +118,7 @@ class Tally {
       viewersOf.get(visible)?.push(viewer);
       viewer.usage.referencedBytes += this.#objectSize;
     }
-    const objects = new Map<string, DataObject>();
+    const objects = new Map<string, StoredObject>();
     for (const [version, viewers] of viewersOf) {
       const address = this.#map.dataAddress({ index, ...version });
       const object = objects.get(address.object) ?? { address, forks: new Map() };
@@ -128,7 +131,7 @@ class Tally {
   }
 
   /** Counts the blocks that not all forks share, for `weight` objects like this one. */
-  addBlocks(object: DataObject, stored: readonly Fork[], weight: number): void {
+  addBlocks(object: StoredObject, stored: readonly Fork[], weight: number): void {
     const forks = stored.filter(({ id }) => object.forks.has(id));
     const viewersOf = (some: Fork[]) => some.flatMap(({ id }) => object.forks.get(id) ?? []);
     const bytes = Math.round(FORK_BLOCK_SIZE * weight);

@@ -137,8 +137,8 @@ export class WritableMap extends ObjectMap {
         return;
       }
       const done = checkResult(result, "NOT_FOUND");
-      const mayHaveForks = !intent.isWhiteout && (done === undefined || done.version !== undefined);
-      if (mayHaveForks) await this.#removeUnrecordedForks(intent);
+      const isObjectGone = done !== undefined && done.version === undefined;
+      if (!isObjectGone && !intent.isWhiteout) await this.#removeUnrecordedForks(intent);
       keys.push(encodeIntent(intent).key);
     });
     await this.#change(pageOf(first.index), [ALLOW_WHEN_FULL, { type: "removeOmapKeys", keys }]);
@@ -149,6 +149,7 @@ export class WritableMap extends ObjectMap {
   async settleOrphan(object: ObjectId): Promise<void> {
     const keys = [encodeKey(VERSION_TAG, object), encodeIntent(object).key];
     const { entries } = await this.query(pageOf(object.index), { type: "getOmapValues", keys });
+    // Only a whiteout has both entries without a home.
     const isWhiteout =
       entries.length > 1 && entries.map(decodeEntry).every(({ home }) => home === undefined);
     if (entries.some(({ key }) => key[0] !== VERSION_TAG))

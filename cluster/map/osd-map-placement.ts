@@ -1,7 +1,7 @@
 /** Builds a `Placement` from an OSD map, caching the parts that consecutive epochs share. */
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId, type PoolId } from "../base/ids.ts";
-import type { Fullness, OsdInfo } from "./osd-info.ts";
+import type { OsdInfo } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
 import type { PlacementMap, PlacementOsd } from "./placement.ts";
 import { CrushMapper, Placement } from "./placement.ts";
@@ -29,11 +29,7 @@ export function placementOf(map: OsdMap): Placement {
   return placement;
 }
 
-/** Whether any PG of the pool is on an OSD with one of these levels of fullness. */
-export function hasOsdWith(map: OsdMap, pool: PoolId, levels: readonly Fullness[]): boolean {
-  return usesAnyOsd(map, pool, ([, { fullness }]) => levels.includes(fullness));
-}
-
+/** Whether any PG of the pool is on a matching OSD. */
 export function usesAnyOsd(map: OsdMap, pool: PoolId, matches: (osd: [OsdId, OsdInfo]) => boolean) {
   const matching = new Set<number>([...map.osds].filter(matches).map(([osd]) => osd));
   if (matching.size === 0) return false;

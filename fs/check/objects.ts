@@ -68,6 +68,7 @@ export async function confirmFaults(
       );
       await copy.catchUp();
       const items = new Set(batch.flatMap((extent) => findItem(extent) ?? []));
+      // The current extent may no longer be a fork, so it must not inherit the home.
       const current = batch
         .filter(findItem)
         .map((extent) => ({ ...extent, home: undefined, ...findItem(extent) }));

@@ -6,7 +6,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { readEpochNode } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { hasOsdWith } from "../../cluster/map/osd-map-placement.ts";
+import { usesAnyOsd } from "../../cluster/map/osd-map-placement.ts";
 import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { type FileSystemEnvironment, FS_SERVICE } from "../catalog/environment.ts";
@@ -94,5 +94,7 @@ export class FileSystemConnection extends ServiceConnection {
 }
 
 function isPoolFull(map: OsdMap, pool: PoolId): boolean {
-  return map.pools.get(pool)?.isQuotaFull || hasOsdWith(map, pool, ["full"]);
+  return (
+    map.pools.get(pool)?.isQuotaFull || usesAnyOsd(map, pool, ([, osd]) => osd.fullness === "full")
+  );
 }

@@ -2,7 +2,7 @@
  * Reads and writes the data objects of a file system. Every change to an existing object passes
  * through the write fence (invariant F6) and drops its prefetched data (invariant F14).
  */
-import { compareForks, inFork } from "../../client/forks.ts";
+import { compareForks, findFork, inFork } from "../../client/forks.ts";
 import type { OperationResult } from "../../client/pg-queue.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
@@ -128,8 +128,8 @@ export class DataObjects {
     await this.#store.fence.settle(address);
     const forks = await ignoring(["IO"], readForkIndex(this.#store.client, address));
     const [first, second] = [left, right].map((extent) => {
-      const { fork = ORIGINAL_FORK } = this.#addressOf(extent);
-      return forks?.find(({ id, size }) => id === fork && size >= extent.length);
+      const fork = findFork(forks, this.#addressOf(extent));
+      return fork && fork.size >= extent.length ? fork : undefined;
     });
     return first !== undefined && second !== undefined && compareForks(first, second).length === 0;
   }
@@ -207,7 +207,7 @@ export class DataObjects {
 
 /** Whether a write found its object missing or too short. Throws for other failures. */
 function isMissingData(result: OperationResult): boolean {
-  if (hasFailed(result, "FORK_LIMIT")) throw new ForkLimitError("an object has too many forks");
+  if (hasFailed(result, "FORK_LIMIT")) throw new ForkLimitError();
   return hasFailed(result, "MISMATCH") || checkResult(result, "NOT_FOUND") === undefined;
 }
 

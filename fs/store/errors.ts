@@ -46,8 +46,8 @@ export class DamageError extends FileError {
 
 /** A stored object has no room for a change to one of its forks. The writer copies the data instead. */
 export class ForkLimitError extends FileError {
-  constructor(message: string) {
-    super("IO", message);
+  constructor() {
+    super("IO", "an object has too many forks");
   }
 }
 

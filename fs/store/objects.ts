@@ -6,7 +6,6 @@ import { createChecks } from "../../client/service.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
-import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;
@@ -36,8 +35,7 @@ export async function readAttributes(client: StoreClient, address: ObjectAddress
 /** Like `readForks`, but fails with a FileError if the object is unfound or its index is invalid. */
 export function readForkIndex(client: StoreClient, address: ObjectAddress) {
   return readForks(client, address).catch((error: unknown) => {
-    const isDamage = isOperationError(error) || error instanceof CodecError;
-    throw isDamage ? new FileError("IO", error.message) : error;
+    throw isOperationError(error) ? new FileError("IO", error.message) : error;
   });
 }
 

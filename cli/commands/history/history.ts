@@ -38,7 +38,11 @@ export const addHistoryOption = optionGroup((command) =>
 );
 
 export const addBudgetOption = optionGroup((command) =>
-  command.option("--history-budget <size>", "slow snapshots beyond this, or default", parseBudget),
+  command.option(
+    "--history-budget <size>",
+    'take fewer snapshots above this size, or "default"',
+    parseBudget,
+  ),
 );
 
 function parseBudget(text: string): number {

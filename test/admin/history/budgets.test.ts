@@ -137,6 +137,17 @@ test("a lower quota lowers the budget only after a period", async () => {
   expect(await controller.measure(500)).toMatchObject({ budgetBytes: 1, isRaised: true });
 });
 
+test("an earlier, small decrease does not hasten a large one", async () => {
+  const controller = new Controller();
+  await controller.measure(500);
+  for (const maxBytes of [999, 1]) {
+    controller.subjects = [{ ...SUBJECT, maxBytes }];
+    await controller.review();
+    controller.clock.advance(4 * DAY_MS);
+  }
+  expect(await controller.measure(500)).toMatchObject({ budgetBytes: 999, isRaised: false });
+});
+
 test("a stale measurement is unknown, and slows nothing", async () => {
   const controller = new Controller();
   await controller.measure(2_000);
