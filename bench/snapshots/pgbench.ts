@@ -5,12 +5,15 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
-import { createSnapshot } from "../../admin/volumes/volumes.ts";
-import { perform } from "../../cli/connect/controller.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
-import { type ImageCluster, listDataObjects, MIB } from "../../test/harness/image.ts";
+import {
+  type ImageCluster,
+  listDataObjects,
+  MIB,
+  takeNamedSnapshot,
+} from "../../test/harness/image.ts";
 import { startKelp } from "../load/ceph-comparison.ts";
 import { findBaselineScript, withLocalKelp } from "../load/local-kelp.ts";
 import { orderTurns, ratioOf, settle } from "../load/turns.ts";
@@ -31,7 +34,7 @@ const BALANCES = {
   history: "delta",
 };
 
-const { BENCH_SCALE = 10, BENCH_SECONDS = 3, BENCH_SIDES } = process.env;
+const { BENCH_SCALE = 5, BENCH_SECONDS = 2, BENCH_SIDES } = process.env;
 const SIZES = {
   full: {
     scale: Number(BENCH_SCALE),
@@ -72,7 +75,7 @@ export const pgbenchBench: Bench = {
         progress(`round ${round} of ${sizes.snapshots}`);
         const takeSnapshot = async () => {
           committed[round] = await subject.server.queryNumber(COUNT_TRANSACTIONS);
-          await perform(subject.flags, createSnapshot, { volume: "database", name: `${round}` });
+          await takeNamedSnapshot(subject, "volume", "database", `${round}`);
         };
         for (const side of orderTurns(sides, round))
           side.rates.push(await runTurn(side, sizes, side === subject ? takeSnapshot : undefined));

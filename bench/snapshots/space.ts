@@ -23,7 +23,6 @@ const MAX_WAIT_MS = 60_000;
 type DiskMeter = () => Promise<number>;
 
 export interface MeteredCluster extends ImageCluster {
-  readonly flags: { readonly dir: string };
   readonly pids: readonly number[];
   readonly measureDisk: DiskMeter;
 }
@@ -34,7 +33,7 @@ export async function meterCluster(
 ): Promise<MeteredCluster> {
   const cluster = {
     info,
-    flags: { dir: local.directory },
+    directory: local.directory,
     kelp: (...args: string[]) => local.run(...args),
   };
   const pids = processesWith(local.directory);

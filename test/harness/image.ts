@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { createCipheriv } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
+import { runOperation } from "../../admin/core/operation.ts";
 import { createFsSnapshot } from "../../admin/files/fs-snapshots.ts";
 import { createSnapshot } from "../../admin/volumes/volumes.ts";
+import { withLocalContext } from "../../bench/load/local-context.ts";
 import { COMMAND } from "../../block/nbd/protocol.ts";
-import { type ControllerFlags, perform } from "../../cli/connect/controller.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import {
@@ -33,8 +34,8 @@ export const IMAGE_FILE = "image";
 export interface ImageCluster {
   kelp(...args: string[]): string | Promise<string>;
   readonly info: { readonly nbd?: string | undefined; readonly nfs?: string | undefined };
-  /** If given, snapshots are taken in this process, which saves a second each. */
-  readonly flags?: ControllerFlags;
+  /** The directory of a local cluster. With it, a snapshot does not have to start the CLI. */
+  readonly directory?: string;
   /** The NBD client's credential, if the server requires one. */
   readonly credential?: { readonly name: string; readonly tls: ConnectionOptions };
 }
@@ -131,9 +132,7 @@ export class Image {
     const { cluster, kind, name } = this;
     // A block server would take up to two seconds to notice the request for its lock.
     if (kind === "volume") await this.disconnect();
-    if (cluster.flags === undefined) await cluster.kelp(kind, "snapshot", `${name}@${snapshot}`);
-    else if (kind === "fs") await perform(cluster.flags, createFsSnapshot, { name, snapshot });
-    else await perform(cluster.flags, createSnapshot, { volume: name, name: snapshot });
+    await takeNamedSnapshot(cluster, kind, name, snapshot);
     this.#snapshots.set(snapshot, this.#writes.length);
   }
 
@@ -189,19 +188,29 @@ export class Image {
   }
 }
 
+export async function takeNamedSnapshot(
+  cluster: ImageCluster,
+  kind: ImageKind,
+  name: string,
+  snapshot: string,
+): Promise<void> {
+  if (cluster.directory === undefined) await cluster.kelp(kind, "snapshot", `${name}@${snapshot}`);
+  else
+    await withLocalContext(cluster.directory, async (context) => {
+      if (kind === "fs") await runOperation(context, createFsSnapshot, { name, snapshot });
+      else await runOperation(context, createSnapshot, { volume: name, name: snapshot });
+    });
+}
+
 export function mountImage({ cluster, name }: Image): Promise<NfsClient> {
   const tryMount = () => NfsClient.mount(cluster.info.nfs ?? "", `/${name}`).catch(() => undefined);
   return waitFor(`file system ${name} is served`, tryMount);
 }
 
-/** Lists the stored data objects of all volumes, or of all file systems, in a pool. */
-export async function listDataObjects(
-  cluster: ImageCluster,
-  kind: ImageKind,
-  pool = IMAGE_POOLS[kind],
-) {
+/** Lists the stored data objects of all volumes, or of all file systems. */
+export async function listDataObjects(cluster: ImageCluster, kind: ImageKind) {
   const objects: { name: string; size: number }[] = JSON.parse(
-    await cluster.kelp("object", "ls", pool, "--json"),
+    await cluster.kelp("object", "ls", IMAGE_POOLS[kind], "--json"),
   );
   return objects.filter(({ name }) => (kind === "fs" ? /\.data\./ : /^data\./).test(name));
 }
