@@ -98,6 +98,7 @@ const OTHER_ENTRY_POINTS = [
   "test/ci/main.ts",
   "test/cluster/kv/crash-writer.ts",
   "test/cluster/runtime/shutdown-process.ts",
+  "test/bench/snapshots/reclaim-preload.ts",
   "test/campaigns/damage/main.ts",
   "test/campaigns/damage/preload.ts",
   "test/campaigns/fuzz/client-record.ts",

@@ -85,7 +85,7 @@ import { controllerConfig } from "../../../controller/daemon/controller-config.t
 import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
-import { monitorLayout } from "../free-ports.ts";
+import { freePorts, monitorLayout } from "../free-ports.ts";
 import { compiledPath, KELP_SCRIPT } from "../kelp-script.ts";
 import { Daemon, spawnKelp } from "./daemon.ts";
 import { createZooKeeperClient } from "./ensemble.ts";
@@ -298,6 +298,16 @@ export class TestCluster {
     const line = await daemon.waitForLine(/listening on/);
     const url = assertDefined(/https?:[^\s,]+/.exec(line)?.[0], "the gateway's URL");
     return { daemon, url, port: Number(new URL(url).port) };
+  }
+
+  /** Starts a block server and an NFS server. Returns their addresses in the format of `kelp up`. */
+  async addNbdAndNfs(): Promise<{ nbd: string; nfs: string }> {
+    const start = async (kind: string) => {
+      const address = `127.0.0.1:${(await freePorts(1))[0]}`;
+      await this.spawn([kind, "run", "--listen", address]).waitForLine(/listening on/);
+      return address;
+    };
+    return { nbd: `nbd://${await start("nbd")}`, nfs: await start("nfs") };
   }
 
   /** Creates the gateway's pools. A gateway would create them itself, but as automatic pools. */
