@@ -4,10 +4,12 @@ import { hash } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { osdDirectory } from "../../../agent/layout/layout.ts";
+import type { VersionReport } from "../../../cli/commands/cluster/versions.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 import { runKelp } from "../../harness/run-kelp.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
-import { verifyHistoryData } from "./history-data.ts";
+import { forkHistoryData, verifyHistoryData } from "./history-data.ts";
 import { verifyLaterData } from "./later-data.ts";
 import { startCluster, verifySampleData } from "./sample-data.ts";
 import { changeServiceData, verifyServiceData } from "./service-data.ts";
@@ -39,7 +41,14 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
       await verifyLaterData(upgraded);
       upgraded.kelp("osd", "primary-affinity", "2", "0");
     }
-    if (!archive.startsWith("0.1.0")) await verifyHistoryData(upgraded);
+    if (!archive.startsWith("0.1.0")) {
+      await waitFor("all features are enabled", () => {
+        const { features }: VersionReport = JSON.parse(upgraded.kelp("versions", "--json"));
+        return features.every(({ isEnabled }) => isEnabled);
+      });
+      await forkHistoryData(upgraded, "upgraded");
+      await verifyHistoryData(upgraded);
+    }
     for (const osd of [0, 1]) {
       upgraded.kelp("osd", "primary-affinity", `${osd}`, "1");
       upgraded.kelp("osd", "primary-affinity", `${1 - osd}`, "0");

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { Nfs4Client, op } from "../../fs/nfs4/nfs4-client.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
+import { BLOCK_SIZE, IMAGE_KINDS, listDataObjects } from "../../harness/image.ts";
 import type { SampleCluster } from "./sample-data.ts";
 import { assertContent, blockOf, mount, openVolume, writeVolume } from "./service-data.ts";
 
@@ -42,6 +43,26 @@ export async function createHistoryData(cluster: SampleCluster): Promise<void> {
   await s3.putObject({ ...TIME, Body: new Date().toISOString() });
   await write(SEEDS.current);
   nfs.close();
+  await forkHistoryData(cluster, "recorded");
+}
+
+/** Rewrites a block of the volume and the file after a snapshot, which must fork their objects. */
+export async function forkHistoryData(cluster: SampleCluster, snapshot: string): Promise<void> {
+  const block = blockOf(SEEDS.current).subarray(0, BLOCK_SIZE);
+  const listAll = async () =>
+    (await Promise.all(IMAGE_KINDS.map((kind) => listDataObjects(cluster, kind)))).flat();
+  const sizes = new Map((await listAll()).map(({ name, size }) => [name, size]));
+  for (const kind of IMAGE_KINDS) cluster.kelp(kind, "snapshot", `${NAME}@${snapshot}`);
+  const [nbd, nfs] = [await openVolume(cluster, NAME), await mount(cluster, NAME)];
+  assert.equal((await nbd.write(0, block)).error, 0);
+  await nfs.write(await nfs.lookup(nfs.root, Key), 0, block);
+  nbd.close();
+  nfs.close();
+  const growth = (await listAll()).map(({ name, size }) => size - (sizes.get(name) ?? 0));
+  assert.deepEqual(
+    growth.filter((bytes) => bytes > 0),
+    [BLOCK_SIZE, BLOCK_SIZE],
+  );
 }
 
 /** Needs the remote that `verifyLaterData` has updated. */

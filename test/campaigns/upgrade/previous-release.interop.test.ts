@@ -45,7 +45,8 @@ test("a cluster of the previous release upgrades, rolls back and upgrades again"
   const [old, next] = [buildPreviousRelease(), await copyBuild(root)];
   patchRelease(root, NEXT_RELEASE, [FEATURE_PATCH]);
   const cluster = await MixedCluster.create();
-  const services = await startServices(cluster, old);
+  let cli = old;
+  const services = await startServices(cluster, old, (...args) => cluster.run(cli, args.join(" ")));
   await writeSampleData(services.s3);
   await createServiceData(services);
   const stages = new StageData(services);
@@ -98,9 +99,13 @@ test("a cluster of the previous release upgrades, rolls back and upgrades again"
   for (const feature of newFeatures)
     expect(cluster.tryRun(next, `versions enable ${feature} --yes`).err).toContain("nfs.");
   expect(listPendingFeatures()).toEqual(newFeatures);
+  expect(await stages.hasForks()).toBe(false);
+  cli = next;
   await replace(next, DAEMONS.slice(-1));
   await waitFor("all features are enabled", () => listPendingFeatures().length === 0, POLL);
   await stages.advance();
+  await stages.verifySnapshotCost();
+  expect(await stages.hasForks()).toBe(true);
 
   const isConverted = (osd: string) =>
     !existsSync(join(cluster.directoryOf(osd), "store/segments"));
@@ -139,8 +144,11 @@ async function expectRefusal(cluster: MixedCluster, build: string, name: string,
   expect(stderr).toMatch(reason);
 }
 
-async function startServices(cluster: MixedCluster, build: string): Promise<Services> {
-  const kelp = (...args: string[]) => cluster.run(build, args.join(" "));
+async function startServices(
+  cluster: MixedCluster,
+  build: string,
+  kelp: Services["kelp"],
+): Promise<Services> {
   await cluster.start(build, ...MONITORS);
   kelp("cluster init");
   await cluster.start(build, ...OSDS);

@@ -1,6 +1,7 @@
 /** The objects, volume blocks and files that an upgrade test adds after each restart. */
 import assert from "node:assert/strict";
 import type { StorageClass } from "@aws-sdk/client-s3";
+import { BLOCK_SIZE, Image, listDataObjects, MIB } from "../../harness/image.ts";
 import { createContent } from "./sample-data.ts";
 import { assertContent, blockOf, mount, openVolume, type Services } from "./service-data.ts";
 
@@ -18,10 +19,16 @@ const OBJECTS = [
 
 export class StageData {
   readonly #services: Services;
+  /** Each stage writes to it after a snapshot, which must not create a fork before the feature. */
+  readonly #volume: Image;
+  /** The previous release has no snapshots of file systems. */
+  readonly #file: Image;
   #stage = 0;
 
   constructor(services: Services) {
     this.#services = services;
+    this.#volume = new Image(services, "volume", "snapshots", 1);
+    this.#file = new Image(services, "fs", "snapshots", 1);
   }
 
   /** Needs the file system of `createServiceData`. */
@@ -30,6 +37,7 @@ export class StageData {
     await s3.createBucket({ Bucket });
     await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: "Enabled" } });
     kelp("volume", "create", VOLUME, "--size", "1GiB");
+    for (const image of [this.#volume, this.#file]) await (await image.create()).disconnect();
     await this.#write(++this.#stage);
   }
 
@@ -58,6 +66,27 @@ export class StageData {
     }
     nbd.close();
     nfs.close();
+    await this.#volume.verify(this.#volume.snapshots.slice(firstStage - 1));
+    await this.#file.verify();
+  }
+
+  /** Only an object with several forks can exceed the object size. */
+  async hasForks(): Promise<boolean> {
+    return (await listDataObjects(this.#services, "volume")).some(({ size }) => size > MIB);
+  }
+
+  /** Checks that a snapshot of data from before the feature "object-forks" keeps single blocks. */
+  async verifySnapshotCost(): Promise<void> {
+    for (const image of [this.#volume, this.#file]) {
+      const measure = async () =>
+        (await listDataObjects(this.#services, image.kind)).reduce(
+          (sum, { size }) => sum + size,
+          0,
+        );
+      const before = await measure();
+      await writeAfterSnapshot(image);
+      assert.equal((await measure()) - before, BLOCK_SIZE);
+    }
   }
 
   async #write(stage: number): Promise<void> {
@@ -74,5 +103,12 @@ export class StageData {
     await nfs.write(await nfs.create(nfs.root, `${stage}`), 0, blockOf(stage));
     nbd.close();
     nfs.close();
+    await writeAfterSnapshot(this.#volume);
   }
+}
+
+async function writeAfterSnapshot(image: Image): Promise<void> {
+  await image.takeSnapshot();
+  await image.write(image.scatter());
+  await image.disconnect();
 }
