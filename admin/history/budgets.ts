@@ -94,6 +94,8 @@ export class HistoryBudgets {
     const repeatMs = Math.min(Math.max(MINUTE_MS, REPEAT_FACTOR * durationMs), intervalMs);
     entry.dueMs = clock.nowMs() + (sizes && subject.isIdle ? IDLE_REPEAT_MS : repeatMs);
     entry.fingerprint = subject.fingerprint;
+    // Saving even an unchanged total replaces a damaged record.
+    this.#total = undefined;
     this.pauseMs = Math.min(PAUSE_FACTOR * durationMs, HOUR_MS);
   }
 

@@ -17,7 +17,7 @@ import { contains } from "../store/versions.ts";
 import { type SnapshotSource, scanTable } from "./snapshot-source.ts";
 import type { SnapshotView } from "./snapshot-view.ts";
 
-/** Measuring an extent takes two reads, so further extents count as the mean of these. */
+/** Measuring an extent takes two reads, so beyond this number, a sample stands for all. */
 const MAX_MEASURED_EXTENTS = 1_000;
 
 /** An inode, directory entry, extent or extended attribute. */
@@ -40,18 +40,23 @@ export async function measureReleased(
   retainedBytes: number,
 ) {
   if (kept.length === 0) return retainedBytes;
-  let [bytes, count] = [0, 0];
+  let sample: { ino: number; key: number; end: number }[] = [];
+  let [count, stride] = [0, 1];
   for await (const [shard] of scanTable(source, CHANGED_SHARD_TABLE))
     for await (const [end, { table, key, endedStamp }] of scanTable(source, changeTable(shard))) {
       if (endedStamp === undefined || kindOf(table) !== "extents") continue;
       const ino = inoOf(table, key);
       if (kept.some((each) => contains(each, ino, { stamp: endedStamp }, end))) continue;
-      bytes +=
-        count < MAX_MEASURED_EXTENTS ? await measureVersion(source, ino, key, end) : bytes / count;
-      count += 1;
-      if (bytes >= retainedBytes) return retainedBytes;
+      if (count++ % stride === 0) sample.push({ ino, key, end });
+      if (sample.length <= MAX_MEASURED_EXTENTS) continue;
+      // An odd stride does not follow patterns at powers of two.
+      sample = sample.filter((_, position) => position % 3 === 0);
+      stride *= 3;
     }
-  return Math.round(bytes);
+  let bytes = 0;
+  for (const { ino, key, end } of sample)
+    bytes += ((await measureVersion(source, ino, key, end)) * count) / sample.length;
+  return Math.min(Math.round(bytes), retainedBytes);
 }
 
 async function measureVersion(source: SnapshotSource, ino: number, index: number, end: number) {

@@ -164,13 +164,15 @@ test("a pool of unknown size slows nothing", async () => {
   expect(await controller.measure(2_000, 1)).toMatchObject({ doublings: 0 });
 });
 
-test("damaged records are unknown", async () => {
+test("damaged records are unknown until the next measurement", async () => {
   const controller = new Controller();
   await controller.measure(2_000);
   const { nodes } = controller.coordinator;
   for (const path of nodes.keys()) nodes.set(path, Uint8Array.of(99));
   expect(await controller.read()).toBeUndefined();
   expect(await controller.readTotal()).toMatchObject({ isComplete: false });
+  expect(await controller.measure(2_000)).toMatchObject({ doublings: 7 });
+  expect(await controller.readTotal()).toEqual({ bytes: 2_000, isComplete: true });
 });
 
 test("a failed measurement leaves the total incomplete, and blocks no other", async () => {
