@@ -12,7 +12,14 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { HistoryKind } from "../view/history.ts";
 import type { HistoryAdapter, ScheduledKind, ScheduledSubject } from "./scheduler.ts";
 import { computeCurrentInterval, computeInterval } from "./timeline.ts";
-import { isFresh, readSavedUsage, type SavedUsage, saveTotal, saveUsage } from "./usage.ts";
+import {
+  isFresh,
+  readSavedUsage,
+  type SavedUsage,
+  saveTotal,
+  saveUsage,
+  type TotalUsage,
+} from "./usage.ts";
 
 const POOL_SHARE = 0.1;
 /** Each excess of this share of the budget doubles the interval. It is also the hysteresis. */
@@ -42,7 +49,7 @@ export class HistoryBudgets {
   readonly #client: ZooKeeperClient;
   readonly #log: Log;
   readonly #entries = new Map<string, Entry>();
-  #total: { bytes: number; isComplete: boolean } | undefined;
+  #total: TotalUsage | undefined;
 
   constructor(kind: HistoryKind, client: ZooKeeperClient, log: Log) {
     this.#kind = kind;
@@ -57,13 +64,14 @@ export class HistoryBudgets {
     for (const id of this.#entries.keys()) if (!ids.has(id)) this.#entries.delete(id);
     const poolIds = new Set(subjects.flatMap(({ pools }) => pools));
     const pools = new Map([...poolIds].map((id) => [id, readPool(id)]));
-    const total = { bytes: 0, isComplete: true };
+    const total = { bytes: 0, liveBytes: 0, isComplete: true };
     for (const subject of subjects) {
       const entry = this.#entries.get(subject.id) ?? (await this.#load(subject));
       entry.subject = subject;
       const usage = applyBudget(entry, pools, Math.round(client.clock.wallMs()));
       if (!isDeepStrictEqual(usage, entry.saved)) await saveUsage(client, kind, subject.id, usage);
       entry.saved = usage;
+      total.liveBytes += usage.measured?.liveBytes ?? 0;
       if (usage.measured) total.bytes += usage.measured.bytes;
       else total.isComplete = false;
       if (usage.doublings)

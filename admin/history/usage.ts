@@ -23,8 +23,8 @@ const usageFields = record({
   isNearlyFull: bool,
 });
 const savedHistoryUsage = versioned(1, usageFields);
-const savedHistoryTotal = versioned(1, record({ bytes: u53, isComplete: bool }));
-type TotalUsage = Readonly<{ bytes: number; isComplete: boolean }>;
+const savedHistoryTotal = versioned(1, record({ bytes: u53, liveBytes: u53, isComplete: bool }));
+export type TotalUsage = Readonly<{ bytes: number; liveBytes: number; isComplete: boolean }>;
 export type SavedUsage = NonNullable<Awaited<ReturnType<typeof readSavedUsage>>>;
 
 export const saveUsage = (client: ZooKeeperClient, kind: string, id: string, usage: SavedUsage) =>
@@ -60,8 +60,10 @@ export async function readTotalUsage(context: OperationContext) {
     const storedBytes = pools.reduce((sum, row) => sum + row.storedBytes, 0);
     const node = await ignoreError("NOAUTH", readNode(client, historySizePath(kind)));
     const saved = node && tryDecode(savedHistoryTotal, node.data);
-    // A measurement is an estimate, and can predate a purge.
-    if (saved) total.bytes += Math.min(saved.bytes, storedBytes);
+    // The live data of volumes counts whole objects, so it is no lower bound.
+    const liveBytes = saved && kind === "fs" ? saved.liveBytes : 0;
+    // A measurement can predate a purge, or include blocks that live files share (invariant F24).
+    if (saved) total.bytes += Math.min(saved.bytes, Math.max(0, storedBytes - liveBytes));
     if (storedBytes > 0 && !saved?.isComplete) total.isComplete = false;
   }
   return total;

@@ -184,6 +184,13 @@ test("a failed measurement leaves the total incomplete, and blocks no other", as
   expect(await controller.readTotal(60)).toMatchObject({ bytes: 60 });
 });
 
+test("an estimate that is too high does not turn live files into history", async () => {
+  const controller = new Controller();
+  await controller.measure(1_030, 1_000);
+  expect(await controller.readTotal(1_030)).toMatchObject({ bytes: 30 });
+  expect(await controller.readTotal(500)).toMatchObject({ bytes: 0 });
+});
+
 test("measurements are paced by their cost, and skip idle subjects", async () => {
   const controller = new Controller();
   const idle = { ...SUBJECT, id: "idle", name: "idle", isIdle: true };

@@ -192,6 +192,14 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/fs/core/measure-released.slow.test.ts", title: "many small changes" },
   },
   {
+    name: "history-volume/live-files-as-history",
+    invariant: "H19: The total excludes live files.",
+    file: "admin/history/usage.ts",
+    find: "storedBytes - liveBytes",
+    replace: "storedBytes + liveBytes",
+    killedBy: { test: "test/admin/history/budgets.test.ts", title: "that is too high" },
+  },
+  {
     name: "history-volume/api-lowers-budget",
     invariant: "H20: The admin API can only raise a budget.",
     file: "admin/restore/operations.ts",
