@@ -46,6 +46,7 @@ export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "test/campaigns/damage/": ["damage"],
   "test/campaigns/fuzz/": ["fuzz"],
   "test/campaigns/power/": ["power"],
+  "test/harness/snapshot-workload.ts": ["damage", "power"],
 };
 
 /** Returns the suites of one path, in groups of equal importance. */

@@ -16,6 +16,7 @@ import { createBody } from "./object-body.ts";
 import { type RegisterClient, WrongResponseError } from "./register-worker.ts";
 
 const FILE_SYSTEM = "chaos";
+export const ACCESS_FLAGS = ["--clients=127.0.0.1,198.18.0.0/15", "--no-privileged-port"];
 const SIZES = [300, 300, 3_000, 20_000, 100_000];
 /** A file of this size has two data objects. */
 const LARGE_SIZE = 1_200_000;
@@ -39,8 +40,7 @@ export async function createFileSystem(
   cluster: Pick<ChaosCluster, "kelp" | "addressesOf">,
   name = FILE_SYSTEM,
 ): Promise<Mount> {
-  const access = ["--clients=127.0.0.1,198.18.0.0/15", "--no-privileged-port"];
-  await cluster.kelp("fs", "create", name, ...access);
+  await cluster.kelp("fs", "create", name, ...ACCESS_FLAGS);
   const addresses = cluster.addressesOf("nfs");
   const tryMount = () =>
     Promise.any(addresses.map((each) => NfsClient.mount(each, `/${name}`))).catch(() => undefined);

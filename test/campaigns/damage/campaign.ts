@@ -2,18 +2,29 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import { forkPrng, type Prng, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
+import {
+  forkPrng,
+  type Prng,
+  randomPick,
+  randomShuffle,
+  randomU32,
+} from "../../../cluster/base/prng.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import type { Daemon } from "../../harness/cluster/daemon.ts";
 import { deepScrub } from "../../harness/cluster/scrub.ts";
 import { type OsdProcess, TestCluster } from "../../harness/cluster/test-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
+import { IMAGE_POOLS } from "../../harness/image.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
+import { SnapshotWorkload } from "../../harness/snapshot-workload.ts";
 import { type FaultName, injectFault } from "./faults.ts";
 import { PG_COUNT, Workload } from "./workload.ts";
 
 /** More exits than this after one fault are a crash loop. */
 const MAX_EXITS = 3;
+const IMAGE_MIB = 2;
+/** Replacing the snapshots is too slow for every fault. */
+const FAULTS_PER_SNAPSHOT = 4;
 const REPLACEMENT_ADVICE = /kelp\s+disk\s+replace/;
 
 export interface Outcome {
@@ -27,17 +38,18 @@ export class Campaign {
   readonly workload: Workload;
   readonly #cluster: TestCluster;
   readonly #client: ClusterClient;
-  readonly #pool: PoolId;
   readonly #victim: OsdProcess;
   readonly #prng: Prng;
   /** The damaged OSD's processes that have exited during the current round. */
   #exited: Daemon[] = [];
+  /** Undefined with erasure coding, which volumes and files do not use. */
+  #snapshots: SnapshotWorkload | undefined;
+  #faultCount = 0;
 
   private constructor(cluster: TestCluster, client: ClusterClient, pool: PoolId, prng: Prng) {
     this.workload = new Workload(client, pool, forkPrng(prng));
     this.#cluster = cluster;
     this.#client = client;
-    this.#pool = pool;
     this.#victim = cluster.osd(cluster.osds.size - 1);
     this.#prng = prng;
   }
@@ -61,11 +73,13 @@ export class Campaign {
       const redundancy = isErasureCoded ? { erasure: { k: 2, m: 2 } } : { size: 3, minSize: 2 };
       const pool = await cluster.createPool({ name: "data", pgNum: PG_COUNT, ...redundancy });
       const campaign = new Campaign(cluster, await cluster.client(), pool, prng);
+      if (!isErasureCoded) await campaign.#addSnapshots();
       for (let pass = 0; pass < 4; pass++) await campaign.workload.write(1);
       await campaign.#addTablesAndLogs();
       await body(campaign);
       await victim.kill("SIGTERM");
-      await campaign.workload.verify();
+      await campaign.#verify();
+      await campaign.#snapshots?.assertForked();
     } finally {
       await cluster.close();
     }
@@ -92,15 +106,16 @@ export class Campaign {
         process.kill(victim.pid, "SIGCONT");
       }
       const steps = [
-        () => workload.verify(),
-        () => workload.write(0.5),
+        () => this.#verify(),
+        () => Promise.all([workload.write(0.5), this.#changeForks()]),
         () => this.#maintain("SIGUSR2"),
       ];
       for (const step of randomShuffle(prng, steps)) await step();
       await this.#untilClean();
-      await deepScrub(this.#client, this.#pool);
-      await deepScrub(this.#client, this.#pool, "deep-scrub-no-repair");
-      await workload.verify();
+      const pools = [...this.#cluster.map.pools.keys()];
+      for (const command of ["deep-scrub", "deep-scrub-no-repair"] as const)
+        await Promise.all(pools.map((pool) => deepScrub(this.#client, pool, command)));
+      await this.#verify();
       await this.#addTablesAndLogs();
     }).catch((cause: unknown) => {
       const others = [...this.#cluster.osds.values()].filter((osd) => osd !== victim);
@@ -110,6 +125,23 @@ export class Campaign {
       throw new Error(`${name} in ${outcome.detail}\n${logs.join("\n")}`, { cause });
     });
     return outcome;
+  }
+
+  async #addSnapshots(): Promise<void> {
+    const cluster = this.#cluster;
+    for (const name of Object.values(IMAGE_POOLS))
+      await cluster.createPool({ name, pgNum: PG_COUNT, size: 3, minSize: 2 });
+    const site = { kelp: cluster.kelp.bind(cluster), info: await cluster.addNbdAndNfs() };
+    this.#snapshots = await SnapshotWorkload.create(site, IMAGE_MIB, randomU32(this.#prng));
+  }
+
+  async #changeForks(): Promise<void> {
+    if (this.#faultCount++ % FAULTS_PER_SNAPSHOT === 0) await this.#snapshots?.replaceSnapshot();
+    await this.#snapshots?.write();
+  }
+
+  #verify(): Promise<unknown> {
+    return Promise.all([this.workload.verify(), this.#snapshots?.verify()]);
   }
 
   /** Leaves overwritten and deleted records in a newer table, and more of them in the logs. */

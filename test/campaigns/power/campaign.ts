@@ -9,7 +9,6 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { createPrng, randomPick } from "../../../cluster/base/prng.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
 import { ChaosCluster, HOSTS } from "../chaos/cluster.ts";
-import { prepareStorage } from "../chaos/workload.ts";
 import { ClusterTarget } from "./cluster-target.ts";
 import { CONTROLS, type Control, selectControl } from "./controls.ts";
 import { type Phase, StoreTarget } from "./store-target.ts";
@@ -81,7 +80,7 @@ async function cutCluster(disks: VolatileDisks, kind: string, count: number): Pr
     diskOf: (host) => disks.mountPointOf(host),
     print: (text) => void (disks.isCut || print(text)),
   });
-  const target = new ClusterTarget(cluster, await prepareStorage(cluster), disks, prng);
+  const target = await ClusterTarget.create(cluster, disks, prng);
   print(`${kind} cluster started`);
   for (let cut = 1; cut <= count; cut++) print(`${kind} cluster cut ${cut} ${await target.cut()}`);
   await target.finish();

@@ -1,16 +1,18 @@
-/** Power cuts of all hosts of the chaos cluster at once, under its workload and further uploads. */
+/** Power cuts of all hosts of the chaos cluster at once, under its workload, uploads and snapshots. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type Prng, randomBetween, randomU32 } from "../../../cluster/base/prng.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
+import { FORKED, SnapshotWorkload } from "../../harness/snapshot-workload.ts";
 import { findAnomalies } from "../chaos/checker.ts";
 import type { ChaosCluster } from "../chaos/cluster.ts";
-import { checkFileSystem } from "../chaos/file-clients.ts";
+import { ACCESS_FLAGS, checkFileSystem } from "../chaos/file-clients.ts";
 import { hasWritten, OperationLog, PROTOCOLS } from "../chaos/history.ts";
 import { GENERATION_MS } from "../chaos/key-names.ts";
-import { type Storage, Workload } from "../chaos/workload.ts";
+import { CLIENT_NAME } from "../chaos/volume-client.ts";
+import { prepareStorage, type Storage, Workload } from "../chaos/workload.ts";
 import { verifyStoreFiles } from "./store-files.ts";
 import { Uploader } from "./uploads.ts";
 import type { VolatileDisks } from "./volatile-disks.ts";
@@ -18,6 +20,7 @@ import type { VolatileDisks } from "./volatile-disks.ts";
 /** Every key is read after every cut, so the workload moves to new keys only rarely. */
 const CUTS_PER_GENERATION = 5;
 const MAX_FLUSHES = 200;
+const IMAGE_MIB = 4;
 const PATIENT = { timeoutMs: 240_000, intervalMs: 100 };
 
 export class ClusterTarget {
@@ -27,9 +30,30 @@ export class ClusterTarget {
   readonly #log = new OperationLog(() => performance.now());
   readonly #workload: Workload;
   readonly #uploaders: readonly Uploader[];
+  readonly #snapshots: SnapshotWorkload;
   #cutCount = 0;
 
-  constructor(cluster: ChaosCluster, storage: Storage, disks: VolatileDisks, prng: Prng) {
+  static async create(cluster: ChaosCluster, disks: VolatileDisks, prng: Prng) {
+    const storage = await prepareStorage(cluster);
+    const { addresses, tls } = assertDefined(storage.volumes[0], "a volume");
+    const site = {
+      kelp: (...args: string[]) => cluster.kelp(...args),
+      info: { nbd: `nbds://${addresses[0]}`, nfs: storage.mount.addresses[0] },
+      directory: cluster.directory,
+      credential: { name: CLIENT_NAME, tls },
+    };
+    const snapshots = await SnapshotWorkload.create(site, IMAGE_MIB, randomU32(prng), ACCESS_FLAGS);
+    return new ClusterTarget(cluster, storage, snapshots, disks, prng);
+  }
+
+  private constructor(
+    cluster: ChaosCluster,
+    storage: Storage,
+    snapshots: SnapshotWorkload,
+    disks: VolatileDisks,
+    prng: Prng,
+  ) {
+    this.#snapshots = snapshots;
     this.#cluster = cluster;
     this.#disks = disks;
     this.#prng = prng;
@@ -49,18 +73,21 @@ export class ClusterTarget {
     const hasAllSizes = () => this.#uploaders.every((each) => each.acknowledgedCount > 0);
     this.#workload.start();
     await waitFor("every protocol has written", hasAllProtocols, PATIENT);
+    await this.#snapshots.replaceSnapshot();
     const uploaded = Promise.all(this.#uploaders.map((each) => each.run(() => disks.isCut)));
     await waitFor("every size has been uploaded", hasAllSizes, PATIENT);
     const pids = daemons.map(({ name }) => assertDefined(supervisor.pidOf(name), name));
     await disks.scheduleCut(randomBetween(this.#prng, 1, MAX_FLUSHES), pids);
+    const forked = this.#writeForksUntilCut();
     await waitFor("the power is cut", () => disks.isCut);
     // NFS and iSCSI clients repeat their last request until the servers are back.
     const ended = this.#workload.end();
-    await Promise.all([uploaded, ...daemons.map(({ name }) => supervisor.kill(name))]);
+    await Promise.all([uploaded, forked, ...daemons.map(({ name }) => supervisor.kill(name))]);
     await disks.reboot();
     await this.#restart();
     await Promise.all([
       ended.then(() => this.#audit()),
+      this.#snapshots.verify(),
       ...this.#uploaders.map((each) => each.verify("new")),
     ]);
     this.#cutCount += 1;
@@ -74,6 +101,11 @@ export class ClusterTarget {
     await Promise.all(this.#uploaders.map((each) => each.verify("all")));
     await this.#workload.close();
     assert.equal(await checkFileSystem(cluster), undefined);
+    // These writes replace any fork that the last cut has left unrecorded.
+    await this.#snapshots.write();
+    await this.#snapshots.verify();
+    await this.#snapshots.assertForked();
+    await cluster.kelp("fs", "check", FORKED);
     let problem: string | undefined;
     const isHealthy = async () => {
       problem = cluster.whyUnhealthy(await cluster.status());
@@ -83,6 +115,15 @@ export class ClusterTarget {
     await cluster.close();
     for (const id of cluster.topology.osds)
       await verifyStoreFiles(storeDirectory(join(cluster.directory, `osd.${id}`)));
+  }
+
+  async #writeForksUntilCut(): Promise<void> {
+    try {
+      while (!this.#disks.isCut) await this.#snapshots.write();
+    } catch (error) {
+      // The cut kills the daemons just before it is reported.
+      await waitFor("the power is cut", () => this.#disks.isCut, { details: () => `${error}` });
+    }
   }
 
   async #restart(): Promise<void> {
