@@ -87,6 +87,16 @@ test("a fork does not expose the truncated bytes of its source", async () => {
   await f.audit();
 });
 
+test("a truncated fork outlives the snapshot that has its full length", async () => {
+  await f.take();
+  await f.write(0);
+  const snapshot = await f.take();
+  await f.fs.setAttributes(ROOT, A, { size: BLOCK });
+  f.data = f.data.subarray(0, BLOCK);
+  await f.drop(snapshot);
+  await f.audit();
+});
+
 test("a fork does not pad a source that has lost data", async () => {
   await f.take();
   await f.client.operate(HOME, [{ type: "truncate", size: BLOCK }]);

@@ -76,7 +76,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/store/versions.ts",
     find: "!others.some(",
     replace: "!others.slice(0, 1).some(",
-    killedBy: MODEL,
+    killedBy: { test: "test/fs/core/forks.test.ts", title: "a truncated fork" },
   },
   {
     name: "fs-snapshots/leaks-changes",
