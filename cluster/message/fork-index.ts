@@ -5,6 +5,7 @@
  * each, and a fork maps its blocks to slots. Forks share the slots of their unchanged blocks.
  */
 import { bytes, decode, encode, list, record, u32, u53 } from "../wire/codec.ts";
+import { EMPTY_BYTES } from "../base/bytes.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
 
@@ -43,7 +44,7 @@ export function countBlocks(size: number): number {
 
 /** Yields the forks of a stored object, newest first. Throws CodecError if its index is invalid. */
 export function* decodeForks(index: Uint8Array | undefined, storedSize: number): Generator<Fork> {
-  const original = { id: ORIGINAL_FORK, size: storedSize, changes: new Uint8Array(0) };
+  const original = { id: ORIGINAL_FORK, size: storedSize, changes: EMPTY_BYTES };
   const slots = IDENTITY.slice();
   for (const { id, size, changes } of index ? decode(forkIndex, index).forks : [original]) {
     if (size > MAX_FORK_SIZE || changes.byteLength % CHANGE_SIZE !== 0)
@@ -58,13 +59,14 @@ export function* decodeForks(index: Uint8Array | undefined, storedSize: number):
 export function encodeForks(forks: readonly Fork[]): Uint8Array {
   const previous = IDENTITY.slice();
   const encoded = forks.map(({ id, size, slots }) => {
-    const fields: number[] = [];
+    const changes = Buffer.allocUnsafe(slots.length * CHANGE_SIZE);
+    let end = 0;
     for (let block = 0; block < slots.length; block++) {
       const slot = slots[block] as number;
-      if (slot !== previous[block]) fields.push(block >> 8, block & 0xff, slot >> 8, slot & 0xff);
+      if (slot !== previous[block]) end = changes.writeInt32BE((block << 16) | slot, end);
     }
     previous.set(slots);
-    return { id, size, changes: Buffer.from(fields) };
+    return { id, size, changes: changes.subarray(0, end) };
   });
   return encode(forkIndex, { forks: encoded });
 }

@@ -21,6 +21,7 @@ export class ForkLayout {
   readonly forks: readonly Fork[];
   /** The stored slots from this one on are discarded. */
   keptSlots: number;
+  usedSlots = 0;
   /** The number of forks that use each slot. */
   readonly #users: number[];
   /** For a slot that is newly in use, the stored slot whose data it needs, if any. */
@@ -32,10 +33,6 @@ export class ForkLayout {
     this.#users = new Array<number>(storedSlots).fill(0);
     for (const { slots } of forks)
       for (const slot of slots) if (slot !== NO_SLOT) this.#addUsers(slot, 1);
-  }
-
-  get usedSlots(): number {
-    return this.#users.reduce((count, users) => count + Number(users > 0), 0);
   }
 
   /** Whether packing would free enough slots to be worth its I/O. */
@@ -51,11 +48,15 @@ export class ForkLayout {
   }
 
   get isScattered(): boolean {
-    const chunks = new Set<number>();
-    return this.#newest.some((slot, block) => {
-      if (block % CHUNK_SLOTS === 0) chunks.clear();
-      return slot !== NO_SLOT && chunks.add(Math.floor(slot / CHUNK_SLOTS)).size > MAX_SPREAD;
-    });
+    const slots = this.#newest;
+    let chunks: number[] = [];
+    for (let block = 0; block < slots.length; block++) {
+      if (block % CHUNK_SLOTS === 0) chunks = [];
+      const chunk = Math.floor((slots[block] as number) / CHUNK_SLOTS);
+      if (slots[block] !== NO_SLOT && !chunks.includes(chunk)) chunks.push(chunk);
+      if (chunks.length > MAX_SPREAD) return true;
+    }
+    return false;
   }
 
   /** Gives a block a slot that no other fork uses (invariant O18). */
@@ -112,10 +113,12 @@ export class ForkLayout {
   }
 
   #addUsers(slot: number, count: number): void {
-    this.#users[slot] = (this.#users[slot] ?? 0) + count;
+    const before = this.#users[slot] ?? 0;
+    this.#users[slot] = before + count;
+    if (before === 0) this.usedSlots += 1;
   }
 }
 
 export function countSlots(slots: Uint16Array): number {
-  return slots.reduce((count, slot) => count + Number(slot !== NO_SLOT), 0);
+  return slots.includes(NO_SLOT) ? slots.filter((slot) => slot !== NO_SLOT).length : slots.length;
 }
