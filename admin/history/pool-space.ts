@@ -1,5 +1,6 @@
 /** What the snapshot schedule needs to know about a pool's space. */
 import type { PoolId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { usesAnyOsd } from "../../cluster/map/osd-map-placement.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
@@ -8,6 +9,12 @@ import { osdFractions, rawFactor } from "../../controller/stats/pool-df.ts";
 
 /** A rebuild can stop just above the backfillfull ratio, so that flag alone is not enough. */
 const REBUILD_MARGIN = 0.01;
+
+/** Returns the utilization of a disk above which its pools get fewer snapshots. */
+export function findSlowdownRatio({ features, ratios }: OsdMap): number {
+  if (!features.has("object-forks")) return ratios.nearfull;
+  return ratios.backfillfull * (1 + REBUILD_MARGIN);
+}
 
 /**
  * `bytes` ignores the free space, which a rebuild uses up, and is omitted until an OSD reports.
@@ -21,7 +28,7 @@ export function describePool(leader: LeaderState | undefined, pool: PoolId) {
     if (!map.features.has("object-forks")) return fullness !== "ok";
     const stat = stats.entries.get(osd)?.stat;
     if (fullness !== "backfillfull" || stat === undefined) return fullness === "full";
-    return peakUtilization(stat) > map.ratios.backfillfull * (1 + REBUILD_MARGIN);
+    return peakUtilization(stat) > findSlowdownRatio(map);
   });
   const { totalBytes } = capacityOf(groupByDisk(stats, osdFractions(map, pool).keys()));
   if (totalBytes === 0) return { isNearlyFull };

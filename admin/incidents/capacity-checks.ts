@@ -23,7 +23,7 @@ import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { summarizePgs } from "../../controller/stats/pg-stats.ts";
 import { computeRebuildLimit } from "../../controller/stats/rebuild-limit.ts";
 import type { OperationContext } from "../core/context.ts";
-import { describePool } from "../history/pool-space.ts";
+import { findSlowdownRatio } from "../history/pool-space.ts";
 import { listUnfinishedRestores, MAX_UNFINISHED_RESTORES } from "../history/unfinished-restores.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
@@ -132,14 +132,11 @@ export async function describeUsage(context: OperationContext, leader: LeaderSta
   if (sizes.get("buckets"))
     lines.push(await describeBuckets(context).catch(() => "The buckets cannot be measured."));
   if (!map.features.has("history")) return lines;
-  const isNearlyFull = [...map.pools.keys()].some(
-    (pool) => describePool(leader, pool).isNearlyFull,
-  );
-  const history = describeHistory(context, isNearlyFull);
+  const history = describeHistory(context, Math.round(100 * findSlowdownRatio(map)));
   return lines.concat(await history.catch(() => "History cannot be measured; see kelp history."));
 }
 
-async function describeHistory(context: OperationContext, isNearlyFull: boolean) {
+async function describeHistory(context: OperationContext, slowdownPercent: number) {
   const subjects = await (await import("../history/providers.ts")).listAllSubjects(context);
   const sizes = new Map<string, number>();
   for (const { target, bytes } of subjects)
@@ -159,8 +156,10 @@ async function describeHistory(context: OperationContext, isNearlyFull: boolean)
     lines.push(
       `kelp history purge TARGET would free ${formatLargest(sizes)}. That permanently erases the deleted and overwritten data.`,
     );
-  if (isNearlyFull && subjects.some(({ target }) => !target.startsWith("s3:")))
-    lines.push("In nearly full pools, most snapshots are skipped. History still expires.");
+  if (subjects.some(({ target }) => !target.startsWith("s3:")))
+    lines.push(
+      `In pools with a disk over ${slowdownPercent}% full, most snapshots are skipped. History still expires.`,
+    );
   return lines;
 }
 

@@ -4,8 +4,8 @@
  * A fork is one version of an object's data. The stored data is an array of slots of one block
  * each, and a fork maps its blocks to slots. Forks share the slots of their unchanged blocks.
  */
-import { bytes, decode, encode, list, record, u32, u53 } from "../wire/codec.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { bytes, decode, encode, list, record, u32, u53 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
 
