@@ -279,6 +279,7 @@ function executeStep(step: ObjectStep, state: StepState): StepResult {
       write(data.byteLength, take(step.length));
       return DONE;
     case "remove":
+    case "removeForks":
       failUnless(state.object !== undefined, "NOT_FOUND");
       state.object = undefined;
       return DONE;
