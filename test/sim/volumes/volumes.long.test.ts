@@ -32,8 +32,8 @@ describe("volume simulations", () => {
   });
 
   test("the volume-history scenario passes its first seeds", async () => {
-    const summaries = await runSeeds(volumeHistory, seedsUpTo(8 * SCALE));
-    for (const outcome of ["rewind", "revival", "restored copy", "expiry"])
+    const summaries = await runSeeds(volumeHistory, seedsUpTo(14 * SCALE));
+    for (const outcome of ["rewind", "revival", "restored copy", "expiry", "forks"])
       expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(SCALE);
   });
 
