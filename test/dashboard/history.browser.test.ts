@@ -127,8 +127,9 @@ describeInBrowser("history", () => {
     const overview = await open("#/");
     await overview.getByText(/^Includes .* of history/).waitFor();
     await expectPresentable(overview, "history-over-budget");
-    const page = await open("#/file-systems/busy");
-    await click(page, "History");
+    const page = await open("#/file-systems");
+    // The list is sorted by name, and has a button for each file system.
+    await page.getByRole("button", { name: "History", exact: true }).first().click();
     await page.getByText(/64 KiB.*16 KiB.*8m/).waitFor();
     await expectPresentable(page, "history-budget");
   });
