@@ -30,6 +30,7 @@ export const FEATURES = [
   "full-backup",
   "safe-recovery",
   "object-forks",
+  "safe-retries",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
