@@ -1,5 +1,5 @@
 /**
- * Plans the upmaps that accompany a change of weights or of the CRUSH hierarchy.
+ * Plans the upmaps that accompany a new pool, or a change of weights or of the CRUSH hierarchy.
  *
  * straw2 moves data at every level whose weights change, and leaves the result unbalanced. A plan
  * first maps every copy back to the OSD that has it, wherever the rule still allows that. It then
@@ -8,34 +8,73 @@
  * Only the set of a PG's OSDs matters, because peering assigns the positions of fragments.
  */
 import { NONE } from "../../crush/map/types.ts";
+import { MAX_POOL_SIZE } from "../map/validate.ts";
 import { createPrng } from "../base/prng.ts";
 import type { PgId } from "../map/pg-id.ts";
 import { pgEntry } from "../map/pg-table.ts";
-import { Placement, type PlacementMap, type UpmapPair } from "../map/placement.ts";
+import { isOsd, Placement, type PlacementMap, type UpmapPair } from "../map/placement.ts";
 import type { PlacementPool } from "../map/pool.ts";
 import { allowsUpmap, type RuleConstraints } from "../map/rule-constraints.ts";
 import { ChainSearch } from "./chain-search.ts";
 import { type DistributionInput, PoolDistribution } from "./pool-distribution.ts";
 import { SlotTable } from "./slot-table.ts";
 import { balancePool, runningConstraintsOf } from "./upmap.ts";
-import { type ItemsEntry, isPinned, overrideChanges, type UpmapChanges } from "./upmap-changes.ts";
+import { cleanUpmaps, type ItemsEntry, isPinned, overrideChanges, type UpmapChanges, withReturnItems, withUpmapChanges } from "./upmap-changes.ts";
+
+const NO_CHANGES: UpmapChanges = { set: [], remove: [], removeFull: [] };
 
 /** Returns changes to the upmaps of `after`. The result is deterministic (invariant C25). */
 export function planUpmaps(before: PlacementMap, after: PlacementMap): UpmapChanges {
+  const entries: ItemsEntry[] = [];
+  for (const [pg, table] of planPools(before, after, { mayMoveHolders: true })) {
+    const items = withReturnItems(after, pg, table.itemsOf(pg.seed));
+    if (!hasSamePairs(items, pgEntry(after.pgUpmapItems, pg) ?? [])) entries.push([pg, items]);
+  }
+  return overrideChanges(NO_CHANGES, entries);
+}
+
+/**
+ * Plans the mark-out of OSDs that are down. Only their copies move. The new items redirect CRUSH's
+ * replacements and follow the old ones, so they have no effect while those OSDs are in. An OSD that
+ * returns therefore gets its PGs back without another plan (invariant C35).
+ */
+export function planRebuild(before: PlacementMap, after: PlacementMap): UpmapChanges {
+  const { pgUpmapItems } = withUpmapChanges(before, cleanUpmaps(new Placement(before)));
+  // An old item may violate the rule until a new one has redirected the replacement.
+  const unchecked = new Placement({ ...after, pgUpmapItems, checksUpmaps: false });
+  const entries: ItemsEntry[] = [];
+  for (const [pg, table] of planPools(before, after, { mayMoveHolders: false })) {
+    const [planned, mapped] = [table.osdsOf(pg.seed), unchecked.pgToUpmap(pg).osds.filter(isOsd)];
+    const targets = planned.filter((osd) => !mapped.includes(osd));
+    const added = mapped
+      .filter((osd) => !planned.includes(osd))
+      .flatMap((from) => targets.splice(0, 1).map((to) => ({ from, to })));
+    const items = [...(pgEntry(pgUpmapItems, pg) ?? []), ...added].slice(-MAX_POOL_SIZE);
+    if (!hasSamePairs(items, pgEntry(after.pgUpmapItems, pg) ?? [])) entries.push([pg, items]);
+  }
+  return overrideChanges(NO_CHANGES, entries);
+}
+
+interface PlanOptions {
+  /** Whether copies that could stay where they are may move to improve the balance. */
+  readonly mayMoveHolders: boolean;
+}
+
+/** Yields each PG whose upmap items may change, with the table that holds its planned OSDs. */
+function* planPools(before: PlacementMap, after: PlacementMap, options: PlanOptions) {
   const [origin, target] = [new Placement(before), new Placement(after)];
   const surpluses = new Float64Array(after.osds.length);
-  const entries = [...after.pools.values()]
-    .filter((pool) => pool.type === "replicated" || pool.hasStickyPositions)
-    .flatMap((pool) => [...planPool(origin, target, pool, surpluses)]);
-  return overrideChanges({ set: [], remove: [], removeFull: [] }, entries);
+  for (const pool of after.pools.values())
+    if (pool.type === "replicated" || pool.hasStickyPositions)
+      yield* planPool(origin, target, pool, { surpluses, ...options });
 }
 
 function* planPool(
   before: Placement,
   after: Placement,
   pool: PlacementPool,
-  surpluses: Float64Array,
-): Generator<ItemsEntry> {
+  { surpluses, mayMoveHolders }: PlanOptions & { readonly surpluses: Float64Array },
+): Generator<readonly [PgId, SlotTable]> {
   const { id, size, pgNum } = pool;
   const [constraints, running] = [after.constraintsOf(id), runningConstraintsOf(after, pool)];
   if (constraints === undefined || running === undefined) return;
@@ -46,7 +85,7 @@ function* planPool(
   for (let seed = 0; seed < pgNum; seed++) {
     const pg = { pool: id, seed };
     const chosen = [...raw.subarray(seed * size, (seed + 1) * size)];
-    const holders = findHolders(before, after, pg);
+    const holders = before.map.pools.has(id) ? findHolders(before, after, pg) : chosen;
     const kept = isPinned(after.map, pg)
       ? undefined
       : fillVacancies(keepHolders(holders, chosen, constraints), chosen, constraints, running);
@@ -57,15 +96,12 @@ function* planPool(
     });
   }
   const table = new SlotTable({ constraints: running, size, raw, upmapped });
+  const input = { table, surpluses, isPinned: (seed: number) => fixedSeeds.has(seed) };
   // The imbalance of a pool that the change does not affect is left to the throttled balancer.
   if (displacedSlots.size > 0 || !hasSameWeights(runningConstraintsOf(before, pool), running))
-    balance({ table, surpluses, isPinned: (seed) => fixedSeeds.has(seed) }, displacedSlots);
-  for (let seed = 0; seed < pgNum; seed++) {
-    const pg = { pool: id, seed };
-    if (fixedSeeds.has(seed)) continue;
-    const items = table.itemsOf(seed);
-    if (!hasSamePairs(items, pgEntry(after.map.pgUpmapItems, pg) ?? [])) yield [pg, items];
-  }
+    balance(input, displacedSlots, mayMoveHolders);
+  for (let seed = 0; seed < pgNum; seed++)
+    if (!fixedSeeds.has(seed)) yield [{ pool: id, seed }, table];
 }
 
 /**
@@ -130,7 +166,7 @@ function fillVacancies(
 }
 
 /** Displaced slots are balanced on their own first, since redirecting one copies no more data. */
-function balance(input: DistributionInput, displacedSlots: ReadonlySet<number>): void {
+function balance(input: DistributionInput, displacedSlots: ReadonlySet<number>, mayMoveHolders: boolean): void {
   if (displacedSlots.size > 0) {
     const displaced = new PoolDistribution({ ...input, movableSlots: displacedSlots });
     const search = new ChainSearch(displaced, 1);
@@ -138,7 +174,7 @@ function balance(input: DistributionInput, displacedSlots: ReadonlySet<number>):
       if (!displaced.applyChain(chain)) search.skip();
   }
   const distribution = new PoolDistribution(input);
-  balancePool(distribution, 1, { maxChanges: Infinity, maxMoves: Infinity }, createPrng(1));
+  if (mayMoveHolders) balancePool(distribution, 1, { maxChanges: Infinity, maxMoves: Infinity }, createPrng(1));
   distribution.addSurpluses(input.surpluses);
 }
 

@@ -7,7 +7,7 @@
  */
 import { NONE } from "../../crush/map/types.ts";
 import { assert, assertDefined } from "../base/assert.ts";
-import { osdId } from "../base/ids.ts";
+import { type OsdId, osdId } from "../base/ids.ts";
 import type { UpmapPair } from "../map/placement.ts";
 import {
   type RuleBlock,
@@ -68,6 +68,11 @@ export class SlotTable {
 
   osdAt(slot: number): number {
     return this.#current[slot] as number;
+  }
+
+  osdsOf(seed: number): OsdId[] {
+    const osds = this.#current.subarray(seed * this.size, (seed + 1) * this.size);
+    return [...osds].filter((osd) => osd !== NONE).map(osdId);
   }
 
   /** The OSD that CRUSH chose for the slot. */

@@ -1,6 +1,7 @@
 /** Changes to the upmaps of an OSD map, and cleanup of obsolete upmaps. */
 
 import type { OsdId } from "../base/ids.ts";
+import { MAX_POOL_SIZE } from "../map/validate.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { pgEntries, pgEntry, updatePgTable } from "../map/pg-table.ts";
 import type { OsdOrNone, Placement, PlacementMap, UpmapPair } from "../map/placement.ts";
@@ -60,11 +61,11 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
     const raw = placement.pgToRaw(pg).osds;
     const mapping = placement.pgToUpmap(pg).osds;
     const isIgnored = (to: OsdId) => (map.checksUpmaps ? !mapping.includes(to) : isOut(to));
-    const effectiveItems = items.filter(
-      ({ from, to }) => from !== to && raw.includes(from) && !isIgnored(to),
-    );
-    if (effectiveItems.length === 0 || !isValidMapping(pg, mapping)) remove.push(pg);
-    else if (effectiveItems.length < items.length) set.push([pg, effectiveItems]);
+    const isEffective = ({ from, to }: UpmapPair) =>
+      from !== to && raw.includes(from) && !isIgnored(to);
+    const kept = items.filter((item) => isEffective(item) || isReturnItem(map, item));
+    if (kept.length === 0 || !isValidMapping(pg, mapping)) remove.push(pg);
+    else if (kept.length < items.length) set.push([pg, kept]);
   }
   const removeFull: PgId[] = [];
   for (const [pg, osds] of pgEntries(map.pgUpmap)) {
@@ -73,6 +74,21 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
     if (isSame || osds.some(isOut) || !isValidMapping(pg, osds)) removeFull.push(pg);
   }
   return { set, remove, removeFull };
+}
+
+/** Puts the PG's return items before `items`, so that they take precedence once they apply. */
+export function withReturnItems(map: PlacementMap, pg: PgId, items: readonly UpmapPair[]) {
+  const kept = pgEntry(map.pgUpmapItems, pg)?.filter((item) => isReturnItem(map, item)) ?? [];
+  return [...kept, ...items].slice(-MAX_POOL_SIZE);
+}
+
+/**
+ * A return item names an OSD that is down and out. It has no effect now, but restores that OSD's
+ * placement if it returns (invariant C35). Keeping it is safe only if placement checks the items.
+ */
+function isReturnItem({ osds, checksUpmaps }: PlacementMap, { from, to }: UpmapPair): boolean {
+  const mayReturn = [osds[from], osds[to]].some((osd) => osd?.exists && !osd.up && osd.weight === 0);
+  return mayReturn && checksUpmaps === true;
 }
 
 /** Whether an operator has set the PG's upmap. Kelp itself writes only upmap items. */

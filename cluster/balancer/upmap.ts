@@ -24,6 +24,7 @@ import {
   isPinned,
   overrideChanges,
   type UpmapChanges,
+  withReturnItems,
   withUpmapChanges,
 } from "./upmap-changes.ts";
 
@@ -63,7 +64,8 @@ export function balanceUpmaps(map: PlacementMap, options: BalanceOptions = {}): 
     balancePool(distribution, range, { maxChanges: maxChanges - entries.length, maxMoves });
     distribution.addSurpluses(surpluses);
     for (const { seed, items } of distribution.table.changes()) {
-      entries.push([{ pool: pool.id, seed }, items]);
+      const pg = { pool: pool.id, seed };
+      entries.push([pg, withReturnItems(map, pg, items)]);
     }
     movedCount += distribution.table.movedCount;
   }

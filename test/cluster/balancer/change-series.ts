@@ -1,5 +1,5 @@
 /** Adds and removes OSDs and hosts at random, and counts the PG copies that move. */
-import { planUpmaps } from "../../../cluster/balancer/plan.ts";
+import { planRebuild, planUpmaps } from "../../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -77,6 +77,13 @@ export function markOut(map: OsdMap, osds: readonly OsdId[]): OsdMap {
   );
 }
 
+/** Marks the OSDs down and then out, with the plan that the controller computes in between. */
+export function rebuilt(map: OsdMap, osds: readonly OsdId[]): OsdMap {
+  const down = withOsds(map, osds.map((osd) => [osd, { up: false }]));
+  const out = markOut(down, osds);
+  return withUpmapChanges(out, planRebuild(placementMapOf(down), placementMapOf(out)));
+}
+
 function purge(map: OsdMap, osd: OsdId): OsdMap {
   return withoutOsd({ ...map, crush: removeItem(map.crush, `osd.${osd}`) }, osd);
 }
@@ -115,7 +122,7 @@ export class ChangeSeries {
       const after = step(this.map);
       moved += this.#publish(this.#options.isPlanned ? planned(this.map, after) : after);
     }
-    for (let count = 1; count > 0; moved += count) count = this.#publish(balanced(this.map));
+    moved += this.#balanceUntilIdle();
     const minimum = assertDefined(minimumMoves(held, placementOf(this.map), POOL), "a minimum");
     // The simple bound ignores which hosts each PG already uses, which matters in small clusters.
     if (moved <= 1.05 * minimum || this.map.osds.size > 30) return { moved, minimum };
@@ -123,16 +130,23 @@ export class ChangeSeries {
     return { moved, minimum: exactMinimum(held, block) };
   }
 
-  /** What the automatic mark-out of a random OSD would move, against what that OSD holds. */
+  /** What the failure of a random OSD would move, against what that OSD holds. */
   previewFailure(): Movement {
-    const osd = randomPick(this.#prng, [...this.map.osds.keys()]);
-    const failed = markOut(withOsds(this.map, [[osd, { up: false }]]), [osd]);
-    const moved = countMoved(
-      this.#copies,
-      copiesOf(keepUpmapTargets(this.map, failed)),
-      this.#size,
-    );
-    return { moved, minimum: this.#copies.filter((each) => each === osd).length };
+    const { map } = this;
+    const osd = randomPick(this.#prng, [...map.osds.keys()]);
+    const minimum = this.#copies.filter((each) => each === osd).length;
+    const failed = this.#options.isPlanned
+      ? rebuilt(map, [osd])
+      : keepUpmapTargets(map, markOut(withOsds(map, [[osd, { up: false }]]), [osd]));
+    const moved = this.#publish(failed) + this.#balanceUntilIdle();
+    this.#publish(map);
+    return { moved, minimum };
+  }
+
+  #balanceUntilIdle(): number {
+    let moved = 0;
+    for (let count = 1; count > 0; moved += count) count = this.#publish(balanced(this.map));
+    return moved;
   }
 
   #publish(map: OsdMap): number {
