@@ -3,10 +3,14 @@
  * listens only on loopback, and leaves no open handles after `stop()`.
  */
 
-import { configError } from "../../cluster/base/error.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
+import type { Fault, FaultOptions } from "./fault-types.ts";
+import { FaultInjector } from "./faults.ts";
 import { LocalDaemons } from "./local-daemons.ts";
+import { checkOptions, integerBetween, type OptionRules, TEXT } from "./options.ts";
 import { createMemoryStorage, openDirectoryStorage } from "./storage.ts";
+
+export type { Fault, FaultOptions };
 
 const CLEAN_TIMEOUT_MS = 30_000;
 
@@ -24,6 +28,13 @@ export interface ClusterOptions {
   readonly region?: string;
 }
 
+const RULES: OptionRules<ClusterOptions> = {
+  osds: integerBetween(1),
+  monitors: ["1 or 3", (value) => value === 1 || value === 3],
+  directory: TEXT,
+  region: TEXT,
+};
+
 export interface Cluster {
   /** S3 endpoint: `http://127.0.0.1:port`. */
   readonly endpoint: string;
@@ -34,6 +45,8 @@ export interface Cluster {
   readonly swiftAuthUrl: string;
   /** ZooKeeper connect string of the monitors. */
   readonly zookeeper: string;
+  /** Makes matching S3 requests fail. A request gets only the oldest fault that fires. */
+  injectFault(options: FaultOptions): Fault;
   /** Kills an OSD, simulating a crash. Its data is kept. */
   killOsd(osd: number): Promise<void>;
   /** Restarts a killed OSD and resolves when it is up. */
@@ -47,18 +60,21 @@ export interface Cluster {
 /** Starts a cluster and resolves when its S3 endpoint is ready. */
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
   const { directory, region = "us-east-1" } = options;
-  validateOptions(options);
+  checkOptions(options, RULES);
   const storage = await (directory === undefined
     ? createMemoryStorage(options)
     : openDirectoryStorage(directory, options));
   const daemons = new LocalDaemons(storage);
+  let faults: FaultInjector | undefined;
   let stopped: Promise<void> | undefined;
   const stop = (): Promise<void> => {
+    faults?.clear();
     stopped ??= daemons.stop().finally(storage.release);
     return stopped;
   };
   try {
-    const { address, user, zookeeper } = await daemons.start(region);
+    const { address, server, user, zookeeper } = await daemons.start(region);
+    faults = new FaultInjector(server.httpServer);
     return {
       endpoint: `http://${address}`,
       region,
@@ -66,6 +82,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
       secretKey: user.secretKey.reveal(),
       swiftAuthUrl: `http://${address}${AUTH_PATH}`,
       zookeeper,
+      injectFault: faults.inject.bind(faults),
       killOsd: (osd) => daemons.killOsd(osd),
       startOsd: (osd) => daemons.startOsd(osd),
       waitForClean: () => daemons.waitForClean(CLEAN_TIMEOUT_MS),
@@ -75,17 +92,4 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
     await stop().catch(() => {});
     throw error;
   }
-}
-
-/** Validates options at run time, for callers without type checking. */
-function validateOptions({ osds = 1, monitors = 1, directory }: ClusterOptions): void {
-  const reject = (problem: string): never => {
-    throw configError(problem);
-  };
-  if (!Number.isSafeInteger(osds) || osds < 1) {
-    reject(`osds is ${osds}, expected a positive integer`);
-  }
-  if (monitors !== 1 && monitors !== 3) reject(`monitors is ${monitors}, expected 1 or 3`);
-  if (directory === "")
-    reject("directory is empty; pass a path, or omit it to keep data in memory");
 }

@@ -126,7 +126,7 @@ export class LocalDaemons {
     await this.#waitFor(() => controller.isLeading);
     await Promise.all(osdsOf(layout).map((osd) => this.#startOsd(osd)));
     await this.#createPools(this.#zookeeper);
-    const { address } = await runGateway({
+    const { address, server } = await runGateway({
       ...this.#daemonOptions(),
       ...clientOptions,
       listen,
@@ -137,7 +137,7 @@ export class LocalDaemons {
       dayMs: DAY_MS,
       host: LOOPBACK,
     });
-    return { address, user, zookeeper: this.#coordinator };
+    return { address, server, user, zookeeper: this.#coordinator };
   }
 
   async startOsd(id: number): Promise<void> {

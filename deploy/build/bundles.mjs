@@ -69,7 +69,8 @@ async function updateBundles() {
   BUILD_INPUTS.forEach(record);
   const files = await bundle("all", ENTRY_POINTS, record);
   for (const command of Object.keys(COMMANDS)) files.push(...(await bundle(command, [], record)));
-  files.push(["dist/agent/testing/index.d.ts", await declareTypes("agent/testing/index.ts")]);
+  for (const name of ["agent/testing/index", "agent/testing/fault-types"])
+    files.push([`dist/${name}.d.ts`, await declareTypes(`${name}.ts`)]);
   files.push(["dist/cli/main.js", createLauncher(), 0o755]);
   for (const file of files) writeOutput(...file);
   for (const [path] of files) record(path);

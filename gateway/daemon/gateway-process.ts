@@ -100,6 +100,7 @@ export interface RunningGateway {
   readonly address: string;
   readonly metrics: Metrics;
   readonly httpAddress: string | undefined;
+  readonly server: S3Server;
 }
 
 /** Resolves when the gateway is accepting requests. */
@@ -179,7 +180,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const [sole, other] = listLocalAddresses().filter(({ ip }) => !ip.includes(":"));
   const direct = sole && !other && !https ? address.replace(/^0\.0\.0\.0/, sole.ip) : address;
   announceService("gateway", options, zookeeper, { name, address: direct, publicUrl, httpAddress });
-  return { name, address, metrics, httpAddress };
+  return { name, address, metrics, httpAddress, server };
 }
 
 function portCheck({ httpsPorts }: S3Server, host: string): GatewayJob {

@@ -7,7 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
-import type { IncomingMessage, ServerResponse } from "node:http";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { finished } from "node:stream/promises";
 import fastify, { type FastifyInstance } from "fastify";
@@ -172,6 +172,10 @@ export class S3Server {
     this.#app.server.on("checkExpectation", (request, response) => {
       this.#app.server.emit("request", request, response);
     });
+  }
+
+  get httpServer(): Server {
+    return this.#app.server;
   }
 
   /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */

@@ -148,7 +148,8 @@ test("rejects killing an unknown OSD and starting a running one", async () => {
 test.each([
   [{ osds: 0 }, /osds is 0/],
   [{ monitors: 2 as 3 }, /monitors is 2/],
-  [{ directory: "" }, /directory is empty/],
+  [{ directory: "" }, /directory is ''/],
+  [{ osd: 1 } as ClusterOptions, /"osd".*osds/],
 ])("rejects the options %o", async (options, why) => {
   await expect(startCluster(options)).rejects.toMatchObject({
     code: "CONFIG_INVALID",
