@@ -16,6 +16,7 @@ import type { OperationContext } from "./context.ts";
 const API_COMMANDS: { readonly [Name in CommandName]?: readonly (keyof CommandOf<Name>)[] } = {
   osdIn: ["osds"],
   osdOut: ["osds", "reduceRedundancy"],
+  osdRebuild: [],
   osdReweight: ["osd", "weight"],
   osdSafeToDestroy: ["osds"],
   osdOkToStop: ["osds"],
@@ -72,6 +73,10 @@ export function guardBackupLocks(context: OperationContext, old: Locks | undefin
 }
 
 export async function guardCommand(context: OperationContext, command: Command, force = false) {
+  if (command.type === "osdRebuild" && !(await context.map()).features.has("safe-retries")) {
+    const problem = 'finish the upgrade first, or use "kelp osd out"';
+    throw new OperationError("REJECTED", `cannot rebuild now: ${problem}`);
+  }
   if (context.caller.role !== "apiAdmin") return;
   const action = force ? "force a change" : await findRefusal(context, command);
   if (action) requireCli(context, action);

@@ -106,6 +106,10 @@ function describeMarkOuts(markOuts: readonly PendingMarkOut[]): Statement[] {
   });
 }
 
+export function hasCountdown({ markOuts }: Activity): boolean {
+  return markOuts.some(({ obstacle }) => !obstacle);
+}
+
 export function formatCountdown(durationMs: number, stepMs = 1_000): string {
   return formatDuration(Math.max(1, Math.ceil(durationMs / stepMs)) * stepMs);
 }

@@ -223,7 +223,7 @@ async function measureBalancerRound({ osdCount, pgCount }: Sizes): Promise<Measu
   try {
     loop.enable();
     const startMs = performance.now();
-    const changes = await pool.run(buildBalanceTask(map, 1));
+    const changes = await pool.run(buildBalanceTask(map));
     const durationMs = performance.now() - startMs;
     applyBalancerPlan(map, map, changes);
     // Let the delay monitor sample the current event-loop turn.

@@ -1,5 +1,5 @@
 /**
- * Compares the data that deliberate changes move with a lower bound: on modelled maps, with and
+ * Compares the data that deliberate changes and failures move with a lower bound: on modelled maps, with and
  * without plans, and by the recovery counters of a real cluster.
  */
 import { setTimeout as delay } from "node:timers/promises";
@@ -23,7 +23,7 @@ type Shape = Omit<SeriesOptions, "isPlanned">;
 
 export const movementBench: Bench = {
   name: "movement",
-  about: "data moved by adding and removing OSDs and hosts, against the minimum",
+  about: "data moved by adding, removing and losing OSDs and hosts, against the minimum",
   async run(scale, progress) {
     const count = scale === "full" ? Number(BENCH_CHANGES) : 1;
     const model =
@@ -36,8 +36,10 @@ export const movementBench: Bench = {
         { hosts: 10, osdsPerHost: 10 },
         { hosts: 10, osdsPerHost: 10, erasure: { k: 4, m: 2 } },
       ),
+      120: model({ hosts: 12, osdsPerHost: 10 }),
       1000: model({ hosts: 100, osdsPerHost: 10 }),
       cluster: () => withLocalKelp((kelp) => measureCluster(kelp, progress)),
+      failure: () => withLocalKelp((kelp) => measureFailure(kelp, progress)),
     };
     const measurements: Measurement[] = [];
     for (const measure of selectCases(cases, scale === "full" ? BENCH_PARTS : "12"))
@@ -70,21 +72,53 @@ function measureSeries(shape: Shape, count: number, progress: Progress): Measure
     { what: `${name}: worst change`, value: worst, unit: "x", atMost: TARGET },
     { what: `${name}: without plans`, value: ratioOf(...plain.changes), unit: "x" },
     { what: `${name}: PGs with upmaps at the end`, value: 100 * upmapped, unit: "%" },
-    { what: `${name}: a failure at the end`, value: ratioOf(...failures), unit: "x" },
+    {
+      what: `${name}: a failure at the end`,
+      value: ratioOf(...failures),
+      unit: "x",
+      atMost: TARGET,
+    },
     { what: `${name}: a failure without plans`, value: ratioOf(...plain.failures), unit: "x" },
   ];
 }
 
-/** Adds a seventh OSD to three hosts. It must receive a third of its host's data, and no more. */
-async function measureCluster(kelp: LocalKelp, progress: Progress): Promise<Measurement[]> {
+async function startWithData(kelp: LocalKelp, progress: Progress, layout: string[]): Promise<void> {
   progress("storing objects");
-  const endpoint = await kelp.up("--osds", "6", "--hosts", "3", "--monitors", "1");
+  const endpoint = await kelp.up(...layout, "--monitors", "1");
   await kelp.run("config", "set", "controller", "autoscaler", "off");
   await kelp.run("config", "set", "controller", "balancer-interval", "1s");
   const load = new LoadGenerator(endpoint, { objectCount: 1_024 });
   await load.createBucket();
   await load.prepare({ operation: "get", size: 128 << 10, concurrency: 8 }, 0);
   await waitUntilSettled(kelp);
+}
+
+/** Kills one of eight OSDs, and restarts it after the rebuild. */
+async function measureFailure(kelp: LocalKelp, progress: Progress): Promise<Measurement[]> {
+  await startWithData(kelp, progress, ["--osds", "8"]);
+  const before = await kelp.pgs();
+  const lost = before.filter(({ up }) => up.includes(1));
+  const lostBytes = lost.reduce((sum, { bytes }) => sum + bytes, 0);
+  const unprompted = await readCopiedBytes(kelp);
+  progress("killing an OSD");
+  await kelp.run("osd", "kill", "1");
+  await waitUntilSettled(kelp);
+  const ratio = (await readCopiedBytes(kelp)) / lostBytes;
+  await kelp.run("osd", "start", "1");
+  await waitUntilSettled(kelp);
+  const changed = (await kelp.pgs()).filter(({ up }, at) =>
+    up.some((osd) => !before[at]?.up.includes(osd)),
+  );
+  return [
+    { what: "failure: copied before it", value: unprompted, unit: "bytes", atMost: 0 },
+    { what: "failure: bytes copied, against those lost", value: ratio, unit: "x", atMost: TARGET },
+    { what: "failure: placed differently after the return", value: changed.length, unit: "PGs" },
+  ];
+}
+
+/** Adds a seventh OSD to three hosts. It must receive a third of its host's data, and no more. */
+async function measureCluster(kelp: LocalKelp, progress: Progress): Promise<Measurement[]> {
+  await startWithData(kelp, progress, ["--osds", "6", "--hosts", "3"]);
   const storedBytes = (await kelp.pgs()).reduce((sum, { bytes }) => sum + bytes, 0);
   const copiedBefore = await readCopiedBytes(kelp);
   progress("adding an OSD");

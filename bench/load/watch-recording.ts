@@ -51,6 +51,11 @@ async function record(kelp: LocalKelp, page: Page): Promise<void> {
     child.stdin.write("k1");
     await delay(READING_MS / 2);
     child.stdin.write("\r");
+    await waitForScreen(/rebuild now/);
+    await delay(READING_MS);
+    child.stdin.write("n");
+    await delay(READING_MS / 3);
+    child.stdin.write("\r");
     await waitForScreen(/ [3-9]\d%, /);
     await page.screenshot({ path: "docs/dashboard.png" });
     await waitForScreen(/All PGs are clean/);

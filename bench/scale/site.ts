@@ -122,8 +122,8 @@ export class Site {
       attach: (handler) => this.port.attach(name, handler),
       settings: this.#settings,
       // In production, `work` runs on a worker thread.
-      balance: async (map, { maxMisplacedRatio, pools, before }) => {
-        const task = structuredClone(buildBalanceTask(map, maxMisplacedRatio, pools, before));
+      balance: async (map, request) => {
+        const task = structuredClone(buildBalanceTask(map, request));
         this.meter.switchTo("balancer");
         const changes = work(task);
         this.meter.switchTo("controller");

@@ -8,18 +8,26 @@
  * Only the set of a PG's OSDs matters, because peering assigns the positions of fragments.
  */
 import { NONE } from "../../crush/map/types.ts";
-import { MAX_POOL_SIZE } from "../map/validate.ts";
 import { createPrng } from "../base/prng.ts";
 import type { PgId } from "../map/pg-id.ts";
 import { pgEntry } from "../map/pg-table.ts";
 import { isOsd, Placement, type PlacementMap, type UpmapPair } from "../map/placement.ts";
 import type { PlacementPool } from "../map/pool.ts";
 import { allowsUpmap, type RuleConstraints } from "../map/rule-constraints.ts";
+import { MAX_POOL_SIZE } from "../map/validate.ts";
 import { ChainSearch } from "./chain-search.ts";
 import { type DistributionInput, PoolDistribution } from "./pool-distribution.ts";
 import { SlotTable } from "./slot-table.ts";
 import { balancePool, runningConstraintsOf } from "./upmap.ts";
-import { cleanUpmaps, type ItemsEntry, isPinned, overrideChanges, type UpmapChanges, withReturnItems, withUpmapChanges } from "./upmap-changes.ts";
+import {
+  cleanUpmaps,
+  type ItemsEntry,
+  isPinned,
+  overrideChanges,
+  type UpmapChanges,
+  withReturnItems,
+  withUpmapChanges,
+} from "./upmap-changes.ts";
 
 const NO_CHANGES: UpmapChanges = { set: [], remove: [], removeFull: [] };
 
@@ -166,7 +174,11 @@ function fillVacancies(
 }
 
 /** Displaced slots are balanced on their own first, since redirecting one copies no more data. */
-function balance(input: DistributionInput, displacedSlots: ReadonlySet<number>, mayMoveHolders: boolean): void {
+function balance(
+  input: DistributionInput,
+  displacedSlots: ReadonlySet<number>,
+  mayMoveHolders: boolean,
+): void {
   if (displacedSlots.size > 0) {
     const displaced = new PoolDistribution({ ...input, movableSlots: displacedSlots });
     const search = new ChainSearch(displaced, 1);
@@ -174,7 +186,8 @@ function balance(input: DistributionInput, displacedSlots: ReadonlySet<number>, 
       if (!displaced.applyChain(chain)) search.skip();
   }
   const distribution = new PoolDistribution(input);
-  if (mayMoveHolders) balancePool(distribution, 1, { maxChanges: Infinity, maxMoves: Infinity }, createPrng(1));
+  if (mayMoveHolders)
+    balancePool(distribution, 1, { maxChanges: Infinity, maxMoves: Infinity }, createPrng(1));
   distribution.addSurpluses(input.surpluses);
 }
 

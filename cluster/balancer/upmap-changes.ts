@@ -1,11 +1,11 @@
 /** Changes to the upmaps of an OSD map, and cleanup of obsolete upmaps. */
 
 import type { OsdId } from "../base/ids.ts";
-import { MAX_POOL_SIZE } from "../map/validate.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { pgEntries, pgEntry, updatePgTable } from "../map/pg-table.ts";
 import type { OsdOrNone, Placement, PlacementMap, UpmapPair } from "../map/placement.ts";
 import { allowsUpmap } from "../map/rule-constraints.ts";
+import { MAX_POOL_SIZE } from "../map/validate.ts";
 
 /** A PG and its new upmap items. */
 export type ItemsEntry = readonly [PgId, readonly UpmapPair[]];
@@ -87,7 +87,9 @@ export function withReturnItems(map: PlacementMap, pg: PgId, items: readonly Upm
  * placement if it returns (invariant C35). Keeping it is safe only if placement checks the items.
  */
 function isReturnItem({ osds, checksUpmaps }: PlacementMap, { from, to }: UpmapPair): boolean {
-  const mayReturn = [osds[from], osds[to]].some((osd) => osd?.exists && !osd.up && osd.weight === 0);
+  const mayReturn = [osds[from], osds[to]].some(
+    (osd) => osd?.exists && !osd.up && osd.weight === 0,
+  );
   return mayReturn && checksUpmaps === true;
 }
 

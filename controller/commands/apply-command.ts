@@ -37,7 +37,14 @@ import { formatList } from "./format.ts";
 import { dropOversizedMappings } from "./layout-rules.ts";
 import { maintenanceEnter, maintenanceExit } from "./maintenance.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
-import { osdDown, osdIn, osdOut, osdPrimaryAffinity, osdReweight } from "./osd-marks.ts";
+import {
+  osdDown,
+  osdIn,
+  osdOut,
+  osdPrimaryAffinity,
+  osdRebuild,
+  osdReweight,
+} from "./osd-marks.ts";
 import { osdHandOver, osdReplace } from "./osd-replace.ts";
 import { osdOkToStop, osdSafeToDestroy } from "./osd-safety.ts";
 import {
@@ -65,6 +72,7 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   osdNew,
   osdIn,
   osdOut,
+  osdRebuild,
   osdDown,
   osdReweight,
   osdPrimaryAffinity,

@@ -6,6 +6,7 @@ import type { DaemonBuild } from "../../cluster/map/build.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import type { PgState } from "../../cluster/map/pg-state.ts";
 import type { UndoEntries } from "../../cluster/map/undo.ts";
+import type { PendingMarkOut } from "../../cluster/message/episode.ts";
 import type { Edit, Rejection } from "../edit/edit.ts";
 
 /** The last known status of a PG. */
@@ -52,6 +53,7 @@ export interface CommandContext {
   readonly settings: CommandSettings;
   /** Whether the OSD with this store was registered long ago, and has still not started. */
   readonly isOverdue?: ((uuid: string) => boolean) | undefined;
+  readonly forecastMarkOuts?: (() => readonly PendingMarkOut[]) | undefined;
   /** The builds of all daemons but the OSDs, if the latest survey succeeded. */
   readonly daemons?: readonly DaemonBuild[] | undefined;
   /**

@@ -1,10 +1,11 @@
-/** The commands osd in, out, down, reweight and primary-affinity. All are idempotent. */
+/** The commands osd in, out, rebuild, down, reweight and primary-affinity. All are idempotent. */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { nextEpoch } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { isDownAndIn, markOutUntilBoot } from "../edit/osd-edits.ts";
 import { keepUpmapTargets } from "../edit/upmap-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { isOrAre, isRejection, osdNames } from "./format.ts";
@@ -68,6 +69,19 @@ export function osdOut(
     apply: (state) => withWeight(state, 0),
   });
   return reduceRedundancy && !isRejection(result) ? shrinkPools(result, settings) : result;
+}
+
+/** Skips the rest of the down-out interval, but overrides nothing that blocks a mark-out. */
+export function osdRebuild(
+  pending: OsdMap,
+  _: CommandOf<"osdRebuild">,
+  { forecastMarkOuts }: CommandContext,
+): CommandResult {
+  const osds = (forecastMarkOuts?.() ?? [])
+    .filter(({ osd, obstacle }) => !obstacle && isDownAndIn(pending, osd))
+    .map(({ osd }) => osd);
+  if (osds.length === 0) return edit(pending, "no OSD is waiting to be marked out");
+  return edit(markOutUntilBoot(pending, osds), `${osdNames(osds)} marked out to rebuild now`);
 }
 
 export function osdDown(pending: OsdMap, { osds }: CommandOf<"osdDown">): CommandResult {

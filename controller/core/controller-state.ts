@@ -121,6 +121,8 @@ export interface BalanceRequest {
   readonly pools: readonly PoolId[];
   /** Set for a plan: the map before the change. */
   readonly before?: OsdMap;
+  /** Whether the change only marks down OSDs out. */
+  readonly isRebuild?: boolean;
 }
 
 export type ControllerEffect =
@@ -153,6 +155,7 @@ export interface PendingCommand extends ControllerRequest {
 }
 
 export interface PlanJob {
+  readonly before: OsdMap;
   /** The changed map, before the plan is applied. */
   readonly map: OsdMap;
   readonly deadlineMs: number;
@@ -204,8 +207,8 @@ export interface LeaderState {
   nextRoutineBatchAtMs: number;
   /** Queued previews, oldest first. Bounded by MAX_QUEUED_PREVIEWS. */
   readonly previews: PendingPreview[];
-  /** Previews have their own job, so that at most one is ahead of a real change. */
-  readonly plans: { change?: PlanJob | undefined; preview?: PlanJob | undefined };
+  /** Previews and rebuilds have their own jobs, so that at most one of each is ahead of a real change. */
+  readonly plans: { [Kind in "change" | "preview" | "rebuild"]?: PlanJob | undefined };
   /** Commands that wait for a plan, oldest first. Bounded by MAX_WAITING_COMMANDS. */
   readonly commands: PendingCommand[];
   readonly backfillRate: BackfillRate;

@@ -18,8 +18,9 @@ import { findQuotaFlagChanges } from "../stats/pool-df.ts";
 import { tickProgress } from "../stats/progress.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { updateHealth } from "./health-updates.ts";
-import { hasCapacity, propose } from "./pending-map.ts";
+import { hasCapacity, pendingMapOf, propose } from "./pending-map.ts";
 import { isScaling, scalePools } from "./pg-scaling.ts";
+import { prepareRebuild, withRebuildPlan } from "./planning.ts";
 import { updateLayouts } from "./pool-layouts.ts";
 import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
 import { updateRebuiltOsds } from "./rebuilt-osds.ts";
@@ -59,7 +60,9 @@ export function proposeDownsAndOuts(
   nowMs: number,
 ): void {
   for (const due of decideDownsAndOuts(leader.membership, pendingViewOf(leader), nowMs)) {
-    if (hasCapacity(leader.pipeline)) propose(leader.pipeline, due, { author: state.name }, nowMs);
+    if (!hasCapacity(leader.pipeline)) return;
+    const map = withRebuildPlan(leader, pendingMapOf(leader.pipeline), due.map);
+    propose(leader.pipeline, { ...due, map }, { author: state.name }, nowMs);
   }
 }
 
@@ -88,6 +91,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
   scalePools(state, leader, summary, nowMs);
   placeMetadataPools(state, leader, summary, nowMs);
   updateLayouts(state, leader, summary, nowMs);
+  prepareRebuild(state, leader, nowMs);
   maybeBalance(state, leader, summary, nowMs);
   maybeTrim(state, leader, nowMs);
 }

@@ -36,7 +36,7 @@ import type {
   PendingCommand,
 } from "./controller-state.ts";
 import { formatAuthor, formatChange } from "./log-text.ts";
-import { attachToPendingRequest, pendingMapOf, resultOf } from "./pending-map.ts";
+import { attachToPendingRequest, baseMapOf, pendingMapOf, resultOf } from "./pending-map.ts";
 import { PLAN_TIMEOUT_MS, planChange } from "./planning.ts";
 import { queuePreview } from "./previews.ts";
 import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
@@ -159,6 +159,7 @@ function buildCommandContext(
     stats: { reports: () => listPgReports(leader, nowMs), remappedAt: leader.pgs.remappedAt },
     settings: state.settings,
     isOverdue: (uuid) => nowMs > (leader.startDeadlinesMs.get(uuid) ?? nowMs),
+    forecastMarkOuts: () => forecastMarkOuts(leader.membership, baseMapOf(leader.pipeline), nowMs),
     daemons: leader.upgrade.daemons,
     findUndoEntries: (epoch) => (epoch === undo?.epoch ? undo.undoEntries : undefined),
   };

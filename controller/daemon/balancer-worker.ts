@@ -4,7 +4,7 @@
  */
 
 import type { Tinypool } from "tinypool";
-import { planUpmaps } from "../../cluster/balancer/plan.ts";
+import { planRebuild, planUpmaps } from "../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
@@ -23,6 +23,7 @@ import {
 import type { PlacementPool } from "../../cluster/map/pool.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
+import type { BalanceRequest } from "../core/controller-state.ts";
 
 interface PackedMap {
   readonly crush: CrushMap;
@@ -43,6 +44,7 @@ export interface BalanceTask extends PackedMap {
   readonly maxMisplacedRatio: number;
   /** If set, the task plans the change from this map, without a limit on the moves. */
   readonly before: PackedMap | undefined;
+  readonly isRebuild: boolean;
 }
 
 const OSD_FIELDS = 4;
@@ -52,20 +54,16 @@ const OSD_FIELDS = 4;
  */
 export const MAX_CHANGES_PER_RUN = 1_000;
 
-/** `order` lists all pools, starting with the one to balance first. */
-export function buildBalanceTask(
-  map: OsdMap,
-  maxMisplacedRatio: number,
-  order: readonly PoolId[] = [...map.pools.keys()],
-  before?: OsdMap,
-): BalanceTask {
-  return { maxMisplacedRatio, before: before && packMap(before, order), ...packMap(map, order) };
+export function buildBalanceTask(map: OsdMap, request: Partial<BalanceRequest> = {}): BalanceTask {
+  const { maxMisplacedRatio = 1, pools = [...map.pools.keys()], isRebuild = false } = request;
+  const before = request.before && packMap(request.before, pools);
+  return { maxMisplacedRatio, before, isRebuild, ...packMap(map, pools) };
 }
 
 export function work(task: BalanceTask): UpmapChanges {
-  const { before, maxMisplacedRatio } = task;
+  const { before, isRebuild, maxMisplacedRatio } = task;
   const map = unpackMap(task);
-  if (before !== undefined) return planUpmaps(unpackMap(before), map);
+  if (before !== undefined) return (isRebuild ? planRebuild : planUpmaps)(unpackMap(before), map);
   return balanceUpmaps(map, { maxMisplacedRatio, maxChanges: MAX_CHANGES_PER_RUN }).changes;
 }
 
@@ -139,7 +137,7 @@ function toPairs(numbers: readonly number[]): UpmapPair[] {
   return pairs;
 }
 
-/** Runs `work` on a thread that exits when idle. It has room for a round, a plan and a preview. */
+/** Runs `work` on a thread that exits when idle. It has room for a round and each kind of plan. */
 export class BalancerThread {
   readonly #filename: string;
   #pool: Tinypool | undefined;
@@ -154,7 +152,7 @@ export class BalancerThread {
   async run(task: BalanceTask): Promise<UpmapChanges> {
     const { Tinypool } = await import("tinypool");
     if (this.#isClosed) throw new ClusterError("INTERRUPTED", "the balancer has stopped");
-    const options = { name: "work", minThreads: 0, maxThreads: 1, maxQueue: 2 };
+    const options = { name: "work", minThreads: 0, maxThreads: 1, maxQueue: 3 };
     // The pool replaces a thread that fails while it is idle.
     this.#pool ??= new Tinypool({ filename: this.#filename, ...options }).on("error", () => {});
     return await this.#pool.run(task).catch((cause: unknown) => {

@@ -135,8 +135,7 @@ async function start(
     attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
     // Do nothing irreversible until the central configuration, which may forbid it, has been read.
     settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
-    balance: (map, { maxMisplacedRatio, pools, before }) =>
-      balancer.run(buildBalanceTask(map, maxMisplacedRatio, pools, before)),
+    balance: (map, request) => balancer.run(buildBalanceTask(map, request)),
     onLeading: (isLeading) => {
       for (const job of leaderJobs) job.stop();
       leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];

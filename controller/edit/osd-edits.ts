@@ -4,6 +4,7 @@ import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { nextEpoch } from "../../cluster/map/incremental.ts";
 import type { OsdInfo, OsdReweight } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { keepUpmapTargets } from "./upmap-edits.ts";
 
 /** The pending map and the map that it is based on. */
 export interface PendingView {
@@ -79,4 +80,23 @@ export function changesState({ base, pending }: PendingView, id: OsdId): boolean
 function isNoOp(change: Partial<OsdInfo>, info: OsdInfo): boolean {
   const fields = Object.keys(change) as (keyof OsdInfo)[];
   return fields.every((field) => change[field] === info[field]);
+}
+
+/** Marks down OSDs out, and saves the reweights that their next boot restores. */
+export function markOutUntilBoot(pending: OsdMap, outs: readonly OsdId[]): OsdMap {
+  const withSavedWeights = withOsds(
+    pending,
+    outs.map((osd) => [osd, { weightBeforeOut: pending.reweights.get(osd)?.weight }]),
+  );
+  const map = withReweights(
+    withSavedWeights,
+    outs.map((osd) => [osd, 0]),
+  );
+  return keepUpmapTargets(pending, map);
+}
+
+export function isDownAndIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {
+  const info = osds.get(osd);
+  if (info === undefined || info.up || info.destroyed) return false;
+  return (reweights.get(osd)?.weight ?? 0) > 0;
 }

@@ -9,8 +9,7 @@ import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { buildDownSubtreePredicate } from "../edit/crush-ancestry.ts";
 import { type Edit, edit } from "../edit/edit.ts";
-import { withOsds, withReweights } from "../edit/osd-edits.ts";
-import { keepUpmapTargets } from "../edit/upmap-edits.ts";
+import { isDownAndIn, markOutUntilBoot } from "../edit/osd-edits.ts";
 import type { MembershipOptions } from "./membership-options.ts";
 
 type OutOptions = Pick<MembershipOptions, "downOutInterval" | "minInRatio" | "downOutSubtreeLimit">;
@@ -73,12 +72,6 @@ export function decideOuts(
   };
 }
 
-export function isDownAndIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {
-  const info = osds.get(osd);
-  if (info === undefined || info.up || info.destroyed) return false;
-  return (reweights.get(osd)?.weight ?? 0) > 0;
-}
-
 /** How many OSDs `minInRatio` allows to be marked out. New, destroyed and rebuilt ones do not count. */
 function countAllowedMarkOuts(map: OsdMap, { minInRatio }: OutOptions): number {
   let count = 0;
@@ -93,18 +86,10 @@ function countAllowedMarkOuts(map: OsdMap, { minInRatio }: OutOptions): number {
 }
 
 function buildMarkOutEdit(pending: OsdMap, outs: readonly OsdId[], intervalMs: number): Edit {
-  const withSavedWeights = withOsds(
-    pending,
-    outs.map((osd) => [osd, { weightBeforeOut: pending.reweights.get(osd)?.weight }]),
-  );
-  const map = withReweights(
-    withSavedWeights,
-    outs.map((osd) => [osd, 0]),
-  );
   const names = outs.map((osd) => `osd.${osd}`).join(", ");
   const isShort = intervalMs < 60_000;
   const interval = isShort
     ? `${intervalMs / 1_000} s`
     : `${Math.round(intervalMs / 6_000) / 10} min`;
-  return edit(keepUpmapTargets(pending, map), `${names} marked out: down for ${interval}`);
+  return edit(markOutUntilBoot(pending, outs), `${names} marked out: down for ${interval}`);
 }

@@ -15,6 +15,7 @@ import { type Edit, edit, type Rejection } from "../edit/edit.ts";
 import {
   changesState,
   downFields,
+  isDownAndIn,
   type OsdChange,
   type PendingView,
   withOsds,
@@ -30,7 +31,7 @@ import {
 import { bootDelayEnd } from "./flapping.ts";
 import { graceOf } from "./grace.ts";
 import { decideDown } from "./mark-down.ts";
-import { decideOuts, isDownAndIn, type OutDecision } from "./mark-out.ts";
+import { decideOuts, type OutDecision } from "./mark-out.ts";
 import {
   hasOsdContact,
   isResponsive,

@@ -51,14 +51,11 @@ export function sampleTracker(tracker: Tracker, remaining: number, nowMs: number
   tracker.done += completed;
 }
 
-export function trackerStatus(tracker: Tracker) {
-  const { activePeriod, sampledAtMs, done, remaining, perSecond } = tracker;
+export function estimateTimeLeftMs(tracker: Tracker): number | undefined {
+  const { activePeriod, sampledAtMs, remaining, perSecond } = tracker;
   const progressDurationMs =
     activePeriod === undefined ? 0 : sampledAtMs - activePeriod.startedAtMs;
   const hasEstimate = remaining > 0 && progressDurationMs >= ETA_AFTER_MS && perSecond > 0;
   const etaMs = hasEstimate ? Math.round((1000 * remaining) / perSecond) : undefined;
-  return {
-    fraction: done === 0 ? 0 : done / (done + remaining),
-    etaMs: etaMs === undefined || etaMs > MAX_ETA_MS ? undefined : etaMs,
-  };
+  return etaMs === undefined || etaMs > MAX_ETA_MS ? undefined : etaMs;
 }

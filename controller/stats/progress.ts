@@ -13,10 +13,10 @@ import type { PgStatsTable } from "./pg-stats.ts";
 import { findCauses } from "./progress-causes.ts";
 import {
   createTracker,
+  estimateTimeLeftMs,
   STALL_MS,
   sampleTracker,
   type Tracker,
-  trackerStatus,
 } from "./progress-tracker.ts";
 
 /** An episode stays open this long after all PGs are clean, because more work may be reported. */
@@ -232,6 +232,12 @@ function sumByOsd({ mapped, size }: Mappings, pgBytes: Float64Array) {
   return sums;
 }
 
+/** Counts the bytes that are shown beside it. Only the time left also charges for each object. */
+function computeFraction({ copied, remaining }: Episode): number {
+  const unit = copied.bytes + remaining.bytes > 0 ? "bytes" : "objects";
+  return copied[unit] / (copied[unit] + remaining[unit] || 1);
+}
+
 function reportEpisode(episode: Episode, nowMs: number): EpisodeReport {
   const { copied, remaining, copyingMs, cleanAtMs } = episode;
   const ago = (thenMs: number): number => Math.max(0, Math.round(nowMs - thenMs));
@@ -246,7 +252,9 @@ function reportEpisode(episode: Episode, nowMs: number): EpisodeReport {
       total: copied.objects + remaining.objects,
       grown: 0,
       perSecond: copyingMs === 0 ? 0 : (1_000 * copied.objects) / copyingMs,
-      ...(cleanAtMs === undefined ? trackerStatus(episode.tracker) : { fraction: 1 }),
+      ...(cleanAtMs === undefined
+        ? { fraction: computeFraction(episode), etaMs: estimateTimeLeftMs(episode.tracker) }
+        : { fraction: 1 }),
     },
     copiedBytes: copied.bytes,
     remainingBytes: remaining.bytes,

@@ -8343,6 +8343,15 @@ paths:
                     type:
                       type: string
                       enum:
+                        - osdRebuild
+                  required:
+                    - type
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
                         - poolCreate
                     name:
                       type: string
@@ -9380,6 +9389,15 @@ paths:
                     - osd
                     - successor
                     - bytes
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdRebuild
+                  required:
+                    - type
                 - type: object
                   additionalProperties: false
                   properties:

@@ -7,8 +7,6 @@ import { join } from "node:path";
 import { vi } from "vitest";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
-import { planUpmaps } from "../../cluster/balancer/plan.ts";
-import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -20,7 +18,6 @@ import { PATHS } from "../../cluster/coordination/paths.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { placementMapOf } from "../../cluster/map/osd-map-placement.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import type { OsdStat } from "../../cluster/message/osd-report.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
@@ -28,6 +25,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Registry } from "../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { buildBalanceTask, work } from "../../controller/daemon/balancer-worker.ts";
 import { Controller } from "../../controller/daemon/controller.ts";
 import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { fullReports, osdStat, report } from "../controller/stats/stats-fixture.ts";
@@ -115,10 +113,7 @@ export class KelpCluster {
       address: await messenger.listen(`127.0.0.1:${port}`),
       attach,
       settings: { ...settings, balancer: "off" },
-      balance: async (map, options) =>
-        options.before
-          ? planUpmaps(placementMapOf(options.before), placementMapOf(map))
-          : balanceUpmaps(placementMapOf(map), options).changes,
+      balance: async (map, request) => work(buildBalanceTask(map, request)),
       fail,
     });
   }

@@ -3,11 +3,12 @@
  * file, so details belong in other tests. The tests share one default cluster and run in order.
  */
 import { randomBytes } from "node:crypto";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import type { Locator, Page } from "playwright-core";
 import { expect, test } from "vitest";
+import type { ObjectLocation } from "../../admin/view/schemas.ts";
 import type { PlacementReport } from "../../bench/placement/report.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { formatPercent } from "../../cluster/base/format.ts";
@@ -58,10 +59,12 @@ describeInBrowser("the quick start", () => {
 
   test("stores and fetches objects", async () => {
     const path = join(temporaryDirectory(), FROM_CLI.name);
-    await writeFile(path, FROM_CLI.buffer);
-    await cluster.kelp("s3", "mb", "s3://demo");
-    await cluster.kelp("s3", "cp", path, "s3://demo/");
-    await cluster.kelp("s3", "public", "demo");
+    await cluster.kelp("bucket", "create", "demo");
+    await cluster.kelp("bucket", "public", "demo", "--write");
+    const url = `${cluster.info.s3.endpoint}/demo/${FROM_CLI.name}`;
+    expect((await fetch(url, { method: "PUT", body: FROM_CLI.buffer })).status).toBe(200);
+    const { pieces } = await query<ObjectLocation>(`s3 locate s3://demo/${FROM_CLI.name}`);
+    expect(new Set(pieces.map(({ acting }) => acting.length))).toEqual(new Set([3]));
 
     const page = await open("#/buckets");
     await follow(page, "demo");

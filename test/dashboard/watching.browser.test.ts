@@ -31,7 +31,8 @@ describeInBrowser("the Cluster page", () => {
     await expectShown(/\d{3} requests/);
     await click("Kill osd.7");
     await expectShown(/osd\.7 .* in \d+m/);
-    await cluster.kelp("osd", "out", "7");
+    await click("Rebuild now");
+    await click("Rebuild");
     await expectShown(/osd\.7 marked out.*: finished/);
     await click("Stop demo load");
     await expectShown(/finished: .* 0 failed/);
@@ -44,6 +45,6 @@ describeInBrowser("the Cluster page", () => {
     await page.getByRole("article", { name: "h0" }).waitFor();
     await page.getByLabel("OSD to manage").selectOption("7");
     await page.getByRole("button", { name: "Restart osd.7" }).click();
-    await page.getByRole("article", { name: "osd.7" }).getByText("up, out").waitFor();
+    await page.getByRole("article", { name: "osd.7" }).getByText("up", { exact: true }).waitFor();
   });
 });

@@ -1,16 +1,22 @@
-/** The keys of `kelp watch` on a local cluster, and the line that explains them. */
-import type { ClusterState, DemoAction } from "../../../admin/view/recovery.ts";
+/** The keys of `kelp watch`, and the line that explains them. */
+import {
+  type Activity,
+  type ClusterState,
+  type DemoAction,
+  hasCountdown,
+} from "../../../admin/view/recovery.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import type { Paint } from "../../output/text.ts";
 
-type RunAction = (input: { action: DemoAction; osd?: number }) => Promise<unknown>;
+type RunAction = (input: { action: DemoAction | "rebuild"; osd?: number }) => Promise<unknown>;
 
 /** Changes to OSDs need Enter, so that a stray key does nothing. */
 const PROMPTS = [
   { key: "k", action: "kill", question: "Kill osd." },
   { key: "r", action: "start", question: "Restart osd." },
   { key: "a", action: "add", question: "Add an OSD?" },
+  { key: "n", action: "rebuild", question: "Rebuild now?" },
 ] as const;
 const BACKSPACES = ["\x7f", "\b"];
 const MAX_ID_LENGTH = 5;
@@ -28,10 +34,10 @@ export class WatchKeys {
 
   /** Resolves when the key's action has ended. */
   async press(key: string, { activity }: ClusterState): Promise<void> {
-    if (!activity.isLocal) return;
     this.#error = undefined;
     const action = this.#prompt?.action;
     if (action === undefined) {
+      if (!Object.hasOwn(listKeys(activity), key)) return;
       this.#prompt = PROMPTS.find((prompt) => prompt.key === key);
       this.#digits = "";
       if (key === "l")
@@ -50,20 +56,16 @@ export class WatchKeys {
   formatFooter({ activity }: ClusterState, paint: Paint): string {
     if (this.#error !== undefined) return paint("bad", sanitize(this.#error));
     if (this.#prompt !== undefined) {
-      const { action, question } = this.#prompt;
-      const [input, hint] =
-        action === "add" ? ["", "Press"] : [`${this.#digits}_`, "Type its number and press"];
+      const { question } = this.#prompt;
+      const [input, hint] = question.endsWith("?")
+        ? ["", "Press"]
+        : [`${this.#digits}_`, "Type its number and press"];
       return `${paint("strong", question + input)}  ${paint("faint", `${hint} Enter, or Esc to cancel`)}`;
     }
-    const load = `${activity.load?.state === "running" ? "stop" : "start"} demo load`;
-    const keys = {
-      ...(activity.isLocal && { k: "kill OSD", r: "restart", a: "add", l: load }),
-      q: "quit",
-    };
-    const hints = Object.entries(keys).map(
+    const hints = Object.entries(listKeys(activity)).map(
       ([key, text]) => `${paint("strong", key)} ${paint("faint", text)}`,
     );
-    return [...hints, this.#pendingCount > 0 ? paint("moving", "working...") : ""].join("   ");
+    return [...hints, this.#pendingCount > 0 ? paint("moving", "working...") : ""].join("  ");
   }
 
   async #submit(input: Parameters<RunAction>[0]): Promise<void> {
@@ -73,4 +75,14 @@ export class WatchKeys {
     });
     this.#pendingCount -= 1;
   }
+}
+
+/** Only a local cluster has the keys for experiments. */
+function listKeys(activity: Activity): Record<string, string> {
+  const load = `${activity.load?.state === "running" ? "stop" : "start"} demo load`;
+  return {
+    ...(hasCountdown(activity) && { n: "rebuild now" }),
+    ...(activity.isLocal && { k: "kill", r: "restart", a: "add", l: load }),
+    q: "quit",
+  };
 }

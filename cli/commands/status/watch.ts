@@ -5,6 +5,7 @@
 
 import type { ReadStream, WriteStream } from "node:tty";
 import type { Command } from "@commander-js/extra-typings";
+import { changeMap } from "../../../admin/cluster/cluster.ts";
 import { runDemoAction } from "../../../admin/cluster/demo.ts";
 import { quorumIncident } from "../../../admin/view/incidents.ts";
 import {
@@ -183,7 +184,7 @@ export function registerWatch(program: Command): void {
   addControllerOptions(subcommand(program, "watch", "show a live status screen; press q to quit"))
     .addHelpText(
       "after",
-      "\nUnder kelp up, keys kill, restart and add OSDs, and start a demo load.\nWith --json, or if the output is not a terminal, prints one line per change.",
+      "\nWhile a down OSD waits to be marked out, n starts its rebuild at once.\nUnder kelp up, keys kill, restart and add OSDs, and start a demo load.\nWith --json, or if the output is not a terminal, prints one line per change.",
     )
     .action((flags) =>
       canDraw(process.stdout, process.env) && flags.json !== true
@@ -200,7 +201,11 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
     abort.abort();
     setTimeout(() => process.exit(), EXIT_TIMEOUT_MS).unref();
   };
-  const keys = new WatchKeys((input) => perform(flags, runDemoAction, input));
+  const keys = new WatchKeys(({ action, ...input }) =>
+    action === "rebuild"
+      ? perform(flags, changeMap, { command: { type: "osdRebuild" } })
+      : perform(flags, runDemoAction, { action, ...input }),
+  );
   let terminal: Terminal | undefined;
   let last: { readonly cluster: WatchedCluster; readonly atMs: number } | undefined;
   const draw = (): void => {

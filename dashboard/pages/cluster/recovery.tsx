@@ -1,26 +1,46 @@
 /** The progress of recovery and rebalancing, or the reason that there is none. */
 import { countDegraded } from "../../../admin/view/fragments.ts";
-import { type ClusterState, describeLoad, describeRecovery } from "../../../admin/view/recovery.ts";
+import {
+  type ClusterState,
+  describeLoad,
+  describeRecovery,
+  hasCountdown,
+} from "../../../admin/view/recovery.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { useClusterState } from "../../client/live.ts";
 import { ChangeButton } from "../../ui/controls.tsx";
 import { Card, Facts, Loading, Meter, Notice } from "../../ui/layout.tsx";
+import { CommandDialog } from "../../ui/map-change.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { OutDialog } from "./osd-actions.tsx";
 import "./activity.css";
 
 export function RecoveryCard() {
   const cluster = useClusterState();
-  const osd = cluster?.activity.markOuts[0]?.osd;
-  const markOut = osd !== undefined && (
-    <ChangeButton onClick={() => openDialog((close) => <OutDialog osd={osd} onClose={close} />)}>
-      Mark osd.{osd} out now
-    </ChangeButton>
-  );
   return (
-    <Card title="Recovery" actions={markOut}>
+    <Card title="Recovery" actions={cluster && <MarkOutButton activity={cluster.activity} />}>
       {cluster === undefined ? <Loading /> : <Recovery cluster={cluster} />}
     </Card>
+  );
+}
+
+function MarkOutButton({ activity }: Pick<ClusterState, "activity">) {
+  const osd = activity.markOuts[0]?.osd;
+  if (osd === undefined) return null;
+  if (hasCountdown(activity)) {
+    const open = () => openDialog((close) => <RebuildDialog onClose={close} />);
+    return <ChangeButton onClick={open}>Rebuild now</ChangeButton>;
+  }
+  const open = () => openDialog((close) => <OutDialog osd={osd} onClose={close} />);
+  return <ChangeButton onClick={open}>Mark osd.{osd} out now</ChangeButton>;
+}
+
+function RebuildDialog({ onClose }: { onClose: () => void }) {
+  const command = { type: "osdRebuild" } as const;
+  return (
+    <CommandDialog title="Rebuild now" submitLabel="Rebuild" {...{ command, onClose }}>
+      <p>This skips the countdown. An OSD that returns later still gets its PGs back.</p>
+    </CommandDialog>
   );
 }
 

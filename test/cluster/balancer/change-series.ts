@@ -65,7 +65,7 @@ export function addOsd(map: OsdMap, host: string, deviceClass = ""): OsdMap {
   return {
     ...map,
     crush: location.crush,
-    osds: new Map(map.osds).set(osd, { ...NEW_OSD, host, up: true }),
+    osds: new Map(map.osds).set(osd, { ...NEW_OSD, host, up: true, isNew: false }),
     reweights: new Map(map.reweights).set(osd, DEFAULT_REWEIGHT),
   };
 }
@@ -79,7 +79,10 @@ export function markOut(map: OsdMap, osds: readonly OsdId[]): OsdMap {
 
 /** Marks the OSDs down and then out, with the plan that the controller computes in between. */
 export function rebuilt(map: OsdMap, osds: readonly OsdId[]): OsdMap {
-  const down = withOsds(map, osds.map((osd) => [osd, { up: false }]));
+  const down = withOsds(
+    map,
+    osds.map((osd) => [osd, { up: false }]),
+  );
   const out = markOut(down, osds);
   return withUpmapChanges(out, planRebuild(placementMapOf(down), placementMapOf(out)));
 }

@@ -202,6 +202,7 @@ const EXAMPLES: Command[] = [
   { type: "osdSafeToDestroy", osds },
   { type: "osdOkToStop", osds },
   { type: "osdReplace", osd, store: { uuid: "a", bytes: 1, deviceClass: "hdd" } },
+  { type: "osdRebuild" },
   { type: "osdHandOver", osd, successor: osd, bytes: 1 },
   {
     type: "poolCreate",

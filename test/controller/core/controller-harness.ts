@@ -116,11 +116,11 @@ export class ControllerHarness {
 
   /** Computes the oldest requested plan, as the balancer's thread would. */
   finishPlan(): void {
-    const { map, pools, before } = assertDefined(this.#plans.shift(), "a requested plan");
+    const { map, ...request } = assertDefined(this.#plans.shift(), "a requested plan");
     this.step({
       type: "planned",
       base: map,
-      changes: work(buildBalanceTask(map, 1, pools, before)),
+      changes: work(buildBalanceTask(map, request)),
     });
   }
 

@@ -41,24 +41,24 @@ test("a serialized balancer task gives the same plan as the full map", () => {
     maxChanges: MAX_CHANGES_PER_RUN,
   });
   expect(plan.changes.set.length).toBeGreaterThan(10);
-  expect(work(buildBalanceTask(map, 1))).toEqual(plan.changes);
+  expect(work(buildBalanceTask(map))).toEqual(plan.changes);
 });
 
 test("a balancer task includes the misplaced ratio limit", () => {
   const map = unevenMap();
-  const throttled = work(buildBalanceTask(map, 0.01)).set.length;
-  expect(throttled).toBeLessThan(work(buildBalanceTask(map, 1)).set.length);
+  const throttled = work(buildBalanceTask(map, { maxMisplacedRatio: 0.01 })).set.length;
+  expect(throttled).toBeLessThan(work(buildBalanceTask(map)).set.length);
 });
 
 test("the thread survives a failed task, bounds its queue and computes the same plan", async () => {
   const thread = new BalancerThread(new URL("controller/daemon/balancer-worker.js", BUILD));
   await expectRejection(thread.run({} as BalanceTask), "REMOTE_FAILED");
-  const task = buildBalanceTask(unevenMap(), 1);
+  const task = buildBalanceTask(unevenMap());
   const results = await Promise.allSettled(
-    [task, task, task, task].map((each) => thread.run(each)),
+    [task, task, task, task, task].map((each) => thread.run(each)),
   );
   const value = work(task);
-  expect(results).toMatchObject([{ value }, { value }, { value }, { status: "rejected" }]);
+  expect(results).toMatchObject([{ value }, { value }, { value }, { value }, { status: "rejected" }]);
   await thread.close();
   await expectRejection(thread.run(task), "INTERRUPTED");
 });

@@ -28,9 +28,9 @@ import {
 import { findCauses } from "../../../controller/stats/progress-causes.ts";
 import {
   createTracker,
+  estimateTimeLeftMs,
   STALL_MS,
   sampleTracker,
-  trackerStatus,
 } from "../../../controller/stats/progress-tracker.ts";
 import {
   fullReports,
@@ -105,7 +105,8 @@ describe("an episode", () => {
       advance(recovering(left));
     }
     expect(latest()).toMatchObject({
-      event: { fraction: 0.4, etaMs: 6_000 },
+      event: { fraction: 160 / (160 + 96), etaMs: 6_000 },
+      copiedBytes: 160 * MIB,
       remainingBytes: 96 * MIB,
     });
     expect(advance()).toEqual([]);
@@ -152,6 +153,7 @@ describe("an episode", () => {
 
   test("keeps its progress and the data size while PGs peer", () => {
     publish(withOut(map, 1));
+    copy((PG_COUNT * PG_BYTES) / 2);
     for (const stat of [recovering(10), recovering(5), PEERING]) advance(stat);
     expect(latest()?.event.fraction).toBe(0.5);
     expect(summarizePgs(stats, map).sums.bytes).toBe(PG_COUNT * PG_BYTES);
@@ -213,7 +215,7 @@ describe("the time left", () => {
   function estimate(seconds: number, doneBy: (second: number) => number) {
     const tracker = createTracker(0);
     for (let at = 0; at <= seconds; at++) sampleTracker(tracker, 100_000 - doneBy(at), 1_000 * at);
-    return trackerStatus(tracker).etaMs;
+    return estimateTimeLeftMs(tracker);
   }
 
   test("ignores the initial wait", () => {

@@ -4,8 +4,6 @@
  */
 
 import { Keyring } from "../../../cluster/auth/keyring.ts";
-import { planUpmaps } from "../../../cluster/balancer/plan.ts";
-import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -15,7 +13,6 @@ import { ControllerClient } from "../../../cluster/coordination/controller-clien
 import { createAclPolicy, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { Command, CommandOf } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
@@ -26,6 +23,7 @@ import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { ControllerSettings } from "../../../controller/core/controller-state.ts";
+import { buildBalanceTask, work } from "../../../controller/daemon/balancer-worker.ts";
 import { Controller } from "../../../controller/daemon/controller.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
@@ -198,10 +196,7 @@ export async function runController(
       return wrapTransport?.(messenger, () => controller) ?? messenger;
     },
     settings,
-    balance: async (map, options) =>
-      options.before
-        ? planUpmaps(placementMapOf(options.before), placementMapOf(map))
-        : balanceUpmaps(placementMapOf(map), options).changes,
+    balance: async (map, request) => work(buildBalanceTask(map, request)),
     fail: env.exit,
     checkpointEpochs: CHECKPOINT_EPOCHS,
   });

@@ -134,6 +134,39 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/controller/core/planning.slow.test.ts", title: "is planned again" },
   },
   {
+    name: "controller/applies-stale-rebuild-plan",
+    invariant: "C35: a plan for another placement is not used.",
+    file: "controller/core/planning.ts",
+    find: "if (!hasSamePlacement(rebuild.before, before)) return after;",
+    replace: "",
+    killedBy: {
+      test: "test/controller/core/rebuild-plans.test.ts",
+      title: "ignores a plan from before",
+    },
+  },
+  {
+    name: "controller/forgets-failed-osds-pgs",
+    invariant: "C35: an OSD that returns gets its PGs back.",
+    file: "cluster/balancer/upmap-changes.ts",
+    find: "isEffective(item) || isReturnItem(map, item)",
+    replace: "isEffective(item)",
+    killedBy: {
+      test: "test/controller/core/rebuild-plans.test.ts",
+      title: "restores the old placement",
+    },
+  },
+  {
+    name: "controller/rebuild-now-ignores-brake",
+    invariant: "C35: rebuilding early overrides nothing that blocks a mark-out.",
+    file: "controller/commands/osd-marks.ts",
+    find: "!obstacle && isDownAndIn",
+    replace: 'obstacle !== "" && isDownAndIn',
+    killedBy: {
+      test: "test/controller/core/rebuild-plans.test.ts",
+      title: "respects min-in-ratio",
+    },
+  },
+  {
     name: "controller/lowers-erasure-min-size",
     invariant: "C18: min_size stays k+1.",
     file: "cluster/map/validate.ts",
