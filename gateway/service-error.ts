@@ -21,6 +21,8 @@ const SERVICE_ERRORS = {
   /** The upload stalled for so long that garbage collection reclaimed its uncommitted data. */
   INTENT_EXPIRED: "client",
   PRECONDITION_FAILED: "client",
+  /** Another attempt of the same conditional request wrote the current version. */
+  DUPLICATE_WRITE: "client",
   /** A mutation was not applied because the state it was checked against has changed. */
   CONFLICT: "client",
   QUOTA_EXCEEDED: "client",

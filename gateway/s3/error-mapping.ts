@@ -17,6 +17,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   PART_NOT_FOUND: { code: "InvalidPart" },
   INTENT_EXPIRED: { code: "RequestTimeout" },
   PRECONDITION_FAILED: { code: "PreconditionFailed" },
+  DUPLICATE_WRITE: { code: "PreconditionFailed" },
   CONFLICT: { code: "OperationAborted", keepsMessage: true },
   QUOTA_EXCEEDED: { code: "QuotaExceeded", keepsMessage: true },
   OBJECT_LOCKED: { code: "AccessDenied", keepsMessage: true },

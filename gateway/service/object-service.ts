@@ -172,6 +172,8 @@ export interface NewVersion {
   readonly condition: IndexCondition | undefined;
   /** A further condition, for `put` only. */
   readonly predecessor?: Predecessor;
+  /** `put` throws DUPLICATE_WRITE if the current version has this digest and the same ETag. */
+  readonly invocation?: Uint8Array;
   /** Called for each commit attempt, because bucket settings affect the ACL. May throw to abort. */
   resolveAcl(current: Bucket): { readonly owner: string; readonly acl: Uint8Array };
 }
@@ -344,11 +346,11 @@ export class ObjectService {
         const late = cipher ? undefined : this.#createCipher(current, target);
         if (late !== undefined) cipher = await late;
         const commitData = (data: ObjectData, reservedAtMs?: number) => {
-          const sealed = cipher && sealData(cipher, data);
-          envelope = sealed?.envelope;
+          const sealed = cipher ? sealData(cipher, data) : { data, envelope: undefined };
+          envelope = sealed.envelope;
           const entry = this.#toIndexEntry(target, newVersion, current, envelope);
-          const { predecessor } = newVersion;
-          const input = { data: sealed?.data ?? data, reservedAtMs, predecessor, ...entry };
+          const { predecessor, invocation } = newVersion;
+          const input = { data: sealed.data, reservedAtMs, predecessor, invocation, ...entry };
           return options.buckets.mutate(current, indexClass.put, key, input, guard);
         };
         if (received.type === "buffered") {

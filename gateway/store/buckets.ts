@@ -363,6 +363,10 @@ export class Buckets {
     return this.#options.features?.()?.has("s3-additions") ?? false;
   }
 
+  get hasSafeRetries(): boolean {
+    return this.#options.features?.()?.has("safe-retries") ?? false;
+  }
+
   get hasHistory(): boolean {
     return this.#options.features?.()?.has("history") ?? false;
   }

@@ -212,6 +212,7 @@ export const INDEX_ERRORS = {
   /** The garbage collector abandoned the write, and its stripes will be deleted. */
   NO_INTENT: "write intent expired",
   PRECONDITION: "precondition failed",
+  DUPLICATE: "another attempt of this request wrote the current version",
   /** Nothing was changed: reload, authorize again and retry. */
   CONFLICT: "the bucket settings or the object changed after the request was authorized",
   CLOCK_SKEW: "the OSDs' clocks do not confirm the gateway's time",
@@ -447,17 +448,26 @@ export const indexClass = declareClass("bucket-index", {
     { ...keyFields, selector: versionSelector },
     { version: indexedVersion, isCurrent: bool, stored: optional(storedDetails) },
   ),
+  /** Returns the current version, if it was written with this `invocation` (invariant G53). */
+  findInvocation: query(
+    { ...keyFields, invocation: bytes },
+    { found: optional(record({ version: indexedVersion, metadata: bytes })) },
+  ),
   /** Adds a version and consumes the intents of its stripes (invariant G4). */
   put: mutation(
-    {
-      ...mutationFields,
-      ...newVersionFields,
-      data: objectData,
-      condition: optional(condition),
-      predecessor: optional(predecessor),
-      /** Set if the data is one stripe that has a reserved ID instead of an intent (invariant G26). */
-      reservedAtMs: optional(u53),
-    },
+    extendedRecord(
+      {
+        ...mutationFields,
+        ...newVersionFields,
+        data: objectData,
+        condition: optional(condition),
+        predecessor: optional(predecessor),
+        /** Set if the data is one stripe that has a reserved ID instead of an intent (invariant G26). */
+        reservedAtMs: optional(u53),
+      },
+      /** The digest that all attempts of the request share. Needs the feature "safe-retries". */
+      { invocation: optional(bytes) },
+    ),
     writeResult,
   ),
   /**

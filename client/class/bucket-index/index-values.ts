@@ -234,10 +234,21 @@ export type VersionDetails = TypeOf<typeof versionDetails>;
 /** A delete marker has neither details nor data. */
 export const storedDetails = record({ details: versionDetails, data: objectData });
 export type StoredDetails = TypeOf<typeof storedDetails>;
+const detailsEntry = record({
+  details: versionDetails,
+  data: objectData,
+  /** The digest of the request that wrote the version. No lookup returns it (invariant G53). */
+  invocation: optional(bytes),
+});
+export type DetailsEntry = TypeOf<typeof detailsEntry>;
 export const detailsCodec = extended(
-  versioned(1, record({ details: versionDetails, data: objectDataOf(record(segmentFields)) })),
-  storedDetails,
-  ({ data }) => data.type === "striped" && data.segments.some(({ runs }) => runs !== undefined),
+  extended(
+    versioned(1, record({ details: versionDetails, data: objectDataOf(record(segmentFields)) })),
+    storedDetails,
+    ({ data }) => data.type === "striped" && data.segments.some(({ runs }) => runs !== undefined),
+  ),
+  detailsEntry,
+  ({ invocation }) => invocation !== undefined,
 );
 
 export const uploadFields = {

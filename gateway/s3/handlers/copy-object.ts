@@ -22,6 +22,7 @@ import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findObject, newVersionHeader } from "./find-object.ts";
 import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";
+import { putOnce } from "./retried-write.ts";
 import { getAccessSettings } from "./stored-settings.ts";
 
 export async function copyObject(call: ApiCall): Promise<S3Response> {
@@ -41,7 +42,7 @@ async function copyToObject(
   source: FoundObject,
   open: OpenRange,
 ): Promise<S3Response> {
-  const { headers, key, gateway } = call;
+  const { headers, key } = call;
   const replacesHeaders = isReplacing(headers["x-amz-metadata-directive"]);
   const replacesTags = isReplacing(headers["x-amz-tagging-directive"]);
   const tags = replacesTags
@@ -80,7 +81,7 @@ async function copyToObject(
   const md5 = mayBeForeign || !hasMd5Form(summary.etag) ? startHash("MD5") : undefined;
   const hashes = [checksummer, md5].filter((hash) => hash !== undefined);
   const body = open({ offset: 0, length: summary.size }, hashes);
-  const { newVersion, version, modifiedAtMs, envelope } = await gateway.objects.put(
+  const { newVersion, version, modifiedAtMs, envelope } = await putOnce(
     call,
     settings,
     body,

@@ -26,11 +26,11 @@ import {
   type UploadMetadata,
   uploadMetadata,
 } from "../../service/object-metadata.ts";
-import type { UploadTarget } from "../../service/object-service.ts";
+import type { FoundVersion, UploadTarget } from "../../service/object-service.ts";
 import { isServiceError, ServiceError } from "../../service-error.ts";
 import { collectPages } from "../../store/bucket-index.ts";
 import type { Bucket } from "../../store/buckets.ts";
-import { toServiceError } from "../../store/operation.ts";
+import { isIndexError, toServiceError } from "../../store/operation.ts";
 import { checkNotBlocked } from "../access/requested-acl.ts";
 import {
   checkObjectChecksum,
@@ -129,21 +129,29 @@ function readConditionHeaders({ headers }: ApiCall) {
   );
 }
 
-export async function findUpload(
+export async function findUpload(call: ApiCall, id?: string): Promise<FoundUpload> {
+  const found = await lookUpUpload(call, id);
+  if (found !== undefined) return found;
+  call.authorize(await call.bucket(), call.action);
+  throw new ServiceError("UPLOAD_NOT_FOUND", "The upload does not exist.");
+}
+
+/** Returns undefined, without having authorized the request, if the upload does not exist. */
+async function lookUpUpload(
   call: ApiCall,
   id = call.query.get("uploadId") ?? "",
-): Promise<FoundUpload> {
+): Promise<FoundUpload | undefined> {
   const bucket = await call.bucket();
-  if (utf8Size(id) > MAX_ID_SIZE) {
-    call.authorize(bucket, call.action);
-    throw new ServiceError("UPLOAD_NOT_FOUND", "The upload ID is too long.");
-  }
-  const { upload: record } = await bucket.index
+  if (utf8Size(id) > MAX_ID_SIZE) return undefined;
+  const found = await bucket.index
     .callByKey(indexClass.getUpload, call.key, { upload: id })
     .catch((error: unknown) => {
+      if (isIndexError(error, "NO_UPLOAD")) return undefined;
       call.authorize(bucket, call.action);
       throw toServiceError(error, call.key);
     });
+  if (found === undefined) return undefined;
+  const { upload: record } = found;
   const metadata = decode(uploadMetadata, record.details.metadata);
   // The request that began the upload fixed these settings. Later headers cannot change them.
   call.addParameters({
@@ -321,13 +329,24 @@ export async function abortMultipartUpload(call: ApiCall): Promise<S3Response> {
 }
 
 export async function completeMultipartUpload(call: ApiCall): Promise<S3Response> {
-  const found = await findUpload(call).catch((error: unknown) => {
-    if (!isServiceError(error, "UPLOAD_NOT_FOUND")) throw error;
-    return undefined;
-  });
+  const found = await lookUpUpload(call);
+  // Another attempt of this request may complete the upload at any time (invariant G53).
+  const completed = found === undefined ? await findCompleted(call) : undefined;
   const requested = readCompletedParts(await call.readXml(MAX_XML_BYTES, withoutChecksum(call)));
-  // This may be a retry of a request that has already completed the upload.
-  if (found === undefined) return await respondIfCompleted(call);
+  if (found === undefined) return repeatCompletion(call, completed, requested);
+  try {
+    return await commitUpload(call, found, requested);
+  } catch (error) {
+    if (!isServiceError(toServiceError(error, call.key), "UPLOAD_NOT_FOUND")) throw error;
+    return repeatCompletion(call, await findCompleted(call), requested);
+  }
+}
+
+async function commitUpload(
+  call: ApiCall,
+  found: FoundUpload,
+  requested: readonly CompletedPart[],
+): Promise<S3Response> {
   const { bucket, id, record, metadata } = found;
   const parts = matchParts(requested, await listAllParts(call, found));
   const size = parts.reduce((sum, { part }) => sum + part.size, 0);
@@ -369,17 +388,39 @@ function withoutChecksum({ headers }: ApiCall): ApiCall["headers"] {
   return Object.fromEntries(others);
 }
 
-async function respondIfCompleted(call: ApiCall): Promise<S3Response> {
+/** Authorizes a completion whose upload is gone. Returns the upload's version, if it is current. */
+async function findCompleted(call: ApiCall): Promise<FoundVersion | undefined> {
   const bucket = await call.bucket();
   // A failed lookup must not become NoSuchUpload, which tells the client that the upload failed.
-  const found = await call.gateway.objects.lookUp(bucket, call.key, { type: "current" });
-  const metadata = found?.content?.metadata;
-  if (found === undefined || metadata?.upload?.id !== call.query.get("uploadId")) {
-    throw new S3Error("NoSuchUpload");
+  const found = await call.gateway.objects
+    .lookUp(bucket, call.key, { type: "current" })
+    .catch((error: unknown) => {
+      call.authorize(bucket, call.action);
+      throw error;
+    });
+  const isCompleted = found?.content?.metadata.upload?.id === call.query.get("uploadId");
+  // A policy can require settings that only the upload's first request has.
+  if (isCompleted && found?.content && !call.isAllowed(bucket, call.action)) {
+    call.addParameters({
+      encryption: encryptionParameters(encryptionHeaders(found.content.metadata.envelope, {})),
+      storageClass: found.version.summary.storageClass,
+      tags: decode(storedTags, found.content.details.tags),
+      lock: found.version.extras?.lock,
+    });
   }
-  const { etag } = found.version.summary;
-  const { checksum, envelope } = metadata ?? {};
-  return completedResponse(call, bucket, { etag, checksum, envelope }, found.version);
+  call.authorize(bucket, call.action);
+  return isCompleted ? found : undefined;
+}
+
+function repeatCompletion(
+  call: ApiCall,
+  completed: FoundVersion | undefined,
+  requested: readonly CompletedPart[],
+): S3Response {
+  const etag = multipartEtag(requested.map((part) => part.etag));
+  if (completed?.version.summary.etag !== etag) throw new S3Error("NoSuchUpload");
+  const { checksum, envelope } = completed.content?.metadata ?? {};
+  return completedResponse(call, call.boundBucket, { etag, checksum, envelope }, completed.version);
 }
 
 function completedResponse(

@@ -22,6 +22,7 @@ import { storedTags, type Tags } from "../protocol/tagging.ts";
 import type { ApiCall, S3Response } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { authorizeLock } from "./object-lock.ts";
+import { putOnce } from "./retried-write.ts";
 import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settings.ts";
 
 /** Maximum size of a single PUT, copy or part. */
@@ -29,7 +30,7 @@ export const MAX_UPLOAD_BYTES = 5 * 2 ** 30;
 
 export async function putObject(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
-  const { key, gateway } = call;
+  const { key } = call;
   const settings = readObjectSettings(call, bucket);
   const condition = toIndexCondition(call.parameters.condition);
   const body = openBody(call);
@@ -39,7 +40,7 @@ export async function putObject(call: ApiCall): Promise<S3Response> {
     const { tags, extras, resolveAcl } = encodeSettings(call, bucket, settings);
     return { size, etag, metadata, condition, tags, extras, resolveAcl };
   };
-  const stored = await gateway.objects.put(call, settings, body, describe);
+  const stored = await putOnce(call, settings, body, describe);
   const { size, etag, metadata } = stored.newVersion;
   const { version, modifiedAtMs } = stored;
   return {

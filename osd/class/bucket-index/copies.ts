@@ -7,11 +7,11 @@ import { createHash } from "node:crypto";
 import type { CopiedVersion, indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
+  type DetailsEntry,
   type IndexedVersion,
   MAX_TIME_MS,
   mergeRetention,
   type NewEvent,
-  type StoredDetails,
   type VersionSummary,
 } from "../../../client/class/bucket-index/index-values.ts";
 import {
@@ -47,7 +47,7 @@ interface Write extends VersionMutation {
 interface Content {
   readonly summary: VersionSummary;
   /** Undefined for a delete marker. */
-  readonly stored?: StoredDetails;
+  readonly stored?: DetailsEntry;
 }
 
 /** Commits a client's write or a copy. A copy that is not needed returns the existing version. */

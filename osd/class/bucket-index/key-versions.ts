@@ -12,6 +12,7 @@ import type {
 import { noncurrentSuffix, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   type Delivery,
+  type DetailsEntry,
   deferredDelete,
   detailsCodec,
   hasExtras,
@@ -30,7 +31,6 @@ import {
   replicationStatus,
   type Segment,
   STRIPE_BYTES,
-  type StoredDetails,
   type Stripes,
   stripeCount,
   type VersionDetails,
@@ -86,7 +86,7 @@ export interface VersionMutation extends KeyMutation, Pick<IndexedVersion, "extr
 
 interface VersionChanges
   extends Pick<IndexedVersion, "extras" | "revision" | "delivery" | "isImported"> {
-  readonly stored?: StoredDetails;
+  readonly stored?: DetailsEntry;
   readonly storageClass?: string | undefined;
 }
 
@@ -143,7 +143,7 @@ export class KeyVersions {
     return hinted ?? (await findAt(await this.#omap.read(aliasCodec, "a", utf8(id))));
   }
 
-  details({ isDeleteMarker, sequence }: IndexedVersion): Promise<StoredDetails | undefined> {
+  details({ isDeleteMarker, sequence }: IndexedVersion): Promise<DetailsEntry | undefined> {
     if (isDeleteMarker) return Promise.resolve(undefined);
     return this.#omap.read(detailsCodec, "d", sequenceSuffix(sequence));
   }
@@ -154,7 +154,7 @@ export class KeyVersions {
    */
   async add(
     summary: VersionSummary,
-    stored: StoredDetails | undefined,
+    stored: DetailsEntry | undefined,
     mutation: VersionMutation,
   ): Promise<IndexedVersion> {
     const { shard } = this.#omap;
@@ -186,7 +186,7 @@ export class KeyVersions {
   /** Adds a version at an unused sequence number, and queues it for replication. */
   create(
     fields: Omit<IndexedVersion, "isDeleteMarker" | "isStriped" | "detailsSize" | "delivery">,
-    stored: StoredDetails | undefined,
+    stored: DetailsEntry | undefined,
   ): IndexedVersion {
     const queued = this.toQueued(undefined);
     const isEcho =
@@ -212,9 +212,9 @@ export class KeyVersions {
   }
 
   /** Adds an existing version. The key must have neither its sequence nor a second null version. */
-  insert(version: IndexedVersion, stored: StoredDetails | undefined): void {
-    if (stored !== undefined) this.#setDetails(version.sequence, stored, 0);
-    this.#link({ ...version, delivery: this.toQueued(version.delivery) });
+  insert(version: IndexedVersion, stored: DetailsEntry | undefined): void {
+    const detailsSize = stored === undefined ? 0 : this.#setDetails(version.sequence, stored, 0);
+    this.#link({ ...version, detailsSize, delivery: this.toQueued(version.delivery) });
   }
 
   #link(version: IndexedVersion): void {
@@ -450,7 +450,7 @@ export class KeyVersions {
     this.#omap.shard.removeOmapKey(key, encode(noncurrentCodec, version).byteLength);
   }
 
-  #setDetails(sequence: number, stored: StoredDetails, before: number): number {
+  #setDetails(sequence: number, stored: DetailsEntry, before: number): number {
     const value = encode(detailsCodec, stored);
     this.#omap.shard.setOmapValue(this.#omap.omapKey("d", sequenceSuffix(sequence)), value, before);
     return value.byteLength;

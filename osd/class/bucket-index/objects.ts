@@ -54,6 +54,15 @@ async function isStillCurrent(versions: KeyVersions, { sequence, acl, tags }: Pr
   return details !== undefined && equalBytes(details.acl, acl) && equalBytes(details.tags, tags);
 }
 
+/** Returns the current version, if an attempt of this invocation wrote it (invariant G53). */
+async function findWrittenBy(versions: KeyVersions, invocation: Uint8Array) {
+  const version = versions.current;
+  if (version === undefined) return undefined;
+  const stored = await versions.details(version);
+  if (!stored?.invocation || !equalBytes(stored.invocation, invocation)) return undefined;
+  return { version, metadata: stored.details.metadata };
+}
+
 /** Checks the preconditions of a delete. They apply to a delete marker but not to a missing key. */
 function checkRemoval(
   context: MethodContext,
@@ -100,17 +109,26 @@ export const objectMethods = {
     return { version, isCurrent: version.sequence === versions.current?.sequence, stored };
   },
 
+  async findInvocation(context, request) {
+    const versions = await KeyVersions.read(openForKey(context, request));
+    return { found: await findWrittenBy(versions, request.invocation) };
+  },
+
   async put(context, request) {
-    const { summary, details, data, condition, predecessor, reservedAtMs } = request;
+    const { summary, details, data, condition, predecessor, reservedAtMs, invocation } = request;
     const omap = openForMutation(context, request);
     const versions = await KeyVersions.read(omap);
+    // A retry can also meet its condition, such as an If-Match of unchanged content.
+    const mayBeRetry = invocation !== undefined && summary.etag === versions.current?.summary.etag;
+    if (mayBeRetry && (await findWrittenBy(versions, invocation))) failWith(context, "DUPLICATE");
     checkWrite(context, condition, versions.current);
     if (predecessor !== undefined && !(await isStillCurrent(versions, predecessor)))
       failWith(context, "PRECONDITION");
     if (reservedAtMs !== undefined)
       await checkReservation(omap.shard, versions, { data, reservedAtMs });
     else if (data.type === "striped") await consumeIntents(omap, data.segments);
-    return await commitVersion(omap, versions, { summary, stored: { details, data } }, request);
+    const stored = { details, data, invocation };
+    return await commitVersion(omap, versions, { summary, stored }, request);
   },
 
   async remove(context, request) {
@@ -162,7 +180,7 @@ export const objectMethods = {
     if (extras.expiresAtMs !== undefined) checkGatewayClock(context, request.gatewayTimeMs);
     versions.retainDetails(version, stored.details);
     versions.revise(version, {
-      stored: { ...stored, details: { ...stored.details, metadata } },
+      stored: { ...stored, details: { ...stored.details, metadata }, invocation: undefined },
       extras: { ...extras, lock: version.extras?.lock },
     });
     omap.shard.save();

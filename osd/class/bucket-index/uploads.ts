@@ -111,6 +111,8 @@ export const uploadMethods = {
   ) {
     const omap = openForMutation(context, request);
     const versions = await KeyVersions.read(omap);
+    // A concurrent retry must find the upload gone, and not fail its condition (invariant G53).
+    if (condition !== undefined) await requireUpload(omap, upload);
     checkWrite(context, condition, versions.current);
     const parts = await removeUpload(omap, upload);
     const unlisted = new Map(parts.map((part) => [part.number, part.uploaded.part]));

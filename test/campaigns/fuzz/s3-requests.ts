@@ -448,7 +448,7 @@ export function validRequest(
       }),
     PutObject: () =>
       createDraft(line, objectData(prng), {
-        ...some({ ...WRITE_HEADERS, "if-none-match": '"a"' }),
+        ...some({ ...WRITE_HEADERS, "if-none-match": '"a"', "amz-sdk-invocation-id": "id" }),
         ...encryption(),
       }),
     PostObject: () =>

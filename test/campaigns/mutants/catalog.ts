@@ -58,6 +58,7 @@ import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { REPLICATOR_MUTANTS } from "./catalog/replicator.ts";
 import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
+import { RETRY_MUTANTS } from "./catalog/retries.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { S3_IMPORT_MUTANTS } from "./catalog/s3-import.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
@@ -95,6 +96,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COLLECTOR_MUTANTS,
   ...COPY_MUTANTS,
   ...RESERVATION_MUTANTS,
+  ...RETRY_MUTANTS,
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,
   ...S3_DAMAGE_MUTANTS,

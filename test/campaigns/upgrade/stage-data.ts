@@ -93,7 +93,9 @@ export class StageData {
     const { s3 } = this.#services;
     for (const { name, size, StorageClass } of OBJECTS) {
       const Body = createContent(size, stage);
-      await s3.putObject({ Bucket, Key: `${stage}/${name}`, Body, StorageClass });
+      // A conditional write has another format with the feature "safe-retries".
+      const IfNoneMatch = name === "small" ? "*" : undefined;
+      await s3.putObject({ Bucket, Key: `${stage}/${name}`, Body, StorageClass, IfNoneMatch });
     }
     // A delete and an undelete rewrite the key's index entries.
     const small = { Bucket, Key: `${stage}/small` };

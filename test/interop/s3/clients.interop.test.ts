@@ -17,7 +17,7 @@ import { Client as MinioClient } from "minio";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { interopTool } from "../../harness/interop.ts";
-import { S3Cluster } from "./s3-cluster.ts";
+import { BOTO3, PYTHON, S3Cluster } from "./s3-cluster.ts";
 
 /** Generous, because it only delays a failure on a busy machine. */
 const TIMEOUT_MS = 180_000;
@@ -25,12 +25,6 @@ const TIMEOUT_MS = 180_000;
 vi.setConfig({ testTimeout: TIMEOUT_MS, hookTimeout: TIMEOUT_MS });
 
 const FUSE = "/dev/fuse";
-/** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
-const PYTHON = "/usr/bin/python3";
-const BOTO3 = {
-  command: "/usr/lib/python3/dist-packages/boto3/__init__.py",
-  debianPackage: "python3-boto3",
-};
 
 let cluster: S3Cluster;
 

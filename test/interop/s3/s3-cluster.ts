@@ -10,6 +10,13 @@ import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { TestCluster } from "../../harness/cluster/test-cluster.ts";
 
+/** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
+export const PYTHON = "/usr/bin/python3";
+export const BOTO3 = {
+  command: "/usr/lib/python3/dist-packages/boto3/__init__.py",
+  debianPackage: "python3-boto3",
+};
+
 const execute = promisify(execFile);
 /** Above every client's default multipart threshold. */
 const BIG_SIZE = 20_000_000;

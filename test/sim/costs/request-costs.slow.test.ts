@@ -50,6 +50,9 @@ const BUDGETS = {
   "PUT 4 KiB": { count: 64, operations: 1, syncs: 3.5, bytes: 42 * KIB },
   // The gateway reads the bucket again after a pause.
   "PUT 4 KiB, a pause and a poll": { count: 6, operations: 2, syncs: 7.5, bytes: 46 * KIB },
+  "conditional PUT, won": { count: 64, operations: 1, syncs: 3.5, bytes: 42 * KIB },
+  "conditional PUT, lost": { count: 16, operations: 1, syncs: 0, bytes: 0 },
+  "conditional PUT, retried": { count: 16, operations: 2, syncs: 0, bytes: 0 },
   "PUT 64 KiB": { count: 64, operations: 2, syncs: 6.7, bytes: 420 * KIB },
   "PUT 4 MiB": { count: 16, operations: 2, syncs: 3 * 4, bytes: 3 * 4 * MIB * 1.01 },
   "PUT 4 MiB, 2+2": { count: 8, operations: 2, syncs: 14, bytes: 4 * 2 * MIB * 1.01 },
@@ -202,6 +205,14 @@ test("S3 requests and idle OSDs stay within their budgets", async () => {
     await cluster.check("GET 4 MiB", get("large"));
     await cluster.check("LIST", () => succeed(s3.get("/bucket?list-type=2")));
     await cluster.check("DELETE", (index) => succeed(s3.delete(`/bucket/small${index}`)));
+    const acquire = (id: string, status: number) => async (index: number) => {
+      const headers = { "if-none-match": "*", "amz-sdk-invocation-id": id };
+      const response = await s3.put(`/bucket/lock${index}`, DATA.subarray(0, 4 * KIB), headers);
+      expect(response.status).toBe(status);
+    };
+    await cluster.check("conditional PUT, won", acquire("winner", 200));
+    await cluster.check("conditional PUT, lost", acquire("loser", 412));
+    await cluster.check("conditional PUT, retried", acquire("winner", 200));
   });
 });
 
