@@ -36,7 +36,7 @@ import { caPath, daemonsOf, kindOf, type Layout, osdsOf } from "../layout/layout
 import type { Supervisor } from "../supervisor/supervisor.ts";
 import type { LocalAgent } from "./agent.ts";
 import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
-import { ensureBucket, type Presets } from "./presets.ts";
+import type { Presets } from "./presets.ts";
 
 /**
  * Returns the reason that the cluster is not ready, or undefined. If an OSD was deliberately
@@ -155,7 +155,7 @@ export class LocalCluster {
   }
 
   async #start(abort: (error: unknown) => void): Promise<ConnectionInfo> {
-    const { directory, layout, keyring, supervisor, agent, presets, notify } = this.#options;
+    const { directory, layout, keyring, supervisor, agent, presets } = this.#options;
     const daemons = listDaemons(layout, directory);
     const startups = daemons.map(({ name }) => this.#waitForStartup(name));
     Promise.all(startups).catch(abort);
@@ -174,21 +174,32 @@ export class LocalCluster {
     if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
     for (const daemon of deferred) if (daemon.layer < LAYER.server) supervisor.run(daemon);
-    // The first gateway creates the pools, with the redundancy that the running OSDs allow.
-    if ((await readRecordedPools(access.client)) === undefined) {
+    // The pools are created with the redundancy that the running OSDs allow.
+    if (presets?.buckets.length || (await readRecordedPools(access.client)) === undefined) {
       await Promise.all(startups.filter((_, at) => kindOf(daemons[at]?.name ?? "") === "osd"));
     }
+    await this.#createBuckets(key, abort);
     for (const daemon of deferred) if (daemon.layer === LAYER.server) supervisor.run(daemon);
     agent.register(access.client);
     await Promise.all(startups);
-    for (const bucket of presets?.buckets ?? []) {
-      // A full or damaged cluster must still start, so that it can be repaired.
-      await ensureBucket(this.#options, key, bucket).catch(({ message }: Error) =>
-        notify(`cannot create bucket ${bucket}: ${message}`),
-      );
-    }
     await this.#waitForClean();
     return await createConnectionInfo(access, directory, layout, key);
+  }
+
+  /** Runs before the gateways start, so that no probe of any gateway can pass too early. */
+  async #createBuckets({ user }: KeyHolder, fail: (error: unknown) => void): Promise<void> {
+    const { layout, keyring, presets, notify } = this.#options;
+    if (!presets?.buckets.length) return;
+    const { ensureBucket, withBuckets } = await import("./initial-buckets.ts");
+    const access = { coordinator: connectStringOf(layout), client: this.#zookeeper, keyring, fail };
+    const isNew = (await readRecordedPools(access.client)) === undefined;
+    await withBuckets(access, async (buckets) => {
+      for (const bucket of presets.buckets) await ensureBucket(buckets, user, bucket);
+    }).catch((error: Error) => {
+      if (isNew) throw error;
+      // A full or damaged cluster must still start, so that it can be repaired.
+      notify(`cannot create all initial buckets: ${error.message}`);
+    });
   }
 
   /** Takes over the daemons of a cluster that has already started. */

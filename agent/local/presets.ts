@@ -1,7 +1,7 @@
 /** The S3 keys and buckets that `kelp up` takes from environment variables. */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { type PublicAccess, withPublicAccess } from "../../admin/view/public-access.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
@@ -14,26 +14,58 @@ import { caPath, type Layout } from "../layout/layout.ts";
 export interface Presets {
   /** The default user's key. If undefined, the existing key is kept or one is generated. */
   readonly key: UserKey | undefined;
-  readonly buckets: readonly string[];
+  readonly buckets: readonly PresetBucket[];
 }
 
+export interface PresetBucket {
+  readonly name: string;
+  readonly policy: string | undefined;
+}
+
+/** MinIO's names for anonymous access. Its write-only "upload" has no equivalent. */
+const ACCESS_LEVELS = new Map<string, PublicAccess>([
+  ["none", "private"],
+  ["private", "private"],
+  ["download", "read"],
+  ["public", "read-write"],
+]);
+
 /** Validates the variables and removes them from `env`, so that daemons do not inherit them. */
-export function takePresets(env: NodeJS.ProcessEnv): Presets {
-  const accessKey = takeVariable(env, "KELP_ACCESS_KEY");
-  const secretKey = takeVariable(env, "KELP_SECRET_KEY");
-  const buckets = takeVariable(env, "KELP_BUCKETS")?.match(/[^\s,]+/g) ?? [];
-  const invalid = buckets.find((name) => !isBucketName(name));
-  if (invalid !== undefined) {
+export function takePresets(env: NodeJS.ProcessEnv, acceptsMinio = false): Presets {
+  const isSet = (name: string) => name in env || `${name}_FILE` in env;
+  const usesMinio = (...own: string[]) => acceptsMinio && !own.some(isSet);
+  const ownKeys = ["KELP_ACCESS_KEY", "KELP_SECRET_KEY"];
+  const keyNames = usesMinio(...ownKeys) ? ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"] : ownKeys;
+  const source = usesMinio("KELP_BUCKETS") ? "MINIO_DEFAULT_BUCKETS" : "KELP_BUCKETS";
+  const keys = keyNames.map((name) => takeVariable(env, name));
+  const items = takeVariable(env, source)?.match(/[^\s,;]+/g) ?? [];
+  return { key: parseKey(keys, keyNames), buckets: items.map((text) => parseBucket(text, source)) };
+}
+
+/** Parses NAME or NAME:POLICY, the syntax of Bitnami's MinIO image. */
+export function parseBucket(text: string, source: string): PresetBucket {
+  const [name = "", ...suffix] = text.split(":");
+  const access = ACCESS_LEVELS.get(suffix.join(":") || "none");
+  if (!isBucketName(name)) {
     const advice = "use 3 to 63 lowercase letters, digits, hyphens and dots";
-    throw usageError(`invalid bucket name "${invalid}" in KELP_BUCKETS; ${advice}`);
+    throw usageError(`invalid bucket name "${name}" in ${source}; ${advice}`);
   }
-  if (accessKey === undefined && secretKey === undefined) return { key: undefined, buckets };
+  if (access === undefined)
+    throw usageError(`unsupported policy "${text}" in ${source}; use none, download or public`);
+  return { name, policy: withPublicAccess(undefined, name, access) };
+}
+
+export function parseKey(
+  [accessKey, secretKey]: readonly (string | undefined)[],
+  names: readonly string[],
+): UserKey | undefined {
+  if (accessKey === undefined && secretKey === undefined) return undefined;
   if (accessKey === undefined || secretKey === undefined)
-    throw usageError("set both KELP_ACCESS_KEY and KELP_SECRET_KEY, or neither");
+    throw usageError(`set both ${names.join(" and ")}, or neither`);
   const key = createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
   const problem = validateUser(newUser({ name: "preset", keys: [key], createdMs: 0 }));
-  if (problem) throw usageError(`invalid KELP_ACCESS_KEY or KELP_SECRET_KEY: ${problem}`);
-  return { key, buckets };
+  if (problem) throw usageError(`invalid ${names.join(" or ")}: ${problem}`);
+  return key;
 }
 
 /** Returns the value of NAME, or the contents of the file at NAME_FILE. */
@@ -72,19 +104,4 @@ export function openS3Client(
     sessionToken: undefined,
   };
   return new S3Client(new URL(urlOf(layout, "gateway.1")), endpoint, new Map(), options);
-}
-
-/** Creates the bucket, unless it exists. */
-export async function ensureBucket(
-  local: LocalDirectory,
-  key: UserKey,
-  bucket: string,
-): Promise<void> {
-  const client = openS3Client(local, key);
-  try {
-    const exists = await ignoreStatus(client.send({ method: "HEAD", bucket }), 404);
-    if (!exists) await client.send({ method: "PUT", bucket });
-  } finally {
-    client.close();
-  }
 }

@@ -18,19 +18,7 @@ import { classifyRequest } from "../../gateway/swift/route.ts";
 import type { Fault, FaultOptions } from "./fault-types.ts";
 import { checkName, checkOptions, integerBetween, type OptionRules, TEXT } from "./options.ts";
 
-/** `serve` passes the request to the gateway. */
-type Effect = (response: ServerResponse, serve: () => void, options: FaultOptions) => void;
-
-const EFFECTS: Readonly<Record<FaultOptions["type"], Effect>> = {
-  "slow-down": (response) => sendError(response, new S3Error("SlowDown")),
-  "internal-error": (response) => sendError(response, new S3Error("InternalError")),
-  delay(response, serve, { delayMs }) {
-    const timer = setTimeout(serve, delayMs);
-    response.once("close", () => clearTimeout(timer));
-  },
-  "truncate-body": (response, serve) => serveAndDisconnect(response, serve, true),
-  "drop-response": (response, serve) => serveAndDisconnect(response, serve, false),
-};
+const TYPES = ["slow-down", "internal-error", "delay", "truncate-body", "drop-response"];
 
 const RULES: OptionRules<FaultOptions> = {
   type: TEXT,
@@ -46,24 +34,25 @@ const RULES: OptionRules<FaultOptions> = {
 export class FaultInjector {
   /** In injection order. Each function returns its fault's options if the fault fires. */
   readonly #triggers = new Set<(route: Route) => FaultOptions | undefined>();
-  readonly #inFlight = new Set<ServerResponse>();
+  readonly #delayed = new Set<ServerResponse>();
 
   constructor(server: Server) {
     const [listener] = server.listeners("request") as [RequestListener];
     server.off("request", listener).on("request", (request, response) => {
-      this.#inFlight.add(response);
-      response.once("close", () => this.#inFlight.delete(response));
       const serve = () => listener(request, response);
       const fault = this.#selectFault(request);
       if (fault === undefined) serve();
-      else EFFECTS[fault.type](response, serve, fault);
+      else if (fault.type === "slow-down") sendError(response, "SlowDown");
+      else if (fault.type === "internal-error") sendError(response, "InternalError");
+      else if (fault.type === "delay") this.#delay(response, serve, fault);
+      else serveAndDisconnect(response, serve, fault.type === "truncate-body");
     });
   }
 
   inject(options: FaultOptions): Fault {
     checkOptions(options, RULES);
     const { type, operation = [], rate, seed = 0, delayMs } = options;
-    checkName("fault type", type, Object.keys(EFFECTS));
+    checkName("fault type", type, TYPES);
     for (const name of [operation].flat()) checkName("operation", name, Object.keys(HANDLERS));
     if ((type === "delay") !== (delayMs !== undefined))
       throw configError(`a ${type} fault ${type === "delay" ? "needs" : "does not take"} delayMs`);
@@ -80,11 +69,17 @@ export class FaultInjector {
     return fault;
   }
 
-  /** Removes all faults and disconnects the requests in flight, which a fault may be delaying. */
+  /** Removes all faults, and fails the delayed requests with an error that SDKs do not retry. */
   clear(): void {
     this.#triggers.clear();
-    for (const response of this.#inFlight) response.destroy();
-    this.#inFlight.clear();
+    for (const response of this.#delayed) sendError(response, "OperationAborted");
+    this.#delayed.clear();
+  }
+
+  #delay(response: ServerResponse, serve: () => void, { delayMs }: FaultOptions): void {
+    this.#delayed.add(response);
+    setTimeout(() => this.#delayed.delete(response) && serve(), delayMs).unref();
+    response.once("close", () => this.#delayed.delete(response));
   }
 
   #selectFault(request: IncomingMessage): FaultOptions | undefined {
@@ -119,7 +114,8 @@ function matchesRoute({ operation, bucket, key }: FaultOptions, route: Route): b
 }
 
 /** Reads the whole request first, because some clients miss a response while they are sending. */
-function sendError(response: ServerResponse, error: S3Error): void {
+function sendError(response: ServerResponse, code: S3Error["code"]): void {
+  const error = new S3Error(code);
   const body = writeXml(errorXml(error, { requestId: "injected-fault", hostId: "kelp/testing" }));
   response.req.resume().once("end", () => {
     response.writeHead(error.status, { "content-type": "application/xml" }).end(body);

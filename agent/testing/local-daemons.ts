@@ -15,6 +15,7 @@ import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { runController } from "../../controller/daemon/controller-process.ts";
 import { runGateway } from "../../gateway/daemon/gateway-process.ts";
+import type { Gateway } from "../../gateway/s3/handlers/gateway.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { runMonitor } from "../../monitor/daemon/monitor-process.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
@@ -25,7 +26,10 @@ import type { ObjectStore } from "../../osd/store/object-store.ts";
 import { SESSION_MS } from "../layout/daemons.ts";
 import { LOOPBACK, osdsOf } from "../layout/layout.ts";
 import { bootstrapCluster } from "../local/bootstrap.ts";
+import { ensureBucket } from "../local/initial-buckets.ts";
+import type { Presets } from "../local/presets.ts";
 import { KillableMachine } from "./killable-machine.ts";
+import { eraseAccount } from "./reset.ts";
 import type { ClusterStorage } from "./storage.ts";
 
 export interface OsdStates {
@@ -96,7 +100,7 @@ export class LocalDaemons {
   }
 
   /** Starts the daemons in dependency order and resolves when the gateway is listening. */
-  async start(region: string) {
+  async start(region: string, presets?: Presets) {
     const { layout, keyring, monitors, listen } = this.#storage;
     const running = await Promise.all(
       monitors.map((monitor) => runMonitor({ ...monitor, ...this.#daemonOptions(), keyring })),
@@ -115,6 +119,7 @@ export class LocalDaemons {
       keyring,
       isLocal: true,
       settings: SETTINGS,
+      key: presets?.key,
     });
     const clientOptions = this.#clientOptions();
     const identity = { name: "testing", listen: ANY_PORT };
@@ -126,7 +131,10 @@ export class LocalDaemons {
     await this.#waitFor(() => controller.isLeading);
     await Promise.all(osdsOf(layout).map((osd) => this.#startOsd(osd)));
     await this.#createPools(this.#zookeeper);
-    const { address, server } = await runGateway({
+    const prepare = async ({ buckets }: Gateway): Promise<void> => {
+      for (const bucket of presets?.buckets ?? []) await ensureBucket(buckets, user.user, bucket);
+    };
+    const { address, server, gateway } = await runGateway({
       ...this.#daemonOptions(),
       ...clientOptions,
       listen,
@@ -136,8 +144,16 @@ export class LocalDaemons {
       region,
       dayMs: DAY_MS,
       host: LOOPBACK,
+      prepare,
     });
-    return { address, server, user, zookeeper: this.#coordinator };
+    const reset = async (timeoutMs: number): Promise<void> => {
+      const killed = [...this.#disks.keys()].filter((id) => !this.#osds.has(id));
+      await Promise.all(killed.map((id) => this.startOsd(id)));
+      await this.waitForClean(timeoutMs);
+      await eraseAccount(gateway, user.user.id);
+      await prepare(gateway);
+    };
+    return { address, server, user, reset, zookeeper: this.#coordinator };
   }
 
   async startOsd(id: number): Promise<void> {

@@ -6,7 +6,8 @@ import { configError } from "../../cluster/base/error.ts";
 type Rule = readonly [expected: string, isValid: (value: unknown) => boolean];
 export type OptionRules<Options> = Readonly<Record<keyof Options, Rule>>;
 
-export const TEXT: Rule = ["a non-empty string", (value) => typeof value === "string" && !!value];
+export const isText = (value: unknown): boolean => typeof value === "string" && value !== "";
+export const TEXT: Rule = ["a non-empty string", isText];
 
 export function integerBetween(min: number, max = Infinity): Rule {
   return [

@@ -38,6 +38,8 @@ export interface ClusterStorage {
   /** Listen address of the gateway. */
   readonly listen: string;
   readonly diskOf: (osd: string) => OsdDisk;
+  /** True if the directory already held a cluster. */
+  readonly isReused?: boolean;
   /** Releases the directory lock. */
   readonly release?: () => void;
 }
@@ -115,5 +117,6 @@ async function lockAndOpen(
     monitors: (await Promise.all(configs)).map((config) => ({ config })),
     listen: addressOf(layout, "gateway.1"),
     diskOf: (osd) => directoryDisk(join(directory, osd)),
+    isReused: existing !== undefined,
   };
 }

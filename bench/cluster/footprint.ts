@@ -9,7 +9,6 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { startCluster } from "../../agent/testing/index.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { freePorts } from "../../test/harness/free-ports.ts";
@@ -22,7 +21,14 @@ import {
   totalCpuSeconds,
 } from "../load/processes.ts";
 import { expectStatus, S3Connection } from "../s3-load/connection.ts";
-import { type Bench, type Measurement, type Progress, summarize } from "../support/bench.ts";
+import {
+  type Bench,
+  type Measurement,
+  type Progress,
+  selectCases,
+  summarize,
+} from "../support/bench.ts";
+import { hasMinio, measureTestServers } from "./test-servers.ts";
 
 const SCRIPT = "dist/cli/main.js";
 const KEY = { accessKey: "FOOTPRINTACCESSKEY00", secretKey: "footprint-secret-key-0123456789" };
@@ -46,19 +52,36 @@ type Figure = keyof typeof FIGURES;
 export const footprintBench: Bench = {
   name: "footprint",
   about: "kelp up: start-up time, idle CPU and memory; optionally beside another checkout",
+  skippedParts: () => (hasMinio() ? [] : ["MinIO's start: put minio on PATH"]),
   async run(scale, progress) {
-    const { BENCH_BASELINE: directory } = process.env;
-    const own = new Checkout(resolve(KELP_SCRIPT, "../../.."));
-    const baseline = directory ? new Checkout(resolve(directory)) : undefined;
-    try {
-      await measure(own, baseline, SIZES[scale], progress);
-    } finally {
-      await Promise.all([own.stop(), baseline?.stop()]);
-    }
-    const figures = Object.keys(FIGURES) as Figure[];
-    return [...figures.flatMap((name) => report(name, own, baseline)), await measureTestCluster()];
+    const { BENCH_BASELINE, BENCH_PARTS, BENCH_STARTS = scale === "full" ? 10 : 1 } = process.env;
+    const own = resolve(KELP_SCRIPT, "../../..");
+    const baseline = BENCH_BASELINE ? resolve(BENCH_BASELINE) : undefined;
+    const parts = {
+      cluster: () => measureCluster(own, baseline, SIZES[scale], progress),
+      starts: () => measureTestServers(own, baseline, Number(BENCH_STARTS), progress),
+    };
+    const measurements: Measurement[] = [];
+    for (const part of selectCases(parts, BENCH_PARTS)) measurements.push(...(await part()));
+    return measurements;
   },
 };
+
+async function measureCluster(
+  ownRoot: string,
+  baselineRoot: string | undefined,
+  sizes: typeof SIZES.full,
+  progress: Progress,
+): Promise<Measurement[]> {
+  const own = new Checkout(ownRoot);
+  const baseline = baselineRoot ? new Checkout(baselineRoot) : undefined;
+  try {
+    await measure(own, baseline, sizes, progress);
+  } finally {
+    await Promise.all([own.stop(), baseline?.stop()]);
+  }
+  return (Object.keys(FIGURES) as Figure[]).flatMap((name) => report(name, own, baseline));
+}
 
 async function measure(
   own: Checkout,
@@ -97,14 +120,6 @@ function report(name: Figure, own: Checkout, baseline: Checkout | undefined): Me
     other,
     { what: `${what}: ratio`, unit: "x", value: measured.value / other.value },
   ];
-}
-
-async function measureTestCluster(): Promise<Measurement> {
-  const startMs = performance.now();
-  const cluster = await startCluster();
-  const value = secondsSince(startMs);
-  await cluster.stop();
-  return { what: "startCluster() in a test, until ready", value, unit: "s", atMost: 2 };
 }
 
 const secondsSince = (startMs: number): number => (performance.now() - startMs) / 1_000;

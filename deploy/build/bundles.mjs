@@ -1,7 +1,7 @@
 /**
  * Bundles the programs that ship into dist/. Node spends most of a start on finding and linking
- * modules, so each daemon and frequent command has a bundle of its own. Everything else shares
- * one that is split into many small chunks.
+ * modules, so each daemon and frequent command has a bundle of its own, as does `kelp/testing`.
+ * Everything else shares one that is split into many small chunks.
  *
  * Every chunk is two folders below dist/, which cluster/runtime/installation.ts relies on.
  */
@@ -44,7 +44,6 @@ const ENTRY_POINTS = [
   "admin/daemon/main.ts",
   "admin/daemon/backup-main.ts",
   "controller/daemon/balancer-worker.ts",
-  "agent/testing/index.ts",
 ];
 
 /** These packages locate files of their own, or are large and loaded only on demand. */
@@ -69,6 +68,7 @@ async function updateBundles() {
   BUILD_INPUTS.forEach(record);
   const files = await bundle("all", ENTRY_POINTS, record);
   for (const command of Object.keys(COMMANDS)) files.push(...(await bundle(command, [], record)));
+  files.push(...(await bundle("testing", ["agent/testing/index.ts"], record)));
   for (const name of ["agent/testing/index", "agent/testing/fault-types"])
     files.push([`dist/${name}.d.ts`, await declareTypes(`${name}.ts`)]);
   files.push(["dist/cli/main.js", createLauncher(), 0o755]);
@@ -92,7 +92,7 @@ async function bundle(command, entryPoints, recordSource) {
   const { output } = await build({
     cwd: ROOT,
     input: {
-      [`cli/${command}/main`]: "cli/main.ts",
+      ...(command !== "testing" && { [`cli/${command}/main`]: "cli/main.ts" }),
       ...Object.fromEntries(entryPoints.map((path) => [path.replace(/\.ts$/, ""), path])),
     },
     platform: "node",

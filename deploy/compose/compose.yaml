@@ -4,6 +4,7 @@
 
 x-container: &container
   image: kelp
+  healthcheck: { disable: true } # It checks only the single server.
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

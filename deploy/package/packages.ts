@@ -106,6 +106,8 @@ export function buildImage(context: string, out: string, base: string): string {
   const version = readVersion(join(context, "src"));
   const tag = `kelp:${version}`;
   const inputs = [`--build-arg=BASE=${base}`, `--build-context=build=${context}`, context];
+  // The OCI format has no HEALTHCHECK.
+  if (engine !== "docker") inputs.unshift("--format=docker");
   run(engine, "build", "--file=deploy/Containerfile", `--tag=${tag}`, ...inputs);
   const path = join(out, `kelp-image-${version}-${process.arch}.tar`);
   if (engine === "buildah") run(engine, "push", tag, `docker-archive:${path}:${tag}`);

@@ -61,6 +61,7 @@ import { findPoolProblem } from "../store/pool-problem.ts";
 import { createRootMarker, openPools } from "../store/pools.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { UsageReader } from "../store/usage-ledger.ts";
+import type { SwiftGateway } from "../swift/gateway.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway, createReplicationJob } from "./assemble-gateway.ts";
@@ -93,6 +94,8 @@ export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, Se
   readonly ratePeers?: RatePeers | undefined;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
+  /** Runs before the S3 port opens. */
+  readonly prepare?: (gateway: Gateway) => Promise<void>;
 }
 
 export interface RunningGateway {
@@ -101,6 +104,7 @@ export interface RunningGateway {
   readonly metrics: Metrics;
   readonly httpAddress: string | undefined;
   readonly server: S3Server;
+  readonly gateway: SwiftGateway;
 }
 
 /** Resolves when the gateway is accepting requests. */
@@ -170,17 +174,22 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   if (options.httpsPort) jobs.push(portCheck(server, host));
   const jobRunner = startGatewayJobs({ client: zookeeper, log, label, name, metadata, fail }, jobs);
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
+  await options.prepare?.(gateway);
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
   const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady });
   const [url] = options.publicUrls;
   const publicUrl = url ? formatPublicUrl(url) : `${https ? "https" : "http"}://${address}`;
-  // The admin API cannot resolve the host name of a container, but can reach its only address.
-  const [sole, other] = listLocalAddresses().filter(({ ip }) => !ip.includes(":"));
-  const direct = sole && !other && !https ? address.replace(/^0\.0\.0\.0/, sole.ip) : address;
+  const direct = https ? address : replaceWildcard(address);
   announceService("gateway", options, zookeeper, { name, address: direct, publicUrl, httpAddress });
-  return { name, address, metrics, httpAddress, server };
+  return { name, address, metrics, httpAddress, server, gateway };
+}
+
+/** The admin API cannot resolve the host name of a container, but can reach its only address. */
+function replaceWildcard(address: string): string {
+  const [sole, other] = listLocalAddresses().filter(({ ip }) => !ip.includes(":"));
+  return sole && !other ? address.replace(/^0\.0\.0\.0/, sole.ip) : address;
 }
 
 function portCheck({ httpsPorts }: S3Server, host: string): GatewayJob {

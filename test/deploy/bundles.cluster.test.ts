@@ -34,6 +34,13 @@ test("no chunk imports its entry point, whose top-level await may be waiting for
   expect(chunks.filter(importsEntry)).toEqual([]);
 });
 
+test("only kelp/testing contains fault injection", () => {
+  const files = Object.keys(JSON.parse(readFileSync("dist/.bundles.json", "utf8")));
+  const hasFaults = (path: string) =>
+    path.endsWith(".js") && readFileSync(path, "utf8").includes("FaultInjector");
+  expect(files.filter(hasFaults)).toEqual(["dist/agent/testing/index.js"]);
+});
+
 test("a stack trace names the source file and line", () => {
   const sabotage = 'data:text/javascript,process.argv.slice = () => { throw new Error("bug") }';
   const lines = readFileSync("cli/main.ts", "utf8").split("\n");

@@ -15,8 +15,8 @@ interface Service {
   readonly cap_drop: readonly string[];
   readonly security_opt: readonly string[];
   readonly restart: string;
-  readonly network_mode: string;
-  readonly healthcheck: { readonly test: string };
+  /** `docker-compose config` turns a disabled check into ["NONE"]. */
+  readonly healthcheck: { readonly test: string | readonly ["NONE"] };
 }
 
 /** Like `docker compose up --detach`. Returns each service's host. Volumes are kept between calls. */
@@ -34,15 +34,14 @@ export async function composeUp(
     const service = assertDefined(services[name], name);
     await Promise.all(Object.keys(service.depends_on ?? {}).map(launchOnce));
     const args = toPodmanArgs(service);
-    const sharedHost = hosts.get(service.network_mode?.replace("service:", "") ?? "");
     if (service.restart === undefined)
-      return await containers.complete({ name, host: sharedHost ?? jobHost, args });
+      return await containers.complete({ name, host: jobHost, args });
     const host = containers.addHost();
     hosts.set(name, host);
     containers.setName(name, host);
     containers.start({ name, host, args });
     const check = service.healthcheck?.test;
-    if (check === undefined) return;
+    if (typeof check !== "string") return;
     const shell = containers.shellOf(name);
     const isHealthy = async () => (await shell(check).catch(() => undefined)) !== undefined;
     await waitUntil(`${name} is healthy`, isHealthy, containers.logs);

@@ -123,6 +123,7 @@ export class Containers {
       "build",
       "--isolation=chroot",
       "--pull-never",
+      "--format=docker",
       "--build-arg=BASE=base",
       `--secret=id=npmrc,src=${npmrc}`,
       ...volumes,

@@ -60,6 +60,7 @@ async function testCompose(): Promise<void> {
   const checkObject = await storeObject(containers.shellOf("mon1"), gateway);
   expect(await containers.podman("exec", "gateway", "id", "-u")).toBe("1000\n");
   expect(await containers.podman("exec", "gateway", "ls", "/etc/kelp/key")).toBe("");
+  await containers.podman("healthcheck", "run", "osd1");
   await checkZooKeeperPort(containers.shellOf("mon1"), `${hosts.get("mon1")?.address}:2181`);
   const dashboard = `http://${hosts.get("mon1")?.address}:9080/`;
   expect(
@@ -77,7 +78,7 @@ async function testMinioGuide(directory: string): Promise<void> {
   const guide = readFileSync("docs/how-to/move-from-minio.md", "utf8");
   const file = join(directory, "compose.yaml");
   writeFileSync(file, guide.split("```yaml\n")[1]?.split("```")[0] ?? "");
-  const credentials = { accessKeyId: "photos-app", secretAccessKey: "choose-a-secret" };
+  const credentials = { accessKeyId: "minioadmin", secretAccessKey: "choose-a-secret" };
   const up = async () => {
     const endpoint = `http://${(await composeUp(containers, file)).get("s3")?.address}:9000`;
     const client = new S3Client({ endpoint, region: "us-east-1", credentials });
@@ -88,6 +89,12 @@ async function testMinioGuide(directory: string): Promise<void> {
   await containers.removeAll();
   const { Body } = await (await up()).send(new GetObjectCommand(OBJECT));
   expect(await Body?.transformToString()).toBe("kept");
+  await containers.podman("healthcheck", "run", "s3");
+  const shell = containers.shellOf("s3");
+  await shell("mc ready local");
+  expect(await shell("kelp dashboard --dir /data")).toContain(":9080/");
+  for (const command of ["mc mb local/more", "curl -f localhost:9000/minio/health/unknown"])
+    await expect(shell(command)).rejects.toMatchObject({ code: 1 });
 }
 
 function describeChart(directory: string): void {
@@ -202,4 +209,9 @@ async function testSingleServer(): Promise<void> {
   expect(BODY.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
   expect(await containers.shellOf("second")("kelp s3 ls")).toContain("photos");
   expect((await fetch(`http://${host.address}:9080/`)).status).toBe(200);
+  await containers.podman("healthcheck", "run", "second");
+
+  const noGateway = ["kelp", "up", "--single", "--port=0", "--gateways=0"];
+  await containers.start({ name: "third", host, args: noGateway }).waitForLine(/^Ready/);
+  await expect(containers.podman("healthcheck", "run", "third")).rejects.toMatchObject({ code: 1 });
 }

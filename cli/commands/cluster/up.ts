@@ -73,7 +73,8 @@ function declareUp(program: Command) {
         "credentials and example commands. Daemons that crash are restarted. Ctrl-C stops " +
         "the cluster; its data is kept for the next start. KELP_ACCESS_KEY and " +
         "KELP_SECRET_KEY set the S3 keys, and KELP_BUCKETS lists buckets to create. Append " +
-        "_FILE to a variable to read its value from a file.",
+        "_FILE to a variable to read its value from a file. With --single, they default to " +
+        "MINIO_ROOT_USER, MINIO_ROOT_PASSWORD and MINIO_DEFAULT_BUCKETS.",
     )
     .option(
       "--dir <path>",
@@ -109,7 +110,7 @@ async function up(flags: Flags, version: string): Promise<void> {
   const directory = resolveDirectory(flags.dir);
   becomeUser(findHostOwner(directory));
   // A detached process needs to inherit the variables.
-  const presets = takePresets(flags.detach ? { ...process.env } : process.env);
+  const presets = takePresets(flags.detach ? { ...process.env } : process.env, flags.single);
   if (flags.fresh && readLayout(directory) !== undefined) {
     requireConfirmation(flags, `--fresh deletes the cluster in ${directory} with all its data`);
   }

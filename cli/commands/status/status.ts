@@ -5,6 +5,8 @@ import { readHealth, readIncidents } from "../../../admin/incidents/operations.t
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { quorumIncident } from "../../../admin/view/incidents.ts";
+import { findLayout } from "../../../agent/layout/data-directory.ts";
+import { daemonsOf } from "../../../agent/layout/layout.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { isOperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -29,7 +31,7 @@ import {
   perform,
   withContext,
 } from "../../connect/controller.ts";
-import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, resolveCluster, withCluster } from "../../connect/coordinator.ts";
 import { isQuorumLoss } from "../../connect/zookeeper.ts";
 import {
   formatJsonLine,
@@ -184,9 +186,10 @@ type HealthFlags = FlagsOf<typeof declareHealth>;
 function registerHealth(program: Command): void {
   const health = declareHealth(program).action((flags) =>
     withQuorum(flags, async (context) => {
+      const isStarting = flags.check === true && (await lacksLocalGateways(context, flags));
       const report = await readHealth(context);
-      await printHealth(flags, report);
-      if (flags.check === true && report.status !== "HEALTH_OK") {
+      await printHealth(flags, report, isStarting ? ["An S3 gateway is not listening.\n"] : []);
+      if (isStarting || (flags.check === true && report.status !== "HEALTH_OK")) {
         process.exitCode = EXIT_CODE.failure;
       }
     }),
@@ -216,8 +219,17 @@ function declareHealth(program: Command) {
       // Lets `health mute` take options with the same names as `health`.
       .enablePositionalOptions()
       .option("--detail", "also list the health checks, with their codes and affected items")
-      .option("--check", "exit with 1 unless the status is HEALTH_OK")
+      .option("--check", "exit with 1 unless the status is HEALTH_OK and kelp up's gateways listen")
   );
+}
+
+/** `kelp up` starts its gateways last, so its cluster is healthy before it has any buckets. */
+async function lacksLocalGateways({ session }: CommandContext, flags: HealthFlags) {
+  const isLocal = resolveCluster(flags).remedy !== undefined;
+  const layout = isLocal ? findLayout(flags.dir)?.layout : undefined;
+  if (layout === undefined || layout.member) return false;
+  const listening = await readRegistrations(session.client, "gateway");
+  return listening.size < daemonsOf(layout, "gateway").length;
 }
 
 /** Rejects unknown codes, because muting a misspelled code would silently do nothing. */

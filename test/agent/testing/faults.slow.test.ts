@@ -24,7 +24,8 @@ function inject(options: FaultOptions) {
 }
 
 const put = (Key: string, size = 1) => s3.putObject({ Bucket, Key, Body: Buffer.alloc(size) });
-const exists = async (Prefix: string) => (await s3.listObjectsV2({ Bucket, Prefix })).KeyCount === 1;
+const exists = async (Prefix: string) =>
+  (await s3.listObjectsV2({ Bucket, Prefix })).KeyCount === 1;
 
 async function listFailedPuts(keys: readonly string[]): Promise<string[]> {
   const failed: string[] = [];

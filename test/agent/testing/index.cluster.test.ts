@@ -145,7 +145,32 @@ test("rejects killing an unknown OSD and starting a running one", async () => {
   await expect(cluster.startOsd(1)).rejects.toThrow("osd.1 is already running");
 });
 
+test("fails if its port is in use", async () => {
+  const port = Number(new URL((await start({ osds: 1 })).endpoint).port);
+  await expect(start({ osds: 1, port })).rejects.toMatchObject({ code: "CANNOT_LISTEN" });
+});
+
+test("disposal stops the cluster despite a delayed request", async () => {
+  const cluster = await start({ osds: 1 });
+  const fault = cluster.injectFault({ type: "delay", delayMs: 3_600_000 });
+  const delayed = fetch(cluster.endpoint).catch(() => "disconnected");
+  await expect.poll(() => fault.count).toBe(1);
+  await cluster[Symbol.asyncDispose]();
+  expect(await delayed).toBe("disconnected");
+  await expect(cluster.reset()).rejects.toMatchObject({ code: "INTERRUPTED" });
+});
+
+test.each([{ accessKey: "app" }, { buckets: ["Photos"] }])(
+  "rejects %o before it creates anything",
+  async (options) => {
+    const directory = temporaryDirectory();
+    await expect(start({ directory, ...options })).rejects.toMatchObject({ code: "INVALID" });
+    expect(readLayout(directory)).toBeUndefined();
+  },
+);
+
 test.each([
+  [{ port: 70_000 }, /port is 70000/],
   [{ osds: 0 }, /osds is 0/],
   [{ monitors: 2 as 3 }, /monitors is 2/],
   [{ directory: "" }, /directory is ''/],

@@ -57,10 +57,28 @@ test("the example for vitest runs", { timeout: TEST_TIMEOUT_MS }, async () => {
   expect(JSON.parse(stdout)).toMatchObject({ success: true, numPassedTests: 2 });
 });
 
-test("the vitest example type-checks", { timeout: TEST_TIMEOUT_MS }, async () => {
+test("the retry example exposes its bug, and passes with its fix", {
+  timeout: TEST_TIMEOUT_MS,
+}, async () => {
+  const buggy = await readFile(join(directory, "download.test.ts"), "utf8");
+  await writeFile(join(directory, "download-fixed.test.ts"), buggy.replace("// The fix: ", ""));
+  const vitest = (file: string) =>
+    node("node_modules/vitest/vitest.mjs", "run", file, "--reporter=json");
+  await expect(vitest("download.test.ts")).rejects.toMatchObject({
+    stdout: expect.stringContaining("1,2,1,2,3,4,"),
+  });
+  expect(JSON.parse((await vitest("download-fixed.test.ts")).stdout).numPassedTests).toBe(1);
+});
+
+test("the vitest examples type-check", { timeout: TEST_TIMEOUT_MS }, async () => {
   const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext"];
   const types = ["--types", "node", "--target", "es2023"];
-  await node("node_modules/typescript/bin/tsc", ...options, ...types, "invoices.test.ts");
+  const misuse = `import type { FaultOptions } from "kelp/testing";
+    // @ts-expect-error
+    export const fault: FaultOptions = { type: "slowdown" };`;
+  await writeFile(join(directory, "misuse.ts"), misuse);
+  const files = ["invoices.test.ts", "download.test.ts", "misuse.ts"];
+  await node("node_modules/typescript/bin/tsc", ...options, ...types, ...files);
 });
 
 test("the node:test example runs and exits", { timeout: TEST_TIMEOUT_MS }, async () => {
@@ -89,7 +107,7 @@ test("npm install builds, but npx kelp in a clone does not rebuild a running clu
 test("can be loaded with require()", async () => {
   const script = `require("kelp/testing").startCluster().then(async (cluster) => {
     console.log(cluster.endpoint);
-    await cluster.stop();
+    await cluster[Symbol.asyncDispose]();
   })`;
   expect((await node("--input-type=commonjs", "--eval", script)).stdout).toMatch(/^http:/);
 });

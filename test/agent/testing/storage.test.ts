@@ -32,3 +32,12 @@ test("a directory uses the kelp up format, so other commands can find the cluste
   const addresses = clients.map(({ host, port }) => `${host}:${port}`);
   expect(addresses).toEqual([findLocalCluster(directory)?.coordinator]);
 });
+
+test("reports whether the directory already held a cluster", async () => {
+  const directory = temporaryDirectory();
+  for (const isReused of [false, true]) {
+    const storage = await openDirectoryStorage(directory, {});
+    storage.release?.();
+    expect(storage.isReused).toBe(isReused);
+  }
+});

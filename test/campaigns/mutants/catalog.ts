@@ -68,6 +68,7 @@ import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { STRIPE_MUTANTS } from "./catalog/stripes.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
 import { SYNC_MUTANTS } from "./catalog/syncs.ts";
+import { TEST_SERVER_MUTANTS } from "./catalog/test-servers.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
 import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
@@ -132,6 +133,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATOR_MUTANTS,
   ...SWIFT_MUTANTS,
   ...SYNC_MUTANTS,
+  ...TEST_SERVER_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,
   ...LISTING_MUTANTS,
