@@ -4,6 +4,7 @@
  */
 
 import { withFailFast } from "../../client/fencing.ts";
+import { StrideSample } from "../../cluster/base/stride-sample.ts";
 import { type ForkAddress, readForks } from "../../client/forks.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { PgUnavailableError } from "../../cluster/base/error.ts";
@@ -62,22 +63,16 @@ export async function measureUsage(
 ): Promise<Usage> {
   const map = new ObjectMap(client, volume);
   const tally = new Tally(map, volume);
-  let sample: StoredObject[] = [];
-  let [forkedCount, stride] = [0, 1];
+  const sample = new StrideSample<StoredObject>(MAX_SAMPLED_OBJECTS);
   for await (const page of map.scan(0, volume.objectSpan)) {
     onProgress?.((page.number * PAGE_OBJECTS) / volume.objectSpan);
     for (const [index, versions] of page.versions)
-      for (const object of tally.addObjects(index, versions)) {
-        if (object.forks.size > 1 && forkedCount++ % stride === 0) sample.push(object);
-        if (sample.length <= MAX_SAMPLED_OBJECTS) continue;
-        // File systems have patterns at powers of two, which an even stride would follow.
-        sample = sample.filter((_, position) => position % 3 === 0);
-        stride *= 3;
-      }
+      for (const object of tally.addObjects(index, versions))
+        if (object.forks.size > 1) sample.add(object);
   }
   const read = new Map<StoredObject, Fork[]>();
   let outage: PgUnavailableError | undefined;
-  await forEachConcurrently(sample, new Semaphore(CONCURRENCY), async (object) => {
+  await forEachConcurrently(sample.items, new Semaphore(CONCURRENCY), async (object) => {
     const forks = await readForks(withFailFast(client), object.address).catch((error: unknown) => {
       if (error instanceof PgUnavailableError) outage = error;
       else if (!isOperationError(error, "IO")) throw error;
@@ -86,7 +81,7 @@ export async function measureUsage(
   });
   // The rest of the sample stands in for unavailable and lost objects.
   if (outage !== undefined && read.size === 0) throw outage;
-  for (const [object, forks] of read) tally.addBlocks(object, forks, forkedCount / read.size);
+  for (const [object, forks] of read) tally.addBlocks(object, forks, sample.count / read.size);
   return tally.finish();
 }
 

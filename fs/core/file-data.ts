@@ -360,16 +360,7 @@ export class FileData {
   }
 
   async #storeData(write: ObjectWrite, previous: Extent | undefined, target: DataObject) {
-    const { source } = write;
-    if (source !== undefined) {
-      const forking = this.#objects.forkAndWrite({ ...write, length: 0 }, source.extent, target);
-      return await forking.catch(async (error: unknown) => {
-        // The data of a deleted snapshot is not lost.
-        if (error instanceof DamageError)
-          await this.#store.transact((each) => requireSnapshot(each, source.snapshotId));
-        throw error;
-      });
-    }
+    if (write.source !== undefined) return await this.#forkSource(write, write.source, target);
     if (previous === undefined) return await this.#objects.write(write, target, []);
     if (previous.object !== target.object)
       return await (target.home === undefined
@@ -379,6 +370,17 @@ export class FileData {
       createWriteGuard(write, previous),
       { type: "truncate", size: previous.length },
     ]);
+  }
+
+  async #forkSource(write: ObjectWrite, source: RestoreSource, target: DataObject) {
+    try {
+      await this.#objects.forkAndWrite({ ...write, length: 0 }, source.extent, target);
+    } catch (error) {
+      // The data of a deleted snapshot is not lost.
+      if (error instanceof DamageError)
+        await this.#store.transact((each) => requireSnapshot(each, source.snapshotId));
+      throw error;
+    }
   }
 
   async #withLock<T>(name: string, mode: "shared" | "exclusive", body: () => Promise<T>) {
@@ -405,17 +407,21 @@ function isWorthForking({ offset, length }: ObjectWrite, previous: Extent): bool
   return previous.length > MAX_COPIED_LENGTH && (offset > 0 || length < previous.length);
 }
 
+type RestoreSource = NonNullable<ObjectWrite["source"]>;
+type Sharing = Pick<Extent, "changes" | "lender">;
+
 /** Returns what a fork shares with old versions after a write (see retained-bytes.ts). */
-function trackSharing(
-  transaction: MetadataTransaction,
-  { ino, index, offset, length, source }: ObjectWrite,
-): Pick<Extent, "changes" | "lender"> {
+function trackSharing(transaction: MetadataTransaction, write: ObjectWrite): Sharing {
+  const { ino, index, offset, length, source } = write;
+  if (source !== undefined) return trackRestore(transaction, write, source);
   const previous = transaction.get(extentTable(ino), index);
-  if (source === undefined) {
-    const earlier = isShared(transaction, ino, index) ? 0n : (previous?.changes ?? 0n);
-    const written = selectBlocks(Math.min(offset, previous?.length ?? 0), offset + length);
-    return { changes: earlier | written, lender: previous?.lender };
-  }
+  const earlier = isShared(transaction, ino, index) ? 0n : (previous?.changes ?? 0n);
+  const written = selectBlocks(Math.min(offset, previous?.length ?? 0), offset + length);
+  return { changes: earlier | written, lender: previous?.lender };
+}
+
+function trackRestore(transaction: MetadataTransaction, { ino, index }: ObjectWrite, source: RestoreSource): Sharing {
+  const previous = transaction.get(extentTable(ino), index);
   // Once the snapshot is deleted, a write may have changed the source before it was forked.
   const snapshot = requireSnapshot(transaction, source.snapshotId);
   startLoan(transaction, snapshot, { lender: source.ino, borrower: ino, index });

@@ -1,5 +1,6 @@
 /** Compares two snapshots by reading the change tables. */
 import { DamageError } from "../store/errors.ts";
+import { StrideSample } from "../../cluster/base/stride-sample.ts";
 import { measureExtentVersions } from "../store/retained-bytes.ts";
 import {
   CHANGED_SHARD_TABLE,
@@ -40,22 +41,17 @@ export async function measureReleased(
   retainedBytes: number,
 ) {
   if (kept.length === 0) return retainedBytes;
-  let sample: { ino: number; key: number; end: number }[] = [];
-  let [count, stride] = [0, 1];
+  const sample = new StrideSample<{ ino: number; key: number; end: number }>(MAX_MEASURED_EXTENTS);
   for await (const [shard] of scanTable(source, CHANGED_SHARD_TABLE))
     for await (const [end, { table, key, endedStamp }] of scanTable(source, changeTable(shard))) {
       if (endedStamp === undefined || kindOf(table) !== "extents") continue;
       const ino = inoOf(table, key);
       if (kept.some((each) => contains(each, ino, { stamp: endedStamp }, end))) continue;
-      if (count++ % stride === 0) sample.push({ ino, key, end });
-      if (sample.length <= MAX_MEASURED_EXTENTS) continue;
-      // An odd stride does not follow patterns at powers of two.
-      sample = sample.filter((_, position) => position % 3 === 0);
-      stride *= 3;
+      sample.add({ ino, key, end });
     }
   let bytes = 0;
-  for (const { ino, key, end } of sample)
-    bytes += ((await measureVersion(source, ino, key, end)) * count) / sample.length;
+  for (const { ino, key, end } of sample.items)
+    bytes += ((await measureVersion(source, ino, key, end)) * sample.count) / sample.items.length;
   return Math.min(Math.round(bytes), retainedBytes);
 }
 
