@@ -1,10 +1,10 @@
 /**
  * The topology changes that the benchmark applies. At each level of the hierarchy, the seed picks
- * one item, which is cloned, removed, marked out, and reweighted to half.
+ * several items. Each is cloned, removed, failed, marked out, and reweighted to half.
  */
 
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { createPrng, type Prng, randomPick } from "../../cluster/base/prng.ts";
+import { createPrng, randomShuffle } from "../../cluster/base/prng.ts";
 import { unlinkItem } from "../../crush/map/builder.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { editMap } from "../../crush/map/edit.ts";
@@ -12,7 +12,7 @@ import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import { bucketOf, type CrushBucket, type CrushMap } from "../../crush/map/types.ts";
 import { analyzeRule, type Cluster, createCluster, FULL_WEIGHT } from "./cluster.ts";
 
-const CHANGE_KINDS = ["added", "removed", "marked out", "reweighted"] as const;
+const CHANGE_KINDS = ["added", "removed", "failed", "marked out", "reweighted"] as const;
 export type ChangeKind = (typeof CHANGE_KINDS)[number];
 
 export interface Change {
@@ -21,22 +21,28 @@ export interface Change {
   readonly kind: ChangeKind;
   /** CRUSH type of the item; 0 is a device. */
   readonly type: number;
+  readonly itemName: string;
   apply(cluster: Cluster): Cluster;
 }
 
-export function generateChanges({ map, ruleId }: Cluster, seed: number): Change[] {
+/** Returns up to `trialCount` changes of each name, all for different items. */
+export function generateChanges({ map, ruleId }: Cluster, seed: number, trialCount = 1): Change[] {
   const prng = createPrng(seed);
   return levelsBelow(map, analyzeRule(map, ruleId).root).flatMap(({ type, items }) => {
     // Skip levels with a single item: its data would have nowhere to go.
     if (items.length < 2) return [];
-    const victim = originalOf(map, pickWeighted(map, items, prng));
+    const picked = randomShuffle(prng, preferWeighted(map, items)).slice(0, trialCount);
+    const victims = picked.map((item) => originalOf(map, item));
     const level = map.typeNames.get(type) ?? `type ${type}`;
-    return CHANGE_KINDS.map((kind) => ({
-      name: `${level} ${kind}`,
-      kind,
-      type,
-      apply: (cluster: Cluster) => EDITS[kind](cluster, victim, 0.5),
-    }));
+    return CHANGE_KINDS.flatMap((kind) =>
+      victims.map((victim) => ({
+        name: `${level} ${kind}`,
+        kind,
+        type,
+        itemName: nameOf(map, victim),
+        apply: (cluster: Cluster) => EDITS[kind](cluster, victim, 0.5),
+      })),
+    );
   });
 }
 
@@ -46,6 +52,8 @@ type Edit = (cluster: Cluster, item: number, factor: number) => Cluster;
 export const EDITS: Readonly<Record<ChangeKind, Edit>> = {
   added: (cluster, item) => withMap(cluster, cloneItem(cluster.map, item)),
   removed: (cluster, item) => withMap(cluster, removeItem(cluster.map, item)),
+  // A failed OSD stays in the CRUSH map with reweight 0. Only Kelp and Ceph also see it as down.
+  failed: (...args) => EDITS["marked out"](...args),
   "marked out": (cluster, item) => {
     const deviceWeights = cluster.deviceWeights.slice();
     for (const device of devicesBelow(cluster.map, item)) deviceWeights[device] = 0;
@@ -79,9 +87,9 @@ function levelsBelow(map: CrushMap, root: number): { type: number; items: number
 }
 
 /** Prefers items with nonzero weight, because changing an empty item moves no data. */
-function pickWeighted(map: CrushMap, items: readonly number[], prng: Prng): number {
+function preferWeighted(map: CrushMap, items: number[]): number[] {
   const weighted = items.filter((item) => item >= 0 || (bucketOf(map, item)?.weight ?? 0) > 0);
-  return randomPick(prng, weighted.length > 0 ? weighted : items);
+  return weighted.length > 0 ? weighted : items;
 }
 
 /** Maps a shadow bucket to its original. Shadow trees are rebuilt after each edit. */

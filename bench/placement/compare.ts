@@ -1,19 +1,10 @@
 /** Measures every scheme on one what-if scenario, for the dashboard. */
 
 import { CrushError } from "../../crush/map/error.ts";
-import { RULE_TYPE } from "../../crush/map/types.ts";
+import { ALGORITHM, RULE_TYPE } from "../../crush/map/types.ts";
 import { measureBalance } from "./balance.ts";
-import { type Cluster, hasSimpleRule } from "./cluster.ts";
-import { kelpScheme } from "./crush-scheme.ts";
-import {
-  countMissing,
-  countMoved,
-  countReplicas,
-  emptyMapping,
-  type Mapping,
-  mapRange,
-  pgInputs,
-} from "./mapping.ts";
+import { hasSimpleRule } from "./cluster.ts";
+import { countMissing, countMoved, countReplicas, type Mapping, pgInputs } from "./mapping.ts";
 import { convertCluster, place, schemesFor } from "./measure.ts";
 import { measureSafety, type Safety } from "./safety.ts";
 import { catchCrushError, mapPool, type Placement, type Scheme } from "./scheme.ts";
@@ -52,6 +43,8 @@ export interface SchemeRow {
   /** The reason that the scheme cannot model the scenario. */
   readonly unsupported?: string;
   readonly outcome?: Outcome;
+  readonly planningMs?: number;
+  readonly mapBytes?: number | undefined;
   readonly speed?: Speed | undefined;
 }
 
@@ -88,13 +81,14 @@ function prepareScheme(scheme: Scheme, whatIf: WhatIf, nowMs: () => number) {
     );
     if (prepared instanceof CrushError) return { unsupported: prepared.message };
     const [{ placement, mapping }, converted] = prepared;
+    const startMs = nowMs();
     changed = after === before ? placement : placement.withCluster(converted);
+    const costs = { planningMs: nowMs() - startMs, mapBytes: changed.mapBytes?.() };
     const current = after === before ? mapping : mapPool(changed, pool, after.replicas);
-    return { outcome: measureOutcome(whatIf, mapping, current) };
+    return { outcome: measureOutcome(whatIf, mapping, current), ...costs };
   };
-  const time: Measurement = () =>
-    changed && !changed.upmapped ? { speed: measureSpeed(changed, after, nowMs) } : {};
-  const name = scheme.convertMap && scheme !== kelpScheme ? `CRUSH ${scheme.name}` : scheme.name;
+  const time: Measurement = () => (changed ? { speed: measureSpeed(changed, whatIf, nowMs) } : {});
+  const name = scheme.name in ALGORITHM ? `CRUSH ${scheme.name}` : scheme.name;
   return { row: { name, description: scheme.description }, map, time };
 }
 
@@ -132,7 +126,7 @@ const SAMPLE_COUNT = 5;
 const SAMPLE_MS = 10;
 
 /** Samples for a fixed time: a pool may have too few PGs for a browser's coarse clock. */
-function measureSpeed(placement: Placement, { replicas }: Cluster, nowMs: () => number): Speed {
+function measureSpeed(placement: Placement, { after, pool }: WhatIf, nowMs: () => number): Speed {
   const inputs = pgInputs(BATCH_SIZE, 0);
   const measureRate = (mapBatch: () => void): number => {
     const sample = (): number => {
@@ -147,10 +141,13 @@ function measureSpeed(placement: Placement, { replicas }: Cluster, nowMs: () => 
     };
     return median(Array.from({ length: SAMPLE_COUNT }, sample));
   };
-  const mapping = emptyMapping(BATCH_SIZE, replicas);
+  const result = new Int32Array(after.replicas);
+  const mapEach = (): void => {
+    for (const x of inputs) placement.mapInto(x, result, 0, x % pool.pgCount);
+  };
   const simd = placement.createSimdMapper?.();
   return {
-    scalar: measureRate(() => mapRange(placement, inputs, mapping)),
+    scalar: measureRate(mapEach),
     simd: simd && measureRate(() => simd.mapMany(inputs)),
   };
 }

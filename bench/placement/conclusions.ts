@@ -42,7 +42,7 @@ export function drawConclusions(all: readonly Candidate[], experiment: Experimen
   // The numbers of moved replicas and of fatal sets are treated as Poisson counts.
   const movement: Score = ({ movedCounts }) => {
     const errors = changes.map(([at, least]) => Math.sqrt(movedCounts[at] ?? 0) / least);
-    const value = mean(changes.map(([at, least]) => (movedCounts[at] ?? 0) / least));
+    const value = mean(changes.map(([at, least]) => Math.max((movedCounts[at] ?? 0) / least, 1)));
     return { value, noise: Math.hypot(...errors) / changes.length };
   };
   const loss: Score = ({ lossWithThree: value = 0 }) => ({
@@ -54,6 +54,12 @@ export function drawConclusions(all: readonly Candidate[], experiment: Experimen
     lines.push(
       `Least movement: ${rank(candidates, movement, (value) => `${movementRatio(value, 1)}×`)}`,
     );
+  }
+  const ratios = all.flatMap(({ movedCounts }) =>
+    leastCounts.map((least, at) => movementRatio(movedCounts[at], least)),
+  );
+  if (ratios.some((shown) => Number(shown) < 1)) {
+    lines.push("Movement below 1.00 ranks as 1.00: an OSD had or got less than its fair share.");
   }
   if (candidates.every(({ lossWithThree }) => lossWithThree !== undefined)) {
     lines.push(`Least risk if 3 OSDs fail: ${rank(candidates, loss, percent)}`);
@@ -72,7 +78,7 @@ function rank(candidates: readonly Candidate[], score: Score, format: (value: nu
   );
   const others = scores.filter((each) => !winners.includes(each));
   const range = (group: typeof scores): string =>
-    [...new Set(spread(group.map(({ value }) => value)).map(format))].join(" to ");
+    [...new Set(spread(group.map(({ value }) => value)).map(format))].join("–");
   if (others.length === 0) return `all tie within noise (${range(winners)}).`;
   const tie = winners.length > 1 ? " tie" : "";
   return `${listNames(winners)}${tie} (${range(winners)}; others ${range(others)}).`;

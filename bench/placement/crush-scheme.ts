@@ -1,6 +1,6 @@
 /** CRUSH schemes: the same hierarchy and rule, rebuilt with each bucket algorithm. */
 
-import { planUpmaps } from "../../cluster/balancer/plan.ts";
+import { planRebuild, planUpmaps } from "../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -12,6 +12,7 @@ import {
   type PlacementMap,
 } from "../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
+import { encodeBinary } from "../../crush/format/binary.ts";
 import { itemWeightsOf, makeBucket } from "../../crush/map/make-bucket.ts";
 import {
   type Algorithm,
@@ -25,36 +26,68 @@ import { STRING_HASH } from "../../crush/mapper/hash.ts";
 import { simdMapper } from "../../crush/simd/simd.ts";
 import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
 import type { Placement, Pool, Scheme } from "./scheme.ts";
+import { sum } from "./statistics.ts";
+import type { Change } from "./change.ts";
 
 /** Runs the controller's own balancer and planner. */
 export const kelpScheme: Scheme = {
-  name: "kelp",
+  name: "Kelp",
   description: "CRUSH plus upmaps, which even out the load and are planned with each change.",
   ignoresWeights: false,
   convertMap: (map) => map,
-  createPlacement(cluster, pool) {
-    const map = toPlacementMap(cluster, pool);
-    return plannedPlacement(cluster, pool, withUpmapChanges(map, balanceUpmaps(map).changes));
-  },
+  createPlacement: (cluster, pool) =>
+    plannedPlacement(balanceUntilIdle(toPlacementMap(cluster, pool)), pool),
 };
 
-function plannedPlacement(cluster: Cluster, pool: Pool, map: PlacementMap): Placement {
-  const id = poolId(pool.id);
-  const { osds } = new PgPlacement(map).mapPool(id, "upmap");
+function plannedPlacement(map: PlacementMap, pool: Pool): Placement {
   return {
-    mapInto: crushPlacement(cluster).mapInto,
-    upmapped: {
-      mapping: { devices: osds, replicas: cluster.replicas },
-      entryCount: map.pgUpmapItems.get(id)?.size ?? 0,
-    },
-    withCluster(changed) {
-      const after = { ...toPlacementMap(changed, pool), pgUpmapItems: map.pgUpmapItems };
-      return plannedPlacement(changed, pool, withUpmapChanges(after, planUpmaps(map, after)));
+    ...upmapLookup(map, pool),
+    withCluster(cluster, change) {
+      const after = { ...toPlacementMap(cluster, pool, change), pgUpmapItems: map.pgUpmapItems };
+      const plan = change?.kind === "failed" ? planRebuild : planUpmaps;
+      const planned = withUpmapChanges(after, plan(map, after));
+      if (change?.kind !== "failed") return plannedPlacement(planned, pool);
+      const interim = upmapLookup(planned, pool);
+      return { ...plannedPlacement(balanceUntilIdle(planned), pool), interim };
     },
   };
 }
 
-function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool): PlacementMap {
+function balanceUntilIdle(map: PlacementMap): PlacementMap {
+  const { changes, movedCount } = balanceUpmaps(map);
+  const balanced = withUpmapChanges(map, changes);
+  return movedCount === 0 ? balanced : balanceUntilIdle(balanced);
+}
+
+/** Sizes in Ceph's OSD map encoding. An upmap entry has a PG ID, a count and its pairs. */
+const BYTES = { reweight: 4, upmapEntry: 21, upmapPair: 8 } as const;
+
+/** Omits the names of items, which the device lists of the hash schemes lack too. */
+function crushBytes(map: CrushMap): number {
+  return encodeBinary({ ...map, itemNames: new Map() }).length + BYTES.reweight * map.maxDevices;
+}
+
+/** Locates PGs with the clients' own code: CRUSH, and then the upmap table. */
+export function upmapLookup(map: PlacementMap, { id }: Pool): Omit<Placement, "withCluster"> {
+  const [placement, pool] = [new PgPlacement(map), poolId(id)];
+  const entries = [...(map.pgUpmapItems.get(pool)?.values() ?? [])];
+  const entryBytes = entries.map(({ length }) => BYTES.upmapEntry + BYTES.upmapPair * length);
+  return {
+    upmapCount: entries.length,
+    mapBytes: () => crushBytes(map.crush.map) + sum(entryBytes),
+    mapInto(_x, result, at, seed) {
+      const { osds } = placement.pgToUpmap({ pool, seed });
+      result.set(osds, at);
+      return osds.length;
+    },
+  };
+}
+
+export function toPlacementMap(
+  cluster: Cluster,
+  { id, pgCount }: Pool,
+  change?: Change,
+): PlacementMap {
   const { map, ruleId, replicas, deviceWeights } = cluster;
   const rule = assertDefined(map.rules[ruleId], `rule ${ruleId}`);
   const pool: PlacementPool = {
@@ -64,21 +97,24 @@ function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool): PlacementMap {
     size: replicas,
     pgNum: pgCount,
     pgpNum: pgCount,
-    rule: rule.ruleset,
+    rule: 0,
     hashpspool: true,
     objectHash: STRING_HASH.rjenkins,
   };
   // Like the other schemes, the pool uses the rule regardless of its size limits.
-  const rules = [{ ...rule, type: RULE_TYPE[pool.type], minSize: 1, maxSize: replicas }];
+  const rules = [
+    { ...rule, ruleset: 0, type: RULE_TYPE[pool.type], minSize: 1, maxSize: replicas },
+  ];
   return {
     crush: new CrushMapper({ ...map, rules }),
     osds: Array.from(deviceWeights, (weight) => ({
       exists: true,
-      up: true,
+      up: weight > 0 || change?.kind !== "failed",
       weight,
       primaryAffinity: FULL_WEIGHT,
     })),
     pools: new Map([[pool.id, pool]]),
+    checksUpmaps: true,
     pgUpmap: pgTable(),
     pgUpmapItems: pgTable(),
     pgTemp: pgTable(),
@@ -96,21 +132,16 @@ const DESCRIPTIONS = {
 
 const ALGORITHMS: readonly Algorithm[] = ["straw2", "straw", "tree", "list", "uniform"];
 
-/**
- * If the map uses other algorithms than straw2 or has choose_args, it is also measured unmodified.
- * The per-algorithm schemes drop choose_args.
- */
+/** The first scheme uses the unmodified map. The others replace its algorithms and choose_args. */
 export function crushSchemes(map: CrushMap): Scheme[] {
-  const schemes = ALGORITHMS.map((alg) =>
-    createScheme(alg, DESCRIPTIONS[alg], (from) => withAlgorithm(from, alg)),
-  );
-  if (isPlainStraw2(map)) return schemes;
-  const unmodified = createScheme(
-    "map",
-    "The unmodified map, with its own bucket algorithms.",
-    (from) => from,
-  );
-  return [unmodified, ...schemes];
+  const variants = ALGORITHMS.filter((alg) => alg !== "straw2" || !isPlainStraw2(map));
+  const buckets = isPlainStraw2(map) ? "Ceph's default straw2" : "the map's own";
+  return [
+    createScheme("CRUSH", `CRUSH with ${buckets} buckets, and no balancer.`, (from) => from),
+    ...variants.map((alg) =>
+      createScheme(alg, DESCRIPTIONS[alg], (from) => withAlgorithm(from, alg)),
+    ),
+  ];
 }
 
 function createScheme(
@@ -136,6 +167,7 @@ function crushPlacement(cluster: Cluster): Placement {
     mapInto: (x, result, at) => compiled.mapInto(ruleId, x, replicas, deviceWeights, result, at),
     // Only straw2 is vectorized; other buckets would call back into the scalar mapper.
     createSimdMapper: () => (hasStraw2(map) ? simdMapper(request, compiled) : undefined),
+    mapBytes: () => crushBytes(map),
     withCluster: crushPlacement,
   };
 }
@@ -167,6 +199,6 @@ export function withAlgorithm(map: CrushMap, alg: Algorithm): CrushMap {
 /** A uniform bucket has one item weight. Using the mean preserves the total, up to rounding. */
 function uniformWeights(bucket: CrushBucket): number[] {
   const weights = itemWeightsOf(bucket);
-  const sum = weights.reduce((total, weight) => total + weight, 0);
-  return weights.map(() => Math.round(sum / weights.length));
+  const total = sum(weights);
+  return weights.map(() => Math.round(total / weights.length));
 }

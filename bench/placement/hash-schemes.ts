@@ -3,6 +3,9 @@ import { assert } from "../../cluster/base/assert.ts";
 import type { Cluster, Device } from "./cluster.ts";
 import type { Placement, Scheme } from "./scheme.ts";
 
+/** A client needs the ID, weight and failure domain of each device, in 32 bits each. */
+const DEVICE_BYTES = 12;
+
 /**
  * The MurmurHash3 32-bit finalizer. The non-CRUSH schemes use it because it takes a nanosecond or
  * two; CRUSH's own hash would make them look ten times slower.
@@ -30,7 +33,7 @@ export function unitInterval(word: number): number {
 // mapping is linear in the number of devices.
 
 export const rendezvousScheme: Scheme = {
-  name: "hrw",
+  name: "rendezvous",
   description: "Weighted rendezvous hashing. Time per mapping grows with the number of devices.",
   ignoresWeights: false,
   createPlacement: (cluster) => new Rendezvous(cluster),
@@ -42,6 +45,7 @@ class Rendezvous implements Placement {
   readonly #domains: Int32Array;
   readonly #weights: Float64Array;
   readonly #top: TopDraws;
+  readonly mapBytes = () => DEVICE_BYTES * this.#ids.length;
 
   constructor({ devices, replicas }: Cluster) {
     // Shuffle the devices, so that several failure domains are seen early and the threshold drops
@@ -102,7 +106,8 @@ class TopDraws {
   }
 
   insert(index: number, domain: number, draw: number): void {
-    const known = this.#domains.subarray(0, this.count).indexOf(domain);
+    let known = this.count - 1;
+    while (known >= 0 && this.#domains[known] !== domain) known--;
     if (known >= 0 && (this.#draws[known] as number) <= draw) return;
     // Reuse the domain's own entry, or else append, or else evict the last entry.
     let rank = known >= 0 ? known : Math.min(this.count, this.indexes.length - 1);
@@ -147,13 +152,14 @@ class Ring implements Placement {
   readonly #ids: Int32Array;
   readonly #domains: Int32Array;
   readonly #usedDomains: Int32Array;
+  readonly mapBytes = () => DEVICE_BYTES * this.#ids.length;
 
   constructor({ devices, replicas }: Cluster, weightPerPoint: number) {
     this.#replicas = replicas;
     this.#weightPerPoint = weightPerPoint;
     const points = generatePoints(devices, weightPerPoint);
-    this.#positions = Uint32Array.from(points, (point) => Math.floor(point / MAX_OWNERS));
-    this.#owners = Int32Array.from(points, (point) => point % MAX_OWNERS);
+    this.#positions = new Uint32Array(points.map((point) => Math.floor(point / MAX_OWNERS)));
+    this.#owners = new Int32Array(points.map((point) => point % MAX_OWNERS));
     this.#ids = Int32Array.from(devices, ({ id }) => id);
     this.#domains = Int32Array.from(devices, ({ domain }) => domain);
     this.#usedDomains = new Int32Array(replicas);
@@ -242,6 +248,7 @@ class Jump implements Placement {
   readonly #slots: readonly number[];
   /** Indexed by slot; undefined for devices with zero weight. */
   readonly #slotDevices: readonly (Device | undefined)[];
+  readonly mapBytes = () => DEVICE_BYTES * this.#slots.length;
 
   constructor({ devices, replicas }: Cluster, slots: readonly number[]) {
     const byId = new Map(devices.map((device) => [device.id, device]));

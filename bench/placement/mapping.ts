@@ -10,13 +10,16 @@ export interface Mapping {
 }
 
 export interface Mapper {
-  /** Writes up to `replicas` device IDs to `result`, starting at `at`. Returns how many. */
-  mapInto(x: number, result: Int32Array, at: number): number;
+  /**
+   * Writes up to `replicas` device IDs to `result`, starting at `at`, and returns how many. `x` is
+   * the placement seed of PG number `pg`.
+   */
+  mapInto(x: number, result: Int32Array, at: number, pg: number): number;
 }
 
 /** Returns each PG's placement seed, as in a pool with the hashpspool flag. */
 export function pgInputs(pgCount: number, poolId: number): Uint32Array {
-  return Uint32Array.from({ length: pgCount }, (_, seed) => hash2(seed, poolId));
+  return new Uint32Array(pgCount).map((_, seed) => hash2(seed, poolId));
 }
 
 export function emptyMapping(pgCount: number, replicas: number): Mapping {
@@ -32,7 +35,7 @@ export function mapRange(
   end = inputs.length,
 ): void {
   for (let pg = start; pg < end; pg++) {
-    mapper.mapInto(inputs[pg] as number, devices, pg * replicas);
+    mapper.mapInto(inputs[pg] as number, devices, pg * replicas, pg);
   }
 }
 

@@ -18,7 +18,6 @@ import { type Change, generateChanges } from "./change.ts";
 import { analyzeRule, type Cluster } from "./cluster.ts";
 import { drawConclusions } from "./conclusions.ts";
 import { crushSchemes, kelpScheme } from "./crush-scheme.ts";
-import { count, percent } from "./figure.ts";
 import { jumpScheme, rendezvousScheme, ringScheme } from "./hash-schemes.ts";
 import {
   countMissing,
@@ -31,8 +30,8 @@ import {
 import type { ChangeResult, PlacementResults, SchemeResult } from "./report.ts";
 import { measureSafety, type Safety } from "./safety.ts";
 import { catchCrushError, mapPool, type Placement, type Pool, type Scheme } from "./scheme.ts";
-import { fairShares, optimalMovement, placeableReplicas } from "./shares.ts";
-import { median } from "./statistics.ts";
+import { fairShares, optimalMovement, placeableReplicas, type Shares } from "./shares.ts";
+import { mean, median } from "./statistics.ts";
 
 export interface Scenario {
   readonly cluster: Cluster;
@@ -43,15 +42,20 @@ export interface Scenario {
   readonly erasure?: ErasureProfile | undefined;
   /** Measures only the main schemes and changes. */
   readonly isBrief?: boolean;
+  /** The number of items that each change is averaged over. Defaults to 1. */
+  readonly trialCount?: number;
 }
 
-/** A change applied once and shared by all schemes. */
-export interface PreparedChange {
+/** A change of one item, applied to the original cluster and shared by all schemes. */
+interface Trial {
   readonly change: Change;
   readonly cluster: Cluster;
-  readonly editMs: number;
-  /** As a fraction of all replicas. */
-  readonly optimalMovement: number;
+  readonly shares: Shares;
+}
+
+/** The trials of the changes with one name. */
+export interface PreparedChange extends Pick<Change, "name" | "kind" | "type"> {
+  readonly trials: Trial[];
 }
 
 interface SchemeHooks {
@@ -60,7 +64,6 @@ interface SchemeHooks {
 }
 
 interface Baseline {
-  readonly converted: Cluster;
   readonly placement: Placement;
   readonly mapping: Mapping;
 }
@@ -104,15 +107,15 @@ export class SchemeBench {
     const { placement, mapping } = baseline;
     const changes = this.#changes.map((change) => this.#measureChange(scheme, baseline, change));
     const deviceMs = changes.flatMap(({ ms }, index) =>
-      this.#changes[index]?.change.type === 0 && ms !== undefined ? [ms] : [],
+      this.#changes[index]?.type === 0 && ms !== undefined ? [ms] : [],
     );
     return {
       name,
       about,
       // Timing comes after the changes, which warm up the JIT.
-      ...(placement.upmapped
-        ? { upmapCount: placement.upmapped.entryCount }
-        : this.#time(baseline)),
+      ...(scheme.isPeer ? { isPeer: true } : this.#time(baseline)),
+      upmapCount: placement.upmapCount,
+      mapBytes: placement.mapBytes?.(),
       ...(deviceMs.length > 0 && { changeMs: median(deviceMs) }),
       balance: measureBalance(countReplicas(mapping), this.#target),
       missing: countMissing(mapping),
@@ -131,44 +134,45 @@ export class SchemeBench {
     return measureSafety(cluster, place(scheme, cluster, { ...this.#pool, pgCount }).mapping, k);
   }
 
-  #measureChange(
-    scheme: Scheme,
-    { converted, placement, mapping }: Baseline,
-    prepared: PreparedChange,
-  ): ChangeResult {
-    const { name, kind } = prepared.change;
+  #measureChange(scheme: Scheme, baseline: Baseline, change: PreparedChange): ChangeResult {
+    const { name, kind, trials } = change;
     this.#hooks.progress(`${scheme.name}: ${name}`);
     if (scheme.ignoresWeights && kind === "reweighted") return { name };
-    const edited = catchCrushError(() => this.#applyChange(scheme, converted, prepared));
-    if (edited instanceof CrushError) return { name };
-    const { cluster, editMs } = edited;
-    const startMs = this.#hooks.nowMs();
-    const changed = placement.withCluster(cluster);
-    const ms = this.#hooks.nowMs() - startMs + editMs;
-    // In Kelp's pools, an OSD that stays in a PG keeps its shard.
-    const isPositional = this.#isPositional && scheme !== kelpScheme;
-    const moved = countMoved(mapping, mapPool(changed, this.#pool, cluster.replicas), {
-      isPositional,
-    });
-    return { name, ms, moved: moved / this.#placeableCount };
+    const results = catchCrushError(() =>
+      trials.map((trial) => this.#runTrial(scheme, baseline, trial)),
+    );
+    if (results instanceof CrushError) return { name };
+    const sizes = results.flatMap(({ mapBytes }) => mapBytes ?? []);
+    return {
+      name,
+      ms: mean(results.map(({ ms }) => ms)),
+      moved: mean(results.map(({ moved }) => moved)),
+      netMoved: mean(results.map(({ netMoved }) => netMoved)),
+      maxLoad: mean(results.map(({ maxLoad }) => maxLoad)),
+      ...(sizes.length > 0 && { mapBytes: mean(sizes) }),
+    };
   }
 
-  /**
-   * Edits the scheme's own form of the map, because the cost of an edit depends on the bucket
-   * algorithm.
-   */
-  #applyChange(
-    scheme: Scheme,
-    converted: Cluster,
-    { change, cluster, editMs }: PreparedChange,
-  ): { cluster: Cluster; editMs: number } {
-    if (scheme.convertMap === undefined) return { cluster, editMs: 0 };
-    const { nowMs } = this.#hooks;
-    const startMs = nowMs();
-    const edited = catchCrushError(() => change.apply(converted));
-    if (!(edited instanceof CrushError)) return { cluster: edited, editMs: nowMs() - startMs };
-    // A uniform bucket cannot hold unequal weights, so convert the edited original map instead.
-    return { cluster: convertCluster(scheme, cluster), editMs };
+  #runTrial(scheme: Scheme, { placement, mapping }: Baseline, { change, cluster, shares }: Trial) {
+    const converted = convertCluster(scheme, cluster);
+    const startMs = this.#hooks.nowMs();
+    const changed = placement.withCluster(converted, change);
+    const ms = changed.planningMs ?? this.#hooks.nowMs() - startMs;
+    // In Kelp's pools, an OSD that stays in a PG keeps its shard.
+    const isPositional = this.#isPositional && scheme !== kelpScheme;
+    const movement = (from: Mapping, to: Mapping) =>
+      countMoved(from, to, { isPositional }) / this.#placeableCount;
+    const final = mapPool(changed, this.#pool, cluster.replicas);
+    const interim = changed.interim
+      ? mapPool(changed.interim, this.#pool, cluster.replicas)
+      : final;
+    return {
+      ms,
+      moved: movement(mapping, interim) + movement(interim, final),
+      netMoved: movement(mapping, final),
+      maxLoad: measureBalance(countReplicas(final), { ...this.#target, shares }).max,
+      mapBytes: changed.mapBytes?.(),
+    };
   }
 
   /** Times the scalar and SIMD mappers, and asserts that their results match. */
@@ -197,9 +201,8 @@ function hasEnoughDomains({ devices, replicas }: Cluster): boolean {
 
 /** Throws CrushError if the scheme cannot represent the cluster. */
 export function place(scheme: Scheme, cluster: Cluster, pool: Pool): Baseline {
-  const converted = convertCluster(scheme, cluster);
-  const placement = scheme.createPlacement(converted, pool);
-  return { converted, placement, mapping: mapPool(placement, pool, cluster.replicas) };
+  const placement = scheme.createPlacement(convertCluster(scheme, cluster), pool);
+  return { placement, mapping: mapPool(placement, pool, cluster.replicas) };
 }
 
 export function convertCluster({ convertMap }: Scheme, cluster: Cluster): Cluster {
@@ -253,7 +256,7 @@ export function measurePlacement(
   schemes: readonly Scheme[] = schemesFor(scenario.cluster, scenario.isBrief),
 ): PlacementResults {
   const { cluster, pgCount } = scenario;
-  const changes = prepareChanges(scenario, hooks);
+  const changes = prepareChanges(scenario);
   const shares = fairShares(cluster.devices, cluster.replicas);
   const stepsPerScheme = 1 + changes.length;
   const total = schemes.length * stepsPerScheme;
@@ -270,9 +273,10 @@ export function measurePlacement(
     replicas: cluster.replicas,
     erasure: formatProfile(bench.erasure),
     chance,
-    changes: changes.map(({ change, optimalMovement }) => ({
-      name: change.name,
-      least: optimalMovement,
+    changes: changes.map(({ name, trials }) => ({
+      name,
+      least: mean(trials.map((trial) => optimalMovement(shares, trial.shares))),
+      trialCount: trials.length,
     })),
     schemes: schemes.map((scheme, index) => {
       // A scheme that cannot represent the cluster skips all steps after its first.
@@ -284,50 +288,37 @@ export function measurePlacement(
 }
 
 function conclude(results: Omit<PlacementResults, "conclusions">, replicaCount: number): string[] {
-  const { schemes, pgCount, chance, erasure } = results;
+  const { schemes, pgCount, chance } = results;
+  // The noise depends on the number of replicas in all trials together.
+  const totalOf = (fraction: number, change: number) =>
+    fraction * replicaCount * (results.changes[change]?.trialCount ?? 0);
   const candidates = schemes.flatMap(
     ({ name, balance, missing: missingCount = 0, changes, safety }) => {
       if (balance === undefined) return [];
-      const movedCounts = changes.map(({ moved }) => moved && moved * replicaCount);
+      const movedCounts = changes.map(({ moved }, change) => moved && totalOf(moved, change));
       return { name, missingCount, maxLoad: balance.max, movedCounts, ...safety };
     },
   );
-  const leastCounts = results.changes.map(({ least }) => least * replicaCount);
-  const lines = drawConclusions(candidates, { pgCount, random: chance, leastCounts });
-  const kelp = schemes.find(({ name }) => name === kelpScheme.name);
-  if (kelp?.safety && kelp.erasureSafety) {
-    const [from, to] = [kelp.safety, kelp.erasureSafety].map((each) => percent(each.lossWithThree));
-    lines.push(`With kelp, that risk is ${from} for replicas and ${to} for a ${erasure} code.`);
-  }
-  if (kelp?.upmapCount !== undefined) {
-    lines.push(
-      `The kelp scheme is CRUSH plus exceptions (upmaps) for ${count(kelp.upmapCount)} of ${count(pgCount)} PGs.`,
-    );
-  }
-  return lines;
+  const leastCounts = results.changes.map(({ least }, change) => totalOf(least, change));
+  return drawConclusions(candidates, { pgCount, random: chance, leastCounts });
 }
 
-/** Adding and removing an item at the two lowest levels, normally an OSD and a host. */
-const BRIEF_CHANGE_COUNT = 4;
+/** Covers the two lowest levels, normally OSDs and hosts, up to the removal of a host. */
+const BRIEF_CHANGE_COUNT = 5;
 
 /**
  * Skips changes that the map cannot represent, such as reweighting one item of a uniform bucket.
  */
-function prepareChanges(
-  { cluster, seed, isBrief }: Scenario,
-  { nowMs }: Pick<BenchHooks, "nowMs">,
-): PreparedChange[] {
-  const before = fairShares(cluster.devices, cluster.replicas);
-  const all = generateChanges(cluster, seed);
-  const resizes = all.filter(({ kind }) => kind === "added" || kind === "removed");
-  return (isBrief ? resizes.slice(0, BRIEF_CHANGE_COUNT) : all).flatMap((change) => {
-    // Warm up the JIT before timing the edit.
-    if (change.type === 0) catchCrushError(() => change.apply(cluster));
-    const startMs = nowMs();
+function prepareChanges({ cluster, seed, isBrief, trialCount }: Scenario): PreparedChange[] {
+  const byName = new Map<string, PreparedChange>();
+  for (const change of generateChanges(cluster, seed, trialCount)) {
+    const { name, kind, type } = change;
+    if (isBrief && (kind === "marked out" || kind === "reweighted")) continue;
     const changed = catchCrushError(() => change.apply(cluster));
-    const editMs = nowMs() - startMs;
-    if (changed instanceof CrushError) return [];
-    const after = fairShares(changed.devices, changed.replicas);
-    return [{ change, cluster: changed, editMs, optimalMovement: optimalMovement(before, after) }];
-  });
+    if (changed instanceof CrushError) continue;
+    const shares = fairShares(changed.devices, changed.replicas);
+    if (!byName.has(name)) byName.set(name, { name, kind, type, trials: [] });
+    byName.get(name)?.trials.push({ change, cluster: changed, shares });
+  }
+  return [...byName.values()].slice(0, isBrief ? BRIEF_CHANGE_COUNT : undefined);
 }

@@ -62,29 +62,38 @@ export interface SchemeResult {
   readonly name: string;
   /** Description of the scheme. */
   readonly about: string;
+  readonly isPeer?: boolean;
   /** The reason that the scheme was skipped. */
   readonly failure?: string;
   readonly mappingsPerSecond?: number;
   /** Set if the SIMD mapper supports the scheme. */
   readonly simdMappingsPerSecond?: number;
+  /** The size of the data that a client needs, before any change. */
+  readonly mapBytes?: number | undefined;
   readonly balance?: Balance;
   /** The number of PGs with an upmap entry, before any change. */
-  readonly upmapCount?: number;
+  readonly upmapCount?: number | undefined;
   readonly safety?: Safety;
   /** Undefined if there are too few failure domains for the erasure code. */
   readonly erasureSafety?: Safety | undefined;
   /** Replicas that could not be placed, before any change. */
   readonly missing?: number;
-  /** Median time to apply a single-device change. */
+  /** Median CPU time to plan a single-device change. */
   readonly changeMs?: number;
   readonly changes: readonly ChangeResult[];
 }
 
+/** The means over all trials of one change. */
 export interface ChangeResult {
   readonly name: string;
   /** Fraction of all replicas that moved; undefined if the scheme cannot represent the change. */
   readonly moved?: number;
-  /** Time to apply the change before mapping can resume. */
+  /** Compares only the first and the last placement, whereas `moved` adds up the steps. */
+  readonly netMoved?: number;
+  /** The fullest OSD's load, and the size of the map, after the change. */
+  readonly maxLoad?: number;
+  readonly mapBytes?: number;
+  /** CPU time to plan the change, before mapping can resume. */
   readonly ms?: number;
 }
 
@@ -92,6 +101,8 @@ export interface OptimalMovement {
   readonly name: string;
   /** Optimal movement, as a fraction of all replicas. */
   readonly least: number;
+  /** The number of items that the change was applied to, one at a time. */
+  readonly trialCount: number;
 }
 
 export interface PlacementResults {
@@ -120,6 +131,7 @@ export interface PlacementReport extends PlacementResults {
  * Relative sampling error of the movement for the smallest change, which moves the fewest replicas.
  */
 export function movementNoise({ pgCount, replicas, changes }: PlacementReport): number {
-  const least = Math.min(...changes.map((change) => change.least).filter((part) => part > 0));
+  const totals = changes.map(({ least, trialCount }) => least * trialCount);
+  const least = Math.min(...totals.filter((part) => part > 0));
   return Number.isFinite(least) ? 1 / Math.sqrt(pgCount * replicas * least) : 0;
 }

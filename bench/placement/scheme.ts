@@ -3,6 +3,7 @@
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import type { BulkMapper } from "../../crush/simd/simd.ts";
+import type { Change } from "./change.ts";
 import type { Cluster } from "./cluster.ts";
 import { emptyMapping, type Mapper, type Mapping, mapRange, pgInputs } from "./mapping.ts";
 
@@ -14,10 +15,16 @@ export interface Pool {
 export interface Placement extends Mapper {
   /** Returns a SIMD bulk mapper, if the runtime and the scheme support one. */
   createSimdMapper?(): BulkMapper | undefined;
-  /** Set if upmaps override the results of `mapInto` for some of the pool's PGs. */
-  readonly upmapped?: { readonly mapping: Mapping; readonly entryCount: number };
+  /** Returns the size of the data that a client needs in order to locate every PG. */
+  mapBytes?(): number | undefined;
+  /** The number of PGs with an upmap entry. */
+  readonly upmapCount?: number;
+  /** The placement between the change and the balancer's run, if those are separate steps. */
+  readonly interim?: Mapper;
+  /** Replaces the duration of `withCluster`, if that includes checks or omits a child process. */
+  readonly planningMs?: number;
   /** Returns the placement for a changed cluster, whose map has passed through `convertMap`. */
-  withCluster(cluster: Cluster): Placement;
+  withCluster(cluster: Cluster, change?: Change): Placement;
 }
 
 export interface Scheme {
@@ -26,19 +33,17 @@ export interface Scheme {
   readonly description: string;
   /** True if all devices are treated equally, so reweighting does not apply. */
   readonly ignoresWeights: boolean;
-  /**
-   * Converts the map to the form that the scheme uses. If defined, editing the map counts toward
-   * the cost of a change. Throws CrushError if the scheme cannot represent the map.
-   */
+  /** True for another program's scheme, whose lookups cannot be timed in this process. */
+  readonly isPeer?: boolean;
+  /** Converts the map to the scheme's form. Throws CrushError if there is no such form. */
   convertMap?(map: CrushMap): CrushMap;
   /** Builds the initial placement. The cluster's map must have passed through `convertMap`. */
   createPlacement(cluster: Cluster, pool: Pool): Placement;
 }
 
-export function mapPool(placement: Placement, { id, pgCount }: Pool, replicas: number): Mapping {
-  if (placement.upmapped !== undefined) return placement.upmapped.mapping;
+export function mapPool(mapper: Mapper, { id, pgCount }: Pool, replicas: number): Mapping {
   const mapping = emptyMapping(pgCount, replicas);
-  mapRange(placement, pgInputs(pgCount, id), mapping);
+  mapRange(mapper, pgInputs(pgCount, id), mapping);
   return mapping;
 }
 

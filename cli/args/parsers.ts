@@ -106,3 +106,7 @@ export function parseTime(text: string): number {
     'Expected "2h ago", yesterday, or a time such as 2026-11-25T15:49Z.',
   );
 }
+
+export function collect(text: string, previous: readonly string[] = []): string[] {
+  return [...previous, text];
+}

@@ -53,6 +53,10 @@ export class MoveFilter {
     return this.#neighbors.get(this.#neighborhoods[osd] as number) ?? [];
   }
 
+  isCached(osd: number): boolean {
+    return this.#scopes[osd] !== undefined;
+  }
+
   mayMoveSlot(from: number, to: number): boolean {
     const isSameNeighborhood = this.#neighborhoods[from] === this.#neighborhoods[to];
     if (!isSameNeighborhood && this.#isConfined[from] === 1) return false;

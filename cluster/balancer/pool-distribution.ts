@@ -17,6 +17,8 @@ export const TOLERANCE = 1e-6;
 /** Minimum distance between a biased target and the neighboring integers. */
 const BIAS_MARGIN = 0.01;
 
+const SAMPLE_SLOTS = 4;
+
 export interface DistributionInput {
   readonly table: SlotTable;
   /** Per OSD: the PGs above its target, summed over the pools already balanced. */
@@ -129,6 +131,9 @@ export class PoolDistribution {
   }
 
   canMoveSlot(from: number, to: number): boolean {
+    // Every move invalidates the filter, and rebuilding it costs far more than trying a few slots.
+    const sample = this.#filter.isCached(from) ? [] : this.slotsOn(from).slice(0, SAMPLE_SLOTS);
+    if (sample.some((slot) => this.table.canMove(slot, to))) return true;
     if (!this.#filter.mayMoveSlot(from, to)) return false;
     return this.slotsOn(from).some((slot) => this.table.canMove(slot, to));
   }

@@ -98,14 +98,15 @@ export class SlotTable {
 
   /** Whether the PG satisfies its rule and its upmap items are independent of their order. */
   isMovable(seed: number): boolean {
-    const first = seed * this.size;
-    const raw = this.#raw.subarray(first, first + this.size);
-    const current = this.#current.subarray(first, first + this.size);
-    const isIndependent = current.every((osd, position) => {
-      const rawOsd = raw[position];
-      return osd === rawOsd || (osd !== NONE && rawOsd !== NONE && !raw.includes(osd));
-    });
-    return isIndependent && satisfiesRule(this.constraints, [...current]);
+    const osds: number[] = [];
+    for (let slot = seed * this.size; slot < (seed + 1) * this.size; slot++) {
+      const osd = this.osdAt(slot);
+      const rawOsd = this.rawOsdAt(slot);
+      osds.push(osd);
+      if (osd === rawOsd) continue;
+      if (osd === NONE || rawOsd === NONE || this.isUsedByPg(slot, osd)) return false;
+    }
+    return satisfiesRule(this.constraints, osds);
   }
 
   canMove(slot: number, to: number): boolean {

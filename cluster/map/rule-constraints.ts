@@ -198,8 +198,7 @@ export function hasWeights({ blockAt }: RuleConstraints, list: readonly number[]
 
 /** Whether the rule could have produced this OSD list, ignoring holes. */
 export function satisfiesRule({ blocks }: RuleConstraints, list: readonly number[]): boolean {
-  const osds = list.filter((osd) => osd !== NONE);
-  if (new Set(osds).size !== osds.length) return false;
+  if (list.some((osd, index) => osd !== NONE && list.indexOf(osd) < index)) return false;
   return blocks.every((block) => {
     const inBlock = list.slice(block.start, block.end).filter((osd) => osd !== NONE);
     return block.levels.every((level, depth) =>
@@ -208,23 +207,25 @@ export function satisfiesRule({ blocks }: RuleConstraints, list: readonly number
   });
 }
 
+/** Compares all pairs, which is faster than building maps for the few OSDs of a PG. */
 function satisfiesLevel(
   level: RuleLevel,
   parentLevel: RuleLevel | undefined,
   osds: readonly number[],
 ): boolean {
-  const positions = new Map<number, number>();
-  const items = new Map<number | undefined, Set<number>>();
+  const { itemOf, maxItems, maxPositions } = level;
+  // One OSD for each combination of an item and its parent.
+  const distinct: number[] = [];
   for (const osd of osds) {
-    const item = level.itemOf[osd] ?? NONE;
-    if (item === NONE) return false;
-    const count = (positions.get(item) ?? 0) + 1;
-    if (count > level.maxPositions) return false;
-    positions.set(item, count);
+    const item = itemOf[osd] ?? NONE;
+    let positions = 0;
+    for (const other of osds) if (itemOf[other] === item) positions++;
+    if (item === NONE || positions > maxPositions) return false;
     const parent = parentLevel?.itemOf[osd];
-    const siblings = items.get(parent) ?? new Set();
-    items.set(parent, siblings.add(item));
-    if (siblings.size > level.maxItems) return false;
+    const siblings = distinct.filter((other) => parentLevel?.itemOf[other] === parent);
+    if (siblings.some((other) => itemOf[other] === item)) continue;
+    if (siblings.length >= maxItems) return false;
+    distinct.push(osd);
   }
   return true;
 }

@@ -44,6 +44,7 @@ const ENTRY_POINTS = [
   "admin/daemon/main.ts",
   "admin/daemon/backup-main.ts",
   "controller/daemon/balancer-worker.ts",
+  "crush/api/index.ts",
 ];
 
 /** These packages locate files of their own, or are large and loaded only on demand. */
@@ -71,6 +72,7 @@ async function updateBundles() {
   files.push(...(await bundle("testing", ["agent/testing/index.ts"], record)));
   for (const name of ["agent/testing/index", "agent/testing/fault-types"])
     files.push([`dist/${name}.d.ts`, await declareTypes(`${name}.ts`)]);
+  files.push(["dist/crush/api/index.d.ts", await declareTypes("crush/api/index.ts")]);
   files.push(["dist/cli/main.js", createLauncher(), 0o755]);
   for (const file of files) writeOutput(...file);
   for (const [path] of files) record(path);

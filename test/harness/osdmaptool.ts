@@ -3,18 +3,15 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { epoch, osdId } from "../../cluster/base/ids.ts";
+import { toOsdMap } from "../../bench/placement/ceph-scheme.ts";
+import { osdId } from "../../cluster/base/ids.ts";
 import { encodeCephOsdMap } from "../../cluster/map/ceph/ceph-osdmap.ts";
-import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
-import { NEW_OSD } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
 import { type PgTable, pgTable } from "../../cluster/map/pg-table.ts";
 import type { PlacementMap, UpmapPair } from "../../cluster/map/placement.ts";
 
 const FSID = "6b1d1a0e-93a5-4f0c-8f0e-2d9c3c1b7a55";
-
-const PLAIN = { minSize: 1, application: "", nodelete: false, quotaBytes: 0, quotaObjects: 0 };
 
 export class Osdmaptool {
   readonly #folder = mkdtempSync(join(tmpdir(), "kelp-osdmaptool-"));
@@ -74,25 +71,4 @@ export function parseUpmapCommands(commands: string): PgTable<readonly UpmapPair
     entries.push([pg, pairs]);
   }
   return pgTable(entries);
-}
-
-/** Converts placement data to a full map. Nonexistent OSDs keep their weights. */
-function toOsdMap({ crush, osds, pools, ...tables }: PlacementMap): OsdMap {
-  const all = [...osds.entries()].map(([id, osd]) => ({ ...osd, id: osdId(id) }));
-  const existing = all.filter(({ exists }) => exists);
-  return {
-    ...EMPTY_MAP,
-    ...tables,
-    epoch: epoch(1),
-    crush: crush.map,
-    osds: new Map(existing.map(({ id, up }) => [id, { ...NEW_OSD, isNew: false, up }])),
-    reweights: new Map(all.map(({ id, ...share }) => [id, share])),
-    pools: new Map(
-      [...pools].map(([id, pool]) => [id, { ...pool, created: epoch(1), isQuotaFull: false }]),
-    ),
-    poolSettings: new Map(
-      [...pools].map(([id, { size, rule }]) => [id, { ...PLAIN, name: `pool${id}`, size, rule }]),
-    ),
-    poolIdMax: Math.max(0, ...pools.keys()),
-  };
 }

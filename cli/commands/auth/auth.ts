@@ -26,7 +26,7 @@ import { MAX_LIFETIME_MS, SHARED_ROLES } from "../../../cluster/coordination/cre
 import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
-import { parseDuration } from "../../args/parsers.ts";
+import { collect, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform, withContext } from "../../connect/controller.ts";
 import {
@@ -251,10 +251,6 @@ export function parseLifetime(text: string): number {
   const lifetimeMs = parseDuration(text);
   if (lifetimeMs >= MIN_LIFETIME_MS && lifetimeMs <= MAX_LIFETIME_MS) return lifetimeMs;
   throw new InvalidArgumentError("Expected a duration from 10s to 3650d.");
-}
-
-function collect(text: string, previous: readonly string[] = []): string[] {
-  return [...previous, text];
 }
 
 function collectHost(text: string, previous?: readonly string[]): string[] {

@@ -10,10 +10,12 @@ import {
   createCluster,
   requireDevices,
 } from "../../../bench/placement/cluster.ts";
-import { compareWithCrushtool, requireCrushtool } from "../../../bench/placement/crushtool.ts";
-import { measurePlacement, type Step } from "../../../bench/placement/measure.ts";
+import { createCephScheme } from "../../../bench/placement/ceph-scheme.ts";
+import { requireCephTool } from "../../../bench/placement/ceph-tool.ts";
+import { compareWithCrushtool } from "../../../bench/placement/crushtool.ts";
+import { measurePlacement, type Step, schemesFor } from "../../../bench/placement/measure.ts";
 import type { PlacementReport, PlacementResults } from "../../../bench/placement/report.ts";
-import { catchCrushError } from "../../../bench/placement/scheme.ts";
+import { catchCrushError, type Scheme } from "../../../bench/placement/scheme.ts";
 import {
   buildMap,
   DEFAULT_SIZE,
@@ -27,10 +29,11 @@ import { CrushError } from "../../../crush/map/error.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
-import { integerParser, parseErasure } from "../../args/parsers.ts";
+import { collect, integerParser, parseErasure } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { Progress } from "../../output/progress.ts";
+import { loadScheme } from "./custom-scheme.ts";
 import { formatHtmlReport } from "./html-report.ts";
 import { registerS3Bench } from "./s3.ts";
 import { formatReport } from "./text-report.ts";
@@ -39,6 +42,7 @@ import { formatReport } from "./text-report.ts";
 const MAX_DEVICES = 100_000;
 const MAX_PGS = 2 ** 20;
 const MAX_REPLICAS = 16;
+const MAX_TRIALS = 100;
 const MAX_SEED = 2 ** 31 - 1;
 
 const PEER_RUN = { mappingCount: 200_000, roundCount: 5 } as const;
@@ -55,7 +59,7 @@ function declarePlacement(bench: Command) {
   return subcommand(bench, "placement", "compare CRUSH with other placement algorithms")
     .description(
       "Place the PGs of one pool with CRUSH, with Kelp's planner, and with rendezvous, ring " +
-        "and jump hashing. Compares speed, balance, data movement and the risk of data loss.",
+        "and jump hashing. Compares costs, balance, data movement and the risk of data loss.",
     )
     .option("--racks <n>", "number of racks", integerParser(MAX_DEVICES), DEFAULT_SIZE.racks)
     .option("--hosts <n>", "hosts per rack", integerParser(MAX_DEVICES), DEFAULT_SIZE.hosts)
@@ -72,6 +76,8 @@ function declarePlacement(bench: Command) {
     .option("--replicas <n>", "replicas per PG", integerParser(MAX_REPLICAS), 3)
     .option("--pgs <n>", "number of PGs", integerParser(MAX_PGS), DEFAULT_SIZE.pgs)
     .option("--erasure <k+m>", "erasure code (default: 4+2 if it fits, or 2+1)", parseErasure)
+    .option("--trials <n>", "items to average each change over", integerParser(MAX_TRIALS), 5)
+    .option("--scheme <file>", "also run the scheme in this ES module (repeatable)", collect)
     .option("--all", "measure every CRUSH bucket algorithm and every kind of change")
     .option(
       "--seed <n>",
@@ -82,20 +88,21 @@ function declarePlacement(bench: Command) {
     .option("--json", "print the results as JSON")
     .option("--html <file>", "also write an HTML report with charts")
     .addOption(
-      new Option("--peer <program>", "also time this program on the same map").choices([
-        "crushtool",
-      ]),
+      new Option("--peer [program]", "add Ceph's balancer, or time crushtool on the same map")
+        .choices(["osdmaptool", "crushtool"])
+        .preset("osdmaptool"),
     );
 }
 
 async function benchPlacement(flags: PlacementFlags): Promise<void> {
   const { cluster, name } = loadCluster(flags);
   // Fail before the measurements, which can take a minute.
-  if (flags.peer !== undefined) requireCrushtool();
+  if (flags.peer === "crushtool") requireCephTool(flags.peer);
+  const schemes = await loadSchemes(cluster, flags);
   if (flags.html !== undefined) requireWritable(flags.html);
 
   const header = { cluster: name, domain: domainName(cluster), seed: flags.seed };
-  const report = { ...header, ...runMeasurements(cluster, flags) };
+  const report = { ...header, ...runMeasurements(cluster, schemes, flags) };
   if (flags.html !== undefined) writeOutput(flags.html, formatHtmlReport(report));
   const lines = flags.json
     ? [JSON.stringify(report, undefined, 2), "\n"]
@@ -103,12 +110,28 @@ async function benchPlacement(flags: PlacementFlags): Promise<void> {
   process.stdout.write(lines.join(""));
 }
 
+async function loadSchemes(cluster: Cluster, flags: PlacementFlags): Promise<Scheme[]> {
+  const schemes = schemesFor(cluster, !flags.all);
+  if (flags.peer === "osdmaptool") schemes.splice(1, 0, createCephScheme());
+  for (const file of flags.scheme ?? []) {
+    const scheme = await loadScheme(file, cpuTimeMs);
+    if (schemes.some(({ name }) => name.toLowerCase() === scheme.name.toLowerCase())) {
+      throw usageError(`${file}: the name "${scheme.name}" is taken; export another "name"`);
+    }
+    // Most mistakes show in the first placement, so report them before measuring anything.
+    scheme.createPlacement(cluster, { id: flags.seed, pgCount: flags.pgs });
+    schemes.push(scheme);
+  }
+  return schemes;
+}
+
 function runMeasurements(
   cluster: Cluster,
-  { pgs: pgCount, seed, peer, erasure, all }: PlacementFlags,
+  schemes: readonly Scheme[],
+  { pgs: pgCount, trials: trialCount, seed, peer, erasure, all }: PlacementFlags,
 ): PlacementResults & Pick<PlacementReport, "peer"> {
   const progress = new Progress("placement", process.stderr);
-  const roundCount = peer === undefined ? 0 : PEER_RUN.roundCount;
+  const roundCount = peer === "crushtool" ? PEER_RUN.roundCount : 0;
   let stepCount = 0;
   const show = ({ done, total, label }: Step): void => {
     stepCount = total;
@@ -120,8 +143,9 @@ function runMeasurements(
   };
   try {
     const hooks = { nowMs: cpuTimeMs, progress: show };
-    const figures = measurePlacement({ cluster, pgCount, seed, erasure, isBrief: !all }, hooks);
-    if (peer === undefined) return figures;
+    const scenario = { cluster, pgCount, seed, erasure, trialCount, isBrief: !all };
+    const figures = measurePlacement(scenario, hooks, schemes);
+    if (peer !== "crushtool") return figures;
     return { ...figures, peer: compareWithCrushtool(cluster, PEER_RUN, showRound) };
   } finally {
     progress.clear();

@@ -108,7 +108,7 @@ export function movementChart(scheme: SchemeResult, changes: readonly OptimalMov
     const tick = `<line class="least" x1="${fixed(xOf(least))}" x2="${fixed(xOf(least))}" y1="${y - 5}" y2="${y + 5}"/>`;
     if (moved === undefined) return title + tick + ratio;
     const rating = rateMovement(moved, least);
-    const shown = `${percent(moved)} moved, optimal ${percent(least)}`;
+    const shown = `${percent(moved)} moved, minimum ${percent(least)}`;
     return `${title}${tick}<line class="link ${rating}" x1="${fixed(xOf(least))}" x2="${fixed(xOf(moved))}" y1="${y}" y2="${y}"/><circle class="dot ${rating}" cx="${fixed(xOf(moved))}" cy="${y}" r="4.5"><title>${shown}</title></circle>${ratio}`;
   });
   return svg(width, axisY + bottom, "Actual and optimal data movement", [...grid, ...rows]);
@@ -132,7 +132,7 @@ export function rateMovement(moved: number, optimal: number): "good" | "fair" | 
   return moved <= 2 * optimal ? "fair" : "poor";
 }
 
-const RATE = { width: 720, row: 26, left: 76, right: 80, top: 4, bottom: 20 } as const;
+const RATE = { width: 720, row: 26, left: 150, right: 80, top: 4, bottom: 20 } as const;
 
 /** Draws mappings per second on a logarithmic scale. A ring marks the SIMD mapper. */
 export function rateChart({ schemes }: PlacementReport): string {
@@ -163,7 +163,7 @@ export function rateChart({ schemes }: PlacementReport): string {
       label(xOf(best) + 12, y + 4, figure(best), "start", "ratio"),
     ].join("");
   });
-  return svg(width, axisY + bottom, "Mappings per second", [...grid, ...rows]);
+  return svg(width, axisY + bottom, "Lookups per second", [...grid, ...rows]);
 }
 
 export function svg(

@@ -12,7 +12,7 @@ import {
   type SchemeResult,
 } from "../../../bench/placement/report.ts";
 import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
-import { describeScheme, safetyRows } from "./text-report.ts";
+import { costRows, describeScheme, movementRows, type Row, safetyRows } from "./text-report.ts";
 
 /** Stylesheet of the HTML report. Colors are variables that dark mode overrides. */
 export const STYLE = `
@@ -104,8 +104,8 @@ ${tile("stddev of random placement", figure(report.chance.stddev))}
 ${section("Conclusions", report.conclusions.map(escapeHtml).join("<br/>"), "")}
 ${balanceSection(report)}
 ${movementSection(report)}
-${safetySection(report)}
-${rateSection(report)}
+${section("Safety", "", schemeTable(report, safetyRows(report, true)))}
+${costSection(report)}
 ${report.peer === undefined ? "" : peerSection(report.peer)}
 ${schemesSection(report)}
 </body>
@@ -146,21 +146,21 @@ function movementSection(report: PlacementReport): string {
   const noise = percent(movementNoise(report));
   const panels = schemes
     .filter(({ failure }) => failure === undefined)
-    .map((scheme) =>
-      panel(scheme.name, "actual / optimal movement", movementChart(scheme, changes)),
-    );
-  const header = ["", "optimal", ...schemes.map(({ name }) => name)];
+    .map((scheme) => panel(scheme.name, "data moved / minimum", movementChart(scheme, changes)));
+  const header = ["", "minimum", ...schemes.map(({ name }) => name)];
   const rows = changes.map(({ name, least }, index) => [
     name,
     percent(least),
     ...schemes.map((scheme) => movedCell(scheme, index, least)),
   ]);
+  const hasPeer = schemes.some(({ isPeer }) => isPeer);
+  const net = hasPeer ? schemeTable(report, movementRows(report, "netMoved")) : "";
   return section(
     "Movement",
-    "The fraction of all replicas that each change moves, on a logarithmic scale. The " +
-      "tick is the optimum, the dot is the scheme's result, and the number is their " +
+    "The mean fraction of all replicas that each change moves, on a logarithmic scale. The " +
+      "tick is the minimum, the dot is the scheme's result, and the number is their " +
       `ratio. Sampling noise is about ${noise} for the smallest change.`,
-    `<div class="panels wide">${panels.join("\n")}</div>${table(header, rows)}`,
+    `<div class="panels wide">${panels.join("\n")}</div>${table(header, rows)}${net}`,
   );
 }
 
@@ -169,28 +169,18 @@ function movedCell({ changes }: SchemeResult, index: number, least: number): str
   return moved === undefined ? "–" : `${percent(moved)} (${movementRatio(moved, least)})`;
 }
 
-function safetySection(report: PlacementReport): string {
-  const rows = safetyRows(report).map(([label, cell]) => [label, ...report.schemes.map(cell)]);
-  return section("Safety", "", table(["", ...report.schemes.map(({ name }) => name)], rows));
+function schemeTable({ schemes }: PlacementReport, rows: readonly Row[]): string {
+  const cells = rows.map(([label, cell]) => [label, ...schemes.map(cell)]);
+  return table(["", ...schemes.map(({ name }) => name)], cells);
 }
 
-function rateSection(report: PlacementReport): string {
-  const shown = (value: number | undefined): string => (value === undefined ? "–" : figure(value));
-  const rows = report.schemes.map(
-    ({ name, mappingsPerSecond, simdMappingsPerSecond, changeMs }) => [
-      name,
-      shown(mappingsPerSecond),
-      shown(simdMappingsPerSecond),
-      shown(changeMs),
-    ],
-  );
-  const header = ["", "mappings/s", "mappings/s, vectorized", "update time, ms"];
+function costSection(report: PlacementReport): string {
   return section(
-    "Speed",
-    "Mappings per second of CPU time on one thread. The dot is the scalar mapper and " +
-      "the ring is the SIMD mapper. Update time is the time to apply a single-device " +
-      "change before mapping can resume.",
-    `<figure class="single">${rateChart(report)}</figure>${table(header, rows)}`,
+    "Costs",
+    "Lookups per second of CPU time on one thread. The dot is the scalar mapper and " +
+      "the ring is the SIMD mapper. Planning time is the CPU time for a change of one OSD. " +
+      "The map is the data that a client needs in order to locate every PG.",
+    `<figure class="single">${rateChart(report)}</figure>${schemeTable(report, costRows(true))}`,
   );
 }
 

@@ -5,7 +5,7 @@ import { chooseHistogramSpan, computeRandomBaseline } from "../../../bench/place
 import { hasSimpleRule } from "../../../bench/placement/cluster.ts";
 import type { Outcome, SchemeRow } from "../../../bench/placement/compare.ts";
 import { drawConclusions } from "../../../bench/placement/conclusions.ts";
-import { figure, movementRatio, percent } from "../../../bench/placement/figure.ts";
+import { duration, figure, movementRatio, percent } from "../../../bench/placement/figure.ts";
 import { optimalMovement, placeableReplicas } from "../../../bench/placement/shares.ts";
 import { idealShares, type WhatIf } from "../../../bench/placement/what-if.ts";
 import { formatCount, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
@@ -54,7 +54,7 @@ function formatOutcome({ loads, stddev, movedCount }: Outcome, { whatIf, ideal }
     fullestOsd: itemNames.get(loads[0]?.osd ?? 0),
     emptiestOsd: itemNames.get(loads.at(-1)?.osd ?? 0),
     moved: formatPercent(moved),
-    ratio: ideal.optimum === 0 ? "optimum is 0" : `${movementRatio(moved, ideal.optimum)}× optimum`,
+    ratio: ideal.optimum === 0 ? "minimum is 0" : `${movementRatio(moved, ideal.optimum)}× minimum`,
   };
 }
 
@@ -100,7 +100,7 @@ function OutcomeDetails({ outcome, ...props }: ResultProps & { outcome: Outcome 
   const text = formatOutcome(outcome, props);
   const movement: [string, string][] = [
     ["Data moved", `${text.moved}, or ${formatQuantity(movedCount, "PG replica")}`],
-    ["Optimum", formatPercent(ideal.optimum)],
+    ["Minimum", formatPercent(ideal.optimum)],
   ];
   return (
     <>
@@ -174,7 +174,7 @@ function resultColumns(props: ResultProps, progress: number): Column<SchemeRow>[
       cell: show((_, { safety }) => (safety ? percent(safety.lossWithThree) : "–")),
     },
     {
-      title: "Mappings/s",
+      title: "Lookups/s",
       kind: "number secondary",
       cell: ({ speed, ...row }) =>
         speed ? (
@@ -185,6 +185,18 @@ function resultColumns(props: ResultProps, progress: number): Column<SchemeRow>[
         ) : (
           blank(row)
         ),
+    },
+    {
+      title: "Map size",
+      kind: "number secondary",
+      cell: ({ mapBytes, planningMs = 0, ...row }) => {
+        const note = isChanged && `planned in ${duration(planningMs)}`;
+        return mapBytes ? (
+          <Figure value={`${figure(mapBytes / 1024)} KiB`} note={note} />
+        ) : (
+          blank(row)
+        );
+      },
     },
   ];
 }
@@ -234,7 +246,7 @@ export function SchemeTable(
         Load is an OSD's PG count relative to its fair share, which follows its weight
         {hasSimpleRule(whatIf.before) ? "" : " and ignores the limits of this custom rule"}. Random
         placement would give a deviation of {figure(ideal.random.stddev)} PGs and a fullest OSD of{" "}
-        {formatPercent(ideal.random.max)}. The optimum is the least movement from one perfectly even
+        {formatPercent(ideal.random.max)}. The minimum is the least movement from one perfectly even
         placement to the next; an uneven scheme can stay below it. With few PGs, all results are
         noisy.
       </small>
