@@ -78,6 +78,7 @@ const PRODUCT_ENTRY_POINTS = [
   "admin/daemon/backup-main.ts",
   "cli/main.ts",
   "agent/testing/index.ts",
+  "crush/api/index.ts",
   "dashboard/main.tsx",
   "dashboard/pages/placement/worker.ts",
   "dashboard/vite.config.ts",
@@ -135,8 +136,8 @@ const FILE_WRITERS = [
   /^osd\/blob\/(?:partition-recovery|partitioned-blob-store)\.ts$/,
   // keepalived's disposable configuration, and a sysctl.
   /^agent\/address\/keeper\.ts$/,
-  // The temporary map that crushtool reads.
-  /^bench\/placement\/crushtool\.ts$/,
+  // The temporary map that Ceph's tools read.
+  /^bench\/placement\/ceph-tool\.ts$/,
   // Logs.
   /^(?:agent\/supervisor\/(?:supervisor|log-rotation)|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
@@ -226,6 +227,18 @@ describe("the repository", () => {
         imports.filter(isFrontEnd).map((to) => `${path} imports ${to}`),
       );
     expect(violations).toEqual([]);
+  });
+
+  test("lets only the bench command load a user's scheme or run Ceph's tools", () => {
+    const command = "cli/commands/bench/bench.ts";
+    const guarded = ["bench/placement/ceph-tool.ts", "cli/commands/bench/custom-scheme.ts"];
+    const unreachable = findUnreachableFiles(
+      new Map(product).set(command, []),
+      PRODUCT_ENTRY_POINTS,
+    );
+    expect(unreachable).toEqual(expect.arrayContaining(guarded));
+    const outsideCli = [...product.keys()].filter((path) => !path.startsWith("cli/"));
+    expect(findUnreachableFiles(product, outsideCli)).toContain(command);
   });
 
   test("has no product file that only tests use", () => {

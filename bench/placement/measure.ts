@@ -217,7 +217,8 @@ function medianRate(
 ): number {
   const rates: number[] = [];
   const slice = Math.ceil(count / SLICE_COUNT);
-  for (let start = 0; start < count; start += slice) {
+  for (let sample = 0; sample < SAMPLE_COUNT; sample++) {
+    const start = (sample % Math.ceil(count / slice)) * slice;
     const end = Math.min(start + slice, count);
     const startMs = nowMs();
     mapSlice(start, end);
@@ -228,6 +229,7 @@ function medianRate(
 }
 
 const SLICE_COUNT = 9;
+const SAMPLE_COUNT = 3 * SLICE_COUNT;
 const CLOCK_STEP_MS = 0.001;
 
 export interface BenchHooks {
@@ -306,9 +308,7 @@ function conclude(results: Omit<PlacementResults, "conclusions">, replicaCount: 
 /** Covers the two lowest levels, normally OSDs and hosts, up to the removal of a host. */
 const BRIEF_CHANGE_COUNT = 5;
 
-/**
- * Skips changes that the map cannot represent, such as reweighting one item of a uniform bucket.
- */
+/** Skips changes that the map cannot hold, such as reweighting one item of a uniform bucket. */
 function prepareChanges({ cluster, seed, isBrief, trialCount }: Scenario): PreparedChange[] {
   const byName = new Map<string, PreparedChange>();
   for (const change of generateChanges(cluster, seed, trialCount)) {

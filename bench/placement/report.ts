@@ -127,9 +127,7 @@ export interface PlacementReport extends PlacementResults {
   readonly peer?: PeerComparison;
 }
 
-/**
- * Relative sampling error of the movement for the smallest change, which moves the fewest replicas.
- */
+/** Relative sampling error of the movement for the change that moves the fewest replicas. */
 export function movementNoise({ pgCount, replicas, changes }: PlacementReport): number {
   const totals = changes.map(({ least, trialCount }) => least * trialCount);
   const least = Math.min(...totals.filter((part) => part > 0));

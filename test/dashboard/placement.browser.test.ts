@@ -80,18 +80,20 @@ describeInBrowser("the Placement page", () => {
   test("agrees with kelp bench placement on the default cluster", async () => {
     const report: PlacementReport = JSON.parse(await cluster.kelp("bench", "placement", "--json"));
     const page = await open("#/placement", { expectedErrors: /worker/ });
-    await rowOf(page, "CRUSH straw2").getByText("× optimum").waitFor();
+    await rowOf(page, "CRUSH").getByText("× minimum").waitFor();
     await page.getByRole("button", { name: "Reset" }).click();
     await finished(page);
-    for (const { name, balance, safety } of report.schemes) {
+    for (const { name, balance, safety, mapBytes = 0 } of report.schemes) {
       const cells = await rowOf(page, name).locator("td").allInnerTexts();
-      expect([cells[2], cells[3]?.split("\n")[0], cells[5]], name).toEqual([
+      expect([cells[2], cells[3]?.split("\n")[0], cells[5], cells[7]], name).toEqual([
         `${figure(balance?.stddev ?? 0)} PGs`,
         formatPercent(balance?.max ?? 0),
         percent(safety?.lossWithThree ?? 0),
+        `${figure(mapBytes / 1024)} KiB`,
       ]);
+      expect(cells[6], name).toMatch(/^\d/);
     }
-    await page.getByText("Best balance, by the fullest OSD: kelp (").waitFor();
+    await page.getByText("Best balance, by the fullest OSD: Kelp (").waitFor();
     await expectPresentable(page, "placement-small");
 
     // Each of these steps cancels the calculation that the previous one started.

@@ -76,7 +76,7 @@ function declarePlacement(bench: Command) {
     .option("--replicas <n>", "replicas per PG", integerParser(MAX_REPLICAS), 3)
     .option("--pgs <n>", "number of PGs", integerParser(MAX_PGS), DEFAULT_SIZE.pgs)
     .option("--erasure <k+m>", "erasure code (default: 4+2 if it fits, or 2+1)", parseErasure)
-    .option("--trials <n>", "items to average each change over", integerParser(MAX_TRIALS), 5)
+    .option("--trials <n>", "items to average each change over", integerParser(MAX_TRIALS), 3)
     .option("--scheme <file>", "also run the scheme in this ES module (repeatable)", collect)
     .option("--all", "measure every CRUSH bucket algorithm and every kind of change")
     .option(

@@ -1,12 +1,10 @@
 /** Renders the report as one self-contained HTML page, with no scripts or external resources. */
 import type { Balance } from "../../../bench/placement/balance.ts";
 import { count, figure, movementRatio, percent } from "../../../bench/placement/figure.ts";
-import type {
-  KelpTimings,
-  PeerComparison,
-  TimingSummary,
-} from "../../../bench/placement/report.ts";
 import {
+  type KelpTimings,
+  type PeerComparison,
+  type TimingSummary,
   movementNoise,
   type PlacementReport,
   type SchemeResult,

@@ -1,4 +1,4 @@
-/** Runs the examples in docs/how-to/testing.md against the packed package. */
+/** Runs the examples in the guides against the packed package. */
 import { execFile } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,6 +6,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { encodeBinary } from "../../../crush/format/binary.ts";
+import { generateMap } from "../../bench/placement/topology-fixture.ts";
 
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
@@ -33,7 +35,8 @@ afterAll(() => rm(directory, { recursive: true, force: true }));
 
 /** Extracts the code blocks whose first line is a comment with a file name. */
 async function examples() {
-  const text = await readFile(join(ROOT, "docs/how-to/testing.md"), "utf8");
+  const read = (guide: string) => readFile(join(ROOT, "docs/how-to", guide), "utf8");
+  const text = (await read("testing.md")) + (await read("placement-schemes.md"));
   return [...text.matchAll(/^```[jt]s\n\/\/ (\S+)\n(.*?)^```$/gms)] as unknown as [
     string,
     string,
@@ -110,4 +113,19 @@ test("can be loaded with require()", async () => {
     await cluster[Symbol.asyncDispose]();
   })`;
   expect((await node("--input-type=commonjs", "--eval", script)).stdout).toMatch(/^http:/);
+});
+
+test("the kelp/crush example type-checks and runs", { timeout: TEST_TIMEOUT_MS }, async () => {
+  const map = { ...generateMap(), ruleNames: new Map([[0, "replicated_rule"]]) };
+  await writeFile(join(directory, "crushmap.bin"), encodeBinary(map));
+  const options = ["--strict", "--module", "nodenext", "--types", "node"];
+  await node("node_modules/typescript/bin/tsc", ...options, "moved.ts");
+  const moved = Number(/out: (\d+)/.exec((await node("moved.js")).stdout)?.[1]);
+  expect(moved / 3000).toBeCloseTo(1 / 8, 1);
+});
+
+test("the example placement scheme runs", { timeout: TEST_TIMEOUT_MS }, async () => {
+  const args = "bench placement --scheme ./mine.mjs --pgs 64 --json".split(" ");
+  const { stdout } = await node("node_modules/kelp/dist/cli/main.js", ...args);
+  expect(JSON.parse(stdout).schemes.at(-1)).toMatchObject({ name: "mine", mapBytes: 768 });
 });

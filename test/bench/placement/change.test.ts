@@ -26,7 +26,9 @@ describe("changes", () => {
   test("cover every level of the hierarchy, from devices up", () => {
     expect(changes.map(({ name }) => name)).toEqual(
       ["osd", "host", "rack"].flatMap((level) =>
-        ["added", "removed", "marked out", "reweighted"].map((kind) => `${level} ${kind}`),
+        ["added", "removed", "failed", "marked out", "reweighted"].map(
+          (kind) => `${level} ${kind}`,
+        ),
       ),
     );
   });
@@ -36,6 +38,21 @@ describe("changes", () => {
     const levels = generateChanges(oneRack, 1).map(({ name }) => name);
     expect(levels.some((name) => name.startsWith("rack"))).toBe(false);
     expect(levels.some((name) => name.startsWith("host"))).toBe(true);
+  });
+
+  test("use a different item for each trial", () => {
+    const itemsOf = (wanted: string) =>
+      generateChanges(before, 1, 5).flatMap(({ name, itemName }) =>
+        name === wanted ? itemName : [],
+      );
+    expect(new Set(itemsOf("host added")).size).toBe(5);
+    expect(itemsOf("rack added").sort()).toEqual(["rack0", "rack1"]);
+  });
+
+  test("leave a failed OSD in the CRUSH map with reweight 0", () => {
+    const { map, deviceWeights } = change(changes, "osd failed").apply(before);
+    expect(map).toBe(before.map);
+    expect(deviceWeights.filter((weight) => weight === 0)).toHaveLength(1);
   });
 
   test("depend on the seed", () => {
@@ -72,7 +89,7 @@ describe("changes", () => {
     for (const each of changes) {
       const { map, devices, deviceWeights } = each.apply(before);
       expect(findProblem(map), each.name).toBeUndefined();
-      if (each.kind === "marked out") continue;
+      if (each.kind === "marked out" || each.kind === "failed") continue;
       const totalWeight = devices.reduce((sum, { weight }) => sum + weight, 0);
       expect(bucketOf(map, idOfRoot(map.itemNames))?.weight, each.name).toBe(totalWeight);
       expect(deviceWeights.length).toBe(map.maxDevices);

@@ -38,3 +38,8 @@ test("lists a scheme that places fewer replicas instead of ranking it", () => {
   const results = [{ maxLoad: 0.7, missingCount: 9 }, { maxLoad: 1 }, {}];
   expect(namedSchemes(LARGE, ...results)).toEqual(["s1", "", "", "s0"]);
 });
+
+test("explains movement below the minimum, and does not let it win", () => {
+  const results = [{ movedCounts: [0] }, { movedCounts: [1000] }, {}];
+  expect(namedSchemes(LARGE, ...results)).toEqual(["", "s0,s1", "", ""]);
+});

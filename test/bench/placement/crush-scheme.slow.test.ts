@@ -1,11 +1,20 @@
 import { describe, expect, test } from "vitest";
 import { EDITS } from "../../../bench/placement/change.ts";
 import { createCluster } from "../../../bench/placement/cluster.ts";
-import { crushSchemes, kelpScheme, withAlgorithm } from "../../../bench/placement/crush-scheme.ts";
+import {
+  crushSchemes,
+  kelpScheme,
+  toPlacementMap,
+  withAlgorithm,
+} from "../../../bench/placement/crush-scheme.ts";
 import { countMoved, countReplicas } from "../../../bench/placement/mapping.ts";
-import { place } from "../../../bench/placement/measure.ts";
+import { measurePlacement, place } from "../../../bench/placement/measure.ts";
 import { mapPool, type Scheme } from "../../../bench/placement/scheme.ts";
 import { RULE_ID } from "../../../bench/placement/topology.ts";
+import { toOsdMap } from "../../../bench/placement/ceph-scheme.ts";
+import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
+import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
+import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { ALGORITHM, type Algorithm, type CrushMap } from "../../../crush/map/types.ts";
@@ -36,24 +45,27 @@ describe.each(ALGORITHMS)("a map of %s buckets", (alg) => {
 
   test("maps like the scheme of that name", () => {
     const cluster = createCluster(MAP, { ruleId: RULE_ID, replicas: 3 });
-    const scheme = crushSchemes(MAP).find(({ name }) => name === alg);
+    const scheme = crushSchemes(MAP).find(
+      ({ name }) => name === (alg === "straw2" ? "CRUSH" : alg),
+    );
     const map = scheme?.convertMap?.(MAP) ?? MAP;
     const placement = scheme?.createPlacement({ ...cluster, map }, POOL);
     const { deviceWeights } = cluster;
     const row = new Int32Array(3);
     for (let x = 0; x < 50; x++) {
-      const found = [...row.subarray(0, placement?.mapInto(x, row, 0))];
+      const found = [...row.subarray(0, placement?.mapInto(x, row, 0, 0))];
       expect(found).toEqual(doRule(withAlgorithm(MAP, alg), RULE_ID, x, 3, deviceWeights));
     }
   });
 });
 
-test("adds the unmodified map as a scheme unless it is plain straw2", () => {
+test("adds straw2 as a scheme unless the map already uses only that", () => {
+  const older = ["straw", "tree", "list", "uniform"];
   const names = (map: CrushMap): string[] => crushSchemes(map).map(({ name }) => name);
-  expect(names(MAP)).toEqual(["straw2", "straw", "tree", "list", "uniform"]);
-  expect(names(withAlgorithm(MAP, "list"))).toEqual(["map", ...names(MAP)]);
+  expect(names(MAP)).toEqual(["CRUSH", ...older]);
+  expect(names(withAlgorithm(MAP, "list"))).toEqual(["CRUSH", "straw2", ...older]);
   const chooseArgs = new Map([[-1, new Map([[-1, { weightSets: [], ids: [] }]])]]);
-  expect(names({ ...MAP, chooseArgs })).toEqual(["map", ...names(MAP)]);
+  expect(names({ ...MAP, chooseArgs })).toEqual(["CRUSH", "straw2", ...older]);
 });
 
 test("a tree bucket cannot hold more than 64 items", () => {
@@ -71,9 +83,7 @@ describe("the kelp scheme", () => {
     const { placement, mapping } = place(kelpScheme, CLUSTER, POOL);
     const slots = [...crush.keys()].filter((at) => crush[at] !== mapping.devices[at]);
     expect(slots.length).toBeGreaterThan(0);
-    expect(placement.upmapped?.entryCount).toBe(
-      new Set(slots.map((at) => Math.floor(at / 3))).size,
-    );
+    expect(placement.upmapCount).toBe(new Set(slots.map((at) => Math.floor(at / 3))).size);
   });
 
   test.each([
@@ -87,6 +97,27 @@ describe("the kelp scheme", () => {
     expect(counts).toHaveLength(kind === "added" ? 13 : 11);
     expect(Math.max(...counts) - Math.min(...counts)).toBe(1);
   });
+
+  test("has a larger map than CRUSH by the encoded size of its upmaps", () => {
+    const map = toPlacementMap(CLUSTER, POOL);
+    const encodedBytes = (each: typeof map) =>
+      encodeCephOsdMap(toOsdMap(each), { fsid: crypto.randomUUID() }).length;
+    const mapBytes = (scheme: Scheme) => scheme.createPlacement(CLUSTER, POOL).mapBytes?.() ?? 0;
+    expect(mapBytes(kelpScheme) - mapBytes(crushSchemes(CLUSTER.map)[0] as Scheme)).toBe(
+      encodedBytes(withUpmapChanges(map, balanceUpmaps(map).changes)) - encodedBytes(map),
+    );
+  });
+
+  test("moves at most 1.15 times the minimum and ends balanced when one of 120 OSDs fails", () => {
+    const cluster = generateCluster({ racks: 4, hosts: 5, osds: 6 }, 3);
+    const scenario = { cluster, pgCount: 4096, seed: 1, isBrief: true };
+    const hooks = { nowMs: () => 0, progress: () => undefined };
+    const [kelp] = measurePlacement(scenario, hooks, [kelpScheme]).schemes;
+    const failed = kelp?.changes.find(({ name }) => name === "osd failed");
+    expect(failed?.moved).toBeGreaterThan(0.99 / 120);
+    expect(failed?.moved).toBeLessThanOrEqual(1.15 / 120);
+    expect(failed?.maxLoad).toBeLessThan(1.01);
+  }, 60_000);
 
   test("evens out the distribution and respects the failure domain", () => {
     const { devices } = place(kelpScheme, CLUSTER, POOL).mapping;

@@ -55,7 +55,7 @@ function forAllClusters(check: (devices: Device[], replicas: number) => void): v
 function mapInputs(placement: Placement, replicas: number, count = X_COUNT): number[][] {
   const row = new Int32Array(replicas);
   return Array.from({ length: count }, (_, x) => [
-    ...row.subarray(0, placement.mapInto(x * 7919, row, 0)),
+    ...row.subarray(0, placement.mapInto(x * 7919, row, 0, 0)),
   ]);
 }
 
@@ -268,7 +268,7 @@ describe("the ring", () => {
     const placement = ringScheme.createPlacement(flatCluster(RING_DEVICES, replicas), POOL);
     const row = new Int32Array(replicas);
     for (let x = 0; x < 60; x++) {
-      const found = [...row.subarray(0, placement.mapInto(x, row, 0))];
+      const found = [...row.subarray(0, placement.mapInto(x, row, 0, 0))];
       expect(found).toEqual(referenceRing(x, RING_DEVICES, replicas));
     }
   });
@@ -308,7 +308,7 @@ describe("rendezvous hashing", () => {
     const placement = rendezvousScheme.createPlacement(flatCluster(DEVICES, replicas), POOL);
     const row = new Int32Array(replicas);
     for (let x = 0; x < 500; x++) {
-      const found = [...row.subarray(0, placement.mapInto(x, row, 0))];
+      const found = [...row.subarray(0, placement.mapInto(x, row, 0, 0))];
       expect(found).toEqual(referenceRendezvous(x, DEVICES, replicas));
     }
   });

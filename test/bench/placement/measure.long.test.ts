@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type Change, generateChanges } from "../../../bench/placement/change.ts";
+import { generateChanges } from "../../../bench/placement/change.ts";
 import { rendezvousScheme } from "../../../bench/placement/hash-schemes.ts";
 import {
   measurePlacement,
@@ -12,7 +12,6 @@ import type { Placement, Scheme } from "../../../bench/placement/scheme.ts";
 import { fairShares } from "../../../bench/placement/shares.ts";
 import type { Topology } from "../../../bench/placement/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
-import type { CrushMap } from "../../../crush/map/types.ts";
 import { generateCluster } from "./topology-fixture.ts";
 
 function measure(topology: Partial<Topology> = {}, seed = 1) {
@@ -37,7 +36,7 @@ describe("measurePlacement", () => {
       expect(balance?.min, name).toBeGreaterThan(0.5);
       expect(balance?.max, name).toBeLessThan(1.6);
       // The fake clock advances 1 ms per read, and each of the nine slices has 100 PGs.
-      expect(mappingsPerSecond, name).toBe(name === "kelp" ? undefined : 100_000);
+      expect(mappingsPerSecond, name).toBe(100_000);
     }
   });
 
@@ -55,8 +54,10 @@ describe("measurePlacement", () => {
     expect(least["rack removed"]).toBeCloseTo(1 / 2, 9);
   });
 
-  test("finds hrw and ring close to optimal", () => {
-    for (const scheme of results.schemes.filter(({ name }) => ["hrw", "ring"].includes(name))) {
+  test("finds rendezvous and ring close to optimal", () => {
+    for (const scheme of results.schemes.filter(({ name }) =>
+      ["rendezvous", "ring"].includes(name),
+    )) {
       for (const [index, { name, least }] of results.changes.entries()) {
         // With so few domains, sampling without replacement tracks uneven weights poorly.
         if (name.endsWith("reweighted")) continue;
@@ -84,9 +85,9 @@ describe("measurePlacement", () => {
     expect(total).toBe(9 * (1 + results.changes.length));
     expect(steps.map(({ done }) => done)).toEqual([...Array(total).keys()]);
     expect(steps.slice(0, 3).map(({ label }) => label)).toEqual([
-      "straw2: mapping",
-      "straw2: osd added",
-      "straw2: osd removed",
+      "CRUSH: mapping",
+      "CRUSH: osd added",
+      "CRUSH: osd removed",
     ]);
   });
 
@@ -113,16 +114,16 @@ describe("measurePlacement", () => {
 // Tests SchemeBench with a fake scheme whose mappings and timings are known.
 
 const CLUSTER = generateCluster({ racks: 1, hosts: 4, osds: 1, domain: "osd" }, 1);
-const EDIT_MS = 1000;
 const IDLE = { nowMs: () => 0, progress: () => undefined };
 
 interface FakeSchemeOptions {
-  readonly convertMap?: (map: CrushMap) => CrushMap;
   readonly ignoresWeights?: boolean;
   /** Result of the fake SIMD mapper for x. */
   readonly vector?: (x: number) => number;
   /** Offset that the placement adds to each mapping after a change. */
   readonly shift?: number;
+  /** Like `shift`, for the first of two steps. */
+  readonly interimShift?: number;
 }
 
 function bench(options: FakeSchemeOptions) {
@@ -140,37 +141,27 @@ function bench(options: FakeSchemeOptions) {
     },
     withCluster() {
       nowMs += 10;
-      return at(shift);
+      return { ...at(shift), interim: at(options.interimShift ?? shift) };
     },
   });
   const scheme: Scheme = {
     name: "known",
     description: "",
     ignoresWeights: options.ignoresWeights ?? false,
-    ...(options.convertMap !== undefined && { convertMap: options.convertMap }),
     createPlacement: () => at(0),
   };
-  const changes: PreparedChange[] = generateChanges(CLUSTER, 1).map((change) => ({
-    change,
-    cluster: CLUSTER,
-    editMs: EDIT_MS,
-    optimalMovement: 0.1,
-  }));
   const shares = fairShares(CLUSTER.devices, 1);
+  const changes: PreparedChange[] = generateChanges(CLUSTER, 1).map((change) => ({
+    ...change,
+    trials: [{ change, cluster: CLUSTER, shares }],
+  }));
   const steps: string[] = [];
   const hooks = { nowMs: () => nowMs, progress: (what: string) => steps.push(what) };
   const scenario = { cluster: CLUSTER, pgCount: 400, seed: 1 };
   const fair = { shares, pgCount: 400, span: 1 };
-  const measure = (measured = scheme, changed = changes) =>
-    new SchemeBench(scenario, fair, changed, hooks).measure(measured);
-  const withDuration = ({ change }: PreparedChange, ms: number): Change => ({
-    ...change,
-    apply(cluster) {
-      nowMs += ms;
-      return cluster;
-    },
-  });
-  return { scheme, steps, measure, changes, withDuration };
+  const measure = (measured = scheme) =>
+    new SchemeBench(scenario, fair, changes, hooks).measure(measured);
+  return { scheme, steps, measure };
 }
 
 describe("SchemeBench", () => {
@@ -198,26 +189,15 @@ describe("SchemeBench", () => {
     expect(changes[added]?.least).toBe(1 / 4);
   });
 
-  test("includes the map edit in the change time only for map-based schemes", () => {
+  test("reports the planning time", () => {
     expect(bench({}).measure().changeMs).toBe(10);
-    const mapBased = bench({ convertMap: (map) => map });
-    const slow = mapBased.changes.map((prepared) => ({
-      ...prepared,
-      change: mapBased.withDuration(prepared, 7),
-    }));
-    expect(mapBased.measure(mapBased.scheme, slow).changeMs).toBe(10 + 7);
   });
 
-  test("uses the original map's edit time if the scheme's map rejects the edit", () => {
-    const mapBased = bench({ convertMap: (map) => map });
-    const apply = () => {
-      throw new CrushError("WEIGHT", "items of a uniform bucket all weigh the same");
-    };
-    const rejected = mapBased.changes.map((each) => ({
-      ...each,
-      change: { ...each.change, apply },
-    }));
-    expect(mapBased.measure(mapBased.scheme, rejected).changeMs).toBe(10 + EDIT_MS);
+  test("counts a move that the balancer reverts twice, but not as net movement", () => {
+    expect(bench({ interimShift: 1 }).measure().changes[0]).toMatchObject({
+      moved: 2,
+      netMoved: 0,
+    });
   });
 
   test("skips reweighting for schemes that ignore weights", () => {

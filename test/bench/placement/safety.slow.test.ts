@@ -91,5 +91,7 @@ test.each([
     IDLE,
   );
   expect(erasure).toBe(code);
-  expect(schemes.find(({ name }) => name === "hrw")?.erasureSafety?.lossWithTwo).toBe(lossWithTwo);
+  expect(schemes.find(({ name }) => name === "rendezvous")?.erasureSafety?.lossWithTwo).toBe(
+    lossWithTwo,
+  );
 });

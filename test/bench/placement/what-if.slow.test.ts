@@ -100,17 +100,19 @@ describe("applyChanges", () => {
 });
 
 describe("compareSchemes", () => {
-  test("moves exactly the replicas of an OSD that is marked out, with hrw", () => {
-    const { loads = [], movedCount } = compare(CLUSTER).get("hrw")?.outcome ?? {};
+  test("moves exactly the replicas of an OSD that is marked out, with rendezvous", () => {
+    const { loads = [], movedCount } = compare(CLUSTER).get("rendezvous")?.outcome ?? {};
     expect(movedCount).toBe(0);
-    const after = compare(CLUSTER, { kind: "marked out", item: "osd.3" }).get("hrw")?.outcome;
+    const after = compare(CLUSTER, { kind: "marked out", item: "osd.3" }).get(
+      "rendezvous",
+    )?.outcome;
     expect(after?.movedCount).toBe(loads.find(({ osd }) => osd === 3)?.pgCount);
     expect(after?.loads.map(({ osd }) => osd).sort()).toEqual([0, 1, 2, 4, 5, 6, 7]);
   });
 
   test("balances again after a removal, without using the removed OSDs", () => {
     const rows = compare(generateCluster({ hosts: 3 }), { kind: "removed", item: "host1" });
-    const { loads = [], stddev } = rows.get("kelp")?.outcome ?? {};
+    const { loads = [], stddev } = rows.get("Kelp")?.outcome ?? {};
     expect(stddev).toBeLessThan(1);
     expect(loads.reduce((sum, { pgCount }) => sum + pgCount, 0)).toBe(2 * PG_COUNT);
   });
@@ -122,8 +124,8 @@ describe("compareSchemes", () => {
 
   test("gives no numbers for schemes without a hierarchy if the rule has several levels", () => {
     const rows = compare(withSteps("step choose firstn 2 type host step choose firstn 2 type osd"));
-    expect(unsupportedNames(rows)).toEqual(["hrw", "ring", "jump"]);
-    const { loads = [] } = rows.get("CRUSH straw2")?.outcome ?? {};
+    expect(unsupportedNames(rows)).toEqual(["rendezvous", "ring", "jump"]);
+    const { loads = [] } = rows.get("CRUSH")?.outcome ?? {};
     expect(loads.reduce((sum, { load }) => sum + load, 0)).toBeCloseTo(8);
   });
 });

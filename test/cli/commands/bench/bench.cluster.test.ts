@@ -1,6 +1,6 @@
 /** Runs `kelp bench placement` as a process. */
 
-import { readFileSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { printText } from "../../../../crush/format/text-printer.ts";
@@ -29,13 +29,14 @@ describe("kelp bench placement", () => {
     expect(out).toContain("2 racks x 2 hosts x 2 OSDs, equal weights");
     expect(out).toMatch(/^ +host removed /m);
     expect(out.split("\n").filter((line) => line.length > 80)).toEqual([]);
-    expect(err).toMatch(/^placement +0 % {2}straw2: mapping$/m);
+    expect(err).toMatch(/^placement +0 % {2}CRUSH: mapping$/m);
     expect(err).not.toContain("\r");
   });
 
   test("fits on one screen by default, with the command and the next prompt", () => {
     const lines = placement().out.trimEnd().split("\n");
-    expect(lines[2]?.trim().split(/ +/)).toEqual(["straw2", "kelp", "hrw", "ring", "jump"]);
+    expect(lines[2]?.trim().split(/ +/)).toEqual(["CRUSH", "Kelp", "rendezvous", "ring", "jump"]);
+    expect(lines.filter((line) => / –(?: |$)/.test(line))).toEqual([]);
     expect(lines.length).toBeLessThanOrEqual(22);
     expect(lines.filter((line) => line.length > 80 || line.includes("…"))).toEqual([]);
   });
@@ -73,6 +74,7 @@ describe("kelp bench placement", () => {
     [["--pgs", "1e6"], 2, "Expected an integer from 1"],
     [["--weights", "odd"], 2, "Allowed choices are equal, uneven"],
     [["--map", "x", "--hosts", "4"], 2, "cannot be used with"],
+    [["--scheme", "/nowhere.mjs"], 1, "/nowhere.mjs: ENOENT"],
     [["--rule", "data"], 2, "--rule requires --map"],
     [["--racks", "1000", "--hosts", "1000"], 2, "too many"],
     [["--map", "/nowhere/at/all"], 1, "/nowhere/at/all: ENOENT"],
@@ -104,6 +106,36 @@ describe("kelp bench placement", () => {
     expect(unwrap(rejected.err)).toMatch(
       /rule "twice" cannot be measured.*rules are twice, once\n$/,
     );
+  });
+
+  test("adds a column for each --scheme, unless its name is taken", () => {
+    const source = `export const create = ({ osds, replicas }) => ({
+      place: () => osds.filter((osd) => osd.weight).slice(0, replicas).map((osd) => osd.id) });`;
+    const run = (...names: string[]) => {
+      const files = names.map((name) => join(directory, `${name}.mjs`));
+      for (const file of files) writeFileSync(file, source);
+      return placement(...TINY, "--domain", "osd", ...files.map((file) => `--scheme=${file}`));
+    };
+    expect(run("one", "two").out).toMatch(/jump +one +two$/m);
+    expect(run("one", "one")).toMatchObject({ status: 2, out: "" });
+    expect(run("kelp")).toMatchObject({ status: 2, out: "" });
+  });
+
+  test.each([
+    ["is missing", undefined, "ceph-base"],
+    ["fails", "echo bad map >&2; exit 3", "bad map"],
+    ["prints nothing", "true", "no map"],
+  ])("reports that osdmaptool %s, and leaves no files", (_, script, message) => {
+    const env = {
+      PATH: mkdtempSync(join(directory, "bin")),
+      TMPDIR: mkdtempSync(join(directory, "tmp")),
+    };
+    if (script)
+      writeFileSync(join(env.PATH, "osdmaptool"), `#!/bin/sh\n${script}`, { mode: 0o755 });
+    const { status, out, err } = runKelp(["bench", "placement", ...TINY, "--peer"], { env });
+    expect({ status, out }).toEqual({ status: 1, out: "" });
+    expect(unwrap(err)).toContain(message);
+    expect(readdirSync(env.TMPDIR).filter((name) => name.startsWith("kelp"))).toEqual([]);
   });
 
   test("lists the map's rules if --rule is unknown", () => {

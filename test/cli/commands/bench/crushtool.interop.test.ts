@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { compareWithCrushtool, parseTimes } from "../../../../bench/placement/crushtool.ts";
+import { parseTimes } from "../../../../bench/placement/ceph-tool.ts";
+import { compareWithCrushtool } from "../../../../bench/placement/crushtool.ts";
 import { generateCluster } from "../../../bench/placement/topology-fixture.ts";
 import { interopTool } from "../../../harness/interop.ts";
 

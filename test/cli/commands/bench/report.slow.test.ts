@@ -41,11 +41,12 @@ function sampleReport(): PlacementReport {
 }
 
 function withAllFields(scheme: SchemeResult): SchemeResult {
-  if (scheme.balance === undefined || scheme.name !== "straw2") return scheme;
+  if (scheme.balance === undefined || scheme.name !== "CRUSH") return scheme;
   return {
     ...scheme,
     simdMappingsPerSecond: 4_000_000,
     missing: 12,
+    isPeer: true,
   };
 }
 
@@ -61,12 +62,12 @@ const report = sampleReport();
 describe("movementNoise", () => {
   test("depends on the number of replicas that the smallest change moves", () => {
     const changes = [
-      { name: "osd added", least: 0.01 },
-      { name: "host added", least: 0.04 },
-      { name: "nothing", least: 0 },
+      { name: "osd added", least: 0.01, trialCount: 4 },
+      { name: "host added", least: 0.04, trialCount: 4 },
+      { name: "nothing", least: 0, trialCount: 4 },
     ];
-    // 1% of 600 PGs with 2 replicas is 12 replicas.
-    expect(movementNoise({ ...report, changes })).toBeCloseTo(1 / Math.sqrt(12), 12);
+    // 1% of 600 PGs with 2 replicas is 12 replicas in each trial.
+    expect(movementNoise({ ...report, changes })).toBeCloseTo(1 / Math.sqrt(48), 12);
     expect(movementNoise({ ...report, changes: [] })).toBe(0);
   });
 });
@@ -115,6 +116,13 @@ describe("the text report", () => {
 
   test.each([
     ["a small cluster", report],
+    [
+      "long scheme names",
+      {
+        ...report,
+        schemes: report.schemes.map((each) => ({ ...each, name: each.name.padEnd(24, "x") })),
+      },
+    ],
     ["a long name", { ...report, cluster: `${"far/away/".repeat(12)}map, rule data` }],
     [
       "long change names",
@@ -227,9 +235,9 @@ describe("the balance chart", () => {
 
 describe("the movement chart", () => {
   const changes = [
-    { name: "osd added", least: 0.001 },
-    { name: "host added", least: 0.01 },
-    { name: "nothing", least: 0 },
+    { name: "osd added", least: 0.001, trialCount: 4 },
+    { name: "host added", least: 0.01, trialCount: 4 },
+    { name: "nothing", least: 0, trialCount: 4 },
   ];
   const scheme: SchemeResult = {
     name: "a",
