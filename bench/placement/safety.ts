@@ -59,11 +59,11 @@ function countSafeSets(pgsOf: ReadonlyMap<number, readonly OsdSet[]>, needed: nu
     triples += countPairs(partners.length);
     triples -= sum(higher.map((b) => higher.filter((c) => c > b && isFatalPair(b, c)).length));
     // The remaining fatal triples contain no fatal pair, so they lie within one PG.
-    const fatal = new Set<string>();
+    const fatal = new Set<number>();
     for (const pg of pgsLostTo(3, osd)) {
       const rest = pg.filter((other) => other > osd && osds.has(other) && !allPartners.has(other));
       for (const b of rest)
-        for (const c of rest) if (c > b && !isFatalPair(b, c)) fatal.add(`${b},${c}`);
+        for (const c of rest) if (c > b && !isFatalPair(b, c)) fatal.add(countPairs(c) + b);
     }
     triples -= fatal.size;
   }

@@ -59,7 +59,8 @@ export class PoolDistribution {
     const positions = new Map<RuleBlock, number>();
     for (let seed = 0; seed < pgCount; seed++) {
       const isMovable = !isPinned(seed) && this.table.isMovable(seed);
-      for (const [position, block] of constraints.blockAt.entries()) {
+      for (let position = 0; position < constraints.blockAt.length; position++) {
+        const block = constraints.blockAt[position] as RuleBlock;
         const slot = seed * size + position;
         const osd = this.table.osdAt(slot);
         if (!isEligible.has(osd)) continue;

@@ -53,14 +53,14 @@ export class CompiledMap {
 }
 
 class CompiledHierarchy implements Hierarchy {
-  readonly #map: CrushMap;
+  readonly #map: Pick<CrushMap, "buckets" | "maxDevices">;
   readonly #chooseArgs: ChooseArgs | undefined;
   readonly #columns: Columns;
   /** Cached permutations by slot, created on demand. */
   readonly #shuffles: (Shuffle | undefined)[];
 
   constructor(map: CrushMap, chooseArgs: ChooseArgs | undefined, columns: Columns) {
-    this.#map = map;
+    this.#map = { buckets: map.buckets, maxDevices: map.maxDevices };
     this.#chooseArgs = chooseArgs;
     this.#columns = columns;
     this.#shuffles = map.buckets.map(() => undefined);

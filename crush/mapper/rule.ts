@@ -25,7 +25,7 @@ import {
 
 /** Executes rules against any Hierarchy, reusing its buffers between runs. */
 export class RuleInterpreter {
-  readonly #map: CrushMap;
+  readonly #map: Pick<CrushMap, "rules" | "tunables">;
   readonly #search: Search & RuleSettings;
   #working: Int32Array = new Int32Array(0);
   #workingSize = 0;
@@ -33,14 +33,15 @@ export class RuleInterpreter {
   readonly #leaf = emptyLevel();
 
   constructor(map: CrushMap, hierarchy: Hierarchy) {
-    this.#map = map;
+    // Maps from different sources have different hidden classes, which would deoptimize `runInto`.
+    this.#map = { rules: map.rules, tunables: map.tunables };
     this.#search = { hierarchy, x: 0, deviceWeights: [], ...initialSettings(map.tunables) };
   }
 
   run(ruleId: number, x: number, maxResults: number, deviceWeights: ArrayLike<number>): number[] {
-    const result = new Int32Array(Math.max(maxResults, 0));
-    const count = this.runInto(ruleId, x, maxResults, deviceWeights, result, 0);
-    return [...result.subarray(0, count)];
+    const result: number[] = [];
+    this.runInto(ruleId, x, maxResults, deviceWeights, result, 0);
+    return result;
   }
 
   /** Writes the IDs to `result` from index `at` and returns their count. */
@@ -49,7 +50,7 @@ export class RuleInterpreter {
     x: number,
     maxResults: number,
     deviceWeights: ArrayLike<number>,
-    result: Int32Array,
+    result: Int32Array | number[],
     at: number,
   ): number {
     const rule = this.#map.rules[ruleId];

@@ -187,10 +187,10 @@ function resultColumns(props: ResultProps, progress: number): Column<SchemeRow>[
         ),
     },
     {
-      title: "Map size",
+      title: isChanged ? "Map, planning" : "Map size",
       kind: "number secondary",
       cell: ({ mapBytes, planningMs = 0, ...row }) => {
-        const note = isChanged && `planned in ${duration(planningMs)}`;
+        const note = isChanged && duration(planningMs);
         return mapBytes ? (
           <Figure value={`${figure(mapBytes / 1024)} KiB`} note={note} />
         ) : (
@@ -211,7 +211,7 @@ export function SchemeTable(
   const { comparison, selected, onSelect, whatIf, ideal } = props;
   const { rows, progress } = comparison;
   const nameCell = ({ name, description, unsupported, outcome }: SchemeRow) => (
-    <label class="checkbox placement-scheme">
+    <label class="checkbox placement-scheme" title={description}>
       <input
         type="radio"
         name="scheme"
@@ -223,7 +223,6 @@ export function SchemeTable(
         {outcome && outcome.missingCount > 0 && (
           <Badge tone="warning">{formatCount(outcome.missingCount)} unplaced</Badge>
         )}
-        <small>{description}</small>
         {unsupported && <small class="warning">Cannot model this cluster: {unsupported}.</small>}
       </span>
     </label>
@@ -235,7 +234,7 @@ export function SchemeTable(
     </span>
   );
   return (
-    <Card title="Schemes" description="Select a scheme to see its load above." actions={status}>
+    <Card title="Schemes" description="Select a scheme to see its details above." actions={status}>
       <Table
         label="Schemes"
         columns={[{ title: "Scheme", cell: nameCell }, ...resultColumns(props, progress)]}
