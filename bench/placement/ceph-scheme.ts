@@ -19,7 +19,7 @@ const FSID = "00000000-0000-0000-0000-000000000001";
 export function createCephScheme(): Scheme {
   return {
     name: "Ceph",
-    description: `Ceph ${requireCephTool("osdmaptool")}: CRUSH, then the upmap balancer at deviation 1 until idle. Data moved adds up both steps; net movement is the best case, if backfill waits for the balancer.`,
+    description: `Ceph ${requireCephTool("osdmaptool")}: CRUSH, then the upmap balancer at deviation 1 until idle. Data moved adds up both steps; net movement assumes that backfill waits for the balancer.`,
     ignoresWeights: false,
     isPeer: true,
     createPlacement: (cluster, pool) => balance(toPlacementMap(cluster, pool), pool),

@@ -24,10 +24,10 @@ import {
 import { compile } from "../../crush/mapper/compiled.ts";
 import { STRING_HASH } from "../../crush/mapper/hash.ts";
 import { simdMapper } from "../../crush/simd/simd.ts";
-import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
-import type { Placement, Pool, Scheme } from "./scheme.ts";
-import { sum } from "./statistics.ts";
 import type { Change } from "./change.ts";
+import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
+import type { Lookup, Placement, Pool, Scheme } from "./scheme.ts";
+import { sum } from "./statistics.ts";
 
 /** Runs the controller's own balancer and planner. */
 export const kelpScheme: Scheme = {
@@ -68,11 +68,16 @@ function crushBytes(map: CrushMap): number {
 }
 
 /** Locates PGs with the clients' own code: CRUSH, and then the upmap table. */
-export function upmapLookup(map: PlacementMap, { id }: Pool): Omit<Placement, "withCluster"> {
+export function upmapLookup(map: PlacementMap, { id }: Pool): Lookup {
   const [placement, pool] = [new PgPlacement(map), poolId(id)];
-  const entries = [...(map.pgUpmapItems.get(pool)?.values() ?? [])];
+  const upmaps = map.pgUpmapItems.get(pool);
+  const entries = [...(upmaps?.values() ?? [])];
+  const deviceWeights = Uint32Array.from(map.osds, ({ weight }) => weight);
+  const replicas = map.pools.get(pool)?.size ?? 0;
+  const crush = crushPlacement({ map: map.crush.map, ruleId: 0, replicas, deviceWeights });
   const entryBytes = entries.map(({ length }) => BYTES.upmapEntry + BYTES.upmapPair * length);
   return {
+    base: { crush, hasUpmap: (pg) => upmaps?.has(pg) === true },
     upmapCount: entries.length,
     mapBytes: () => crushBytes(map.crush.map) + sum(entryBytes),
     mapInto(_x, result, at, seed) {
@@ -101,12 +106,13 @@ export function toPlacementMap(
     hashpspool: true,
     objectHash: STRING_HASH.rjenkins,
   };
-  // Like the other schemes, the pool uses the rule regardless of its size limits.
+  // Like the other schemes, the pool ignores the rule's size limits and has no own choose_args.
+  const chooseArgs = new Map([...map.chooseArgs].filter(([key]) => key !== id));
   const rules = [
     { ...rule, ruleset: 0, type: RULE_TYPE[pool.type], minSize: 1, maxSize: replicas },
   ];
   return {
-    crush: new CrushMapper({ ...map, rules }),
+    crush: new CrushMapper({ ...map, rules, chooseArgs }),
     osds: Array.from(deviceWeights, (weight) => ({
       exists: true,
       up: weight > 0 || change?.kind !== "failed",
@@ -158,7 +164,7 @@ function createScheme(
   };
 }
 
-function crushPlacement(cluster: Cluster): Placement {
+function crushPlacement(cluster: Omit<Cluster, "devices">): Placement {
   const { map, ruleId, replicas, deviceWeights } = cluster;
   const chooseArgs = chooseArgsFor(map, NO_POOL);
   const compiled = compile(map, chooseArgs);

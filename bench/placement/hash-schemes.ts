@@ -236,11 +236,7 @@ export const jumpScheme: Scheme = {
   description:
     "Jump consistent hashing. Ignores weights; only the last slot can be removed cheaply.",
   ignoresWeights: true,
-  createPlacement: (cluster) =>
-    new Jump(
-      cluster,
-      cluster.devices.map(({ id }) => id),
-    ),
+  createPlacement: (cluster) => new Jump(cluster, []),
 };
 
 class Jump implements Placement {
@@ -250,11 +246,11 @@ class Jump implements Placement {
   readonly #slotDevices: readonly (Device | undefined)[];
   readonly mapBytes = () => DEVICE_BYTES * this.#slots.length;
 
-  constructor({ devices, replicas }: Cluster, slots: readonly number[]) {
+  constructor({ devices, replicas }: Cluster, oldSlots: readonly number[]) {
     const byId = new Map(devices.map((device) => [device.id, device]));
     this.#replicas = replicas;
-    this.#slots = slots;
-    this.#slotDevices = slots.map((id) => {
+    this.#slots = updateSlots(oldSlots, [...byId.keys()]);
+    this.#slotDevices = this.#slots.map((id) => {
       const device = byId.get(id);
       return device !== undefined && device.weight > 0 ? device : undefined;
     });
@@ -274,13 +270,7 @@ class Jump implements Placement {
   }
 
   withCluster(cluster: Cluster): Placement {
-    return new Jump(
-      cluster,
-      updateSlots(
-        this.#slots,
-        cluster.devices.map(({ id }) => id),
-      ),
-    );
+    return new Jump(cluster, this.#slots);
   }
 }
 

@@ -4,14 +4,14 @@
 
 import { appendFileSync } from "node:fs";
 import { type Command, Option } from "@commander-js/extra-typings";
+import { createCephScheme } from "../../../bench/placement/ceph-scheme.ts";
+import { requireCephTool } from "../../../bench/placement/ceph-tool.ts";
 import {
   analyzeRule,
   type Cluster,
   createCluster,
   requireDevices,
 } from "../../../bench/placement/cluster.ts";
-import { createCephScheme } from "../../../bench/placement/ceph-scheme.ts";
-import { requireCephTool } from "../../../bench/placement/ceph-tool.ts";
 import { compareWithCrushtool } from "../../../bench/placement/crushtool.ts";
 import { measurePlacement, type Step, schemesFor } from "../../../bench/placement/measure.ts";
 import type { PlacementReport, PlacementResults } from "../../../bench/placement/report.ts";

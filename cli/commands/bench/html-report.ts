@@ -2,15 +2,13 @@
 import type { Balance } from "../../../bench/placement/balance.ts";
 import { count, figure, movementRatio, percent } from "../../../bench/placement/figure.ts";
 import {
-  type KelpTimings,
-  type PeerComparison,
-  type TimingSummary,
   movementNoise,
+  type PeerComparison,
   type PlacementReport,
   type SchemeResult,
 } from "../../../bench/placement/report.ts";
 import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
-import { costRows, describeScheme, movementRows, type Row, safetyRows } from "./text-report.ts";
+import { costRows, describeScheme, movementRows, peerRows, safetyRows } from "./text-report.ts";
 
 /** Stylesheet of the HTML report. Colors are variables that dark mode overrides. */
 export const STYLE = `
@@ -167,7 +165,7 @@ function movedCell({ changes }: SchemeResult, index: number, least: number): str
   return moved === undefined ? "–" : `${percent(moved)} (${movementRatio(moved, least)})`;
 }
 
-function schemeTable({ schemes }: PlacementReport, rows: readonly Row[]): string {
+function schemeTable({ schemes }: PlacementReport, rows: ReturnType<typeof costRows>): string {
   const cells = rows.map(([label, cell]) => [label, ...schemes.map(cell)]);
   return table(["", ...schemes.map(({ name }) => name)], cells);
 }
@@ -182,24 +180,13 @@ function costSection(report: PlacementReport): string {
   );
 }
 
-function peerSection({ name, turnCount, peerNs, scalar, simd }: PeerComparison): string {
-  const cell = ({ median, spread }: TimingSummary): string =>
-    `${figure(median)} (${spread.map(figure).join("–")})`;
-  const row = (what: string, { ns, speedup }: KelpTimings): string[] => [
-    what,
-    cell(ns),
-    cell(speedup),
-  ];
-  const rows = [
-    [name, cell(peerNs), "1"],
-    row("scalar", scalar),
-    ...(simd === undefined ? [] : [row("vectorized", simd)]),
-  ];
+function peerSection(peer: PeerComparison): string {
+  const { name, turnCount } = peer;
   return section(
     `Comparison with ${escapeHtml(name)}`,
     `CPU time on the same map in ${turnCount} alternating rounds, excluding process ` +
-      "startup. Values are medians, with the range in parentheses.",
-    table(["", "ns per mapping", `speedup over ${name}`], rows),
+      "startup. Values are medians.",
+    table(["", "ns per mapping", "range", `speedup over ${name}`, "range"], peerRows(peer)),
   );
 }
 

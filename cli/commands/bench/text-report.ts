@@ -24,7 +24,7 @@ const PEER_COLUMNS: readonly Column[] = [
 ];
 
 /** A table row, with one cell for each scheme. */
-export type Row = readonly [label: string, cell: (scheme: SchemeResult) => string];
+type Row = readonly [label: string, cell: (scheme: SchemeResult) => string];
 
 /** Without `all`, the report fits on one screen of 24 lines. */
 export function formatReport(report: PlacementReport, { all = false } = {}): string[] {
@@ -127,9 +127,12 @@ export function safetyRows({ erasure, schemes }: PlacementReport, all: boolean):
   ];
 }
 
-function peerSection({ name, turnCount, peerNs, scalar, simd }: PeerComparison): string[] {
-  const title =
-    `Comparison with ${name}. CPU time per mapping: median and range of ` + `${turnCount} rounds.`;
+function peerSection(peer: PeerComparison): string[] {
+  const title = `Comparison with ${peer.name}. CPU time per mapping: median and range of ${peer.turnCount} rounds.`;
+  return [paragraph(title), ...formatTable(PEER_COLUMNS, peerRows(peer))];
+}
+
+export function peerRows({ name, peerNs, scalar, simd }: PeerComparison): string[][] {
   const cells = ({ median, spread }: TimingSummary): string[] => [
     figure(median),
     spread.map(figure).join("–"),
@@ -139,12 +142,11 @@ function peerSection({ name, turnCount, peerNs, scalar, simd }: PeerComparison):
     ...cells(ns),
     ...cells(speedup),
   ];
-  const rows = [
+  return [
     [name, ...cells(peerNs), "1"],
     row("scalar", scalar),
     ...(simd === undefined ? [] : [row("simd", simd)]),
   ];
-  return [paragraph(title), ...formatTable(PEER_COLUMNS, rows)];
 }
 
 function legend(schemes: readonly SchemeResult[]): string[] {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { toOsdMap } from "../../../bench/placement/ceph-scheme.ts";
 import { EDITS } from "../../../bench/placement/change.ts";
 import { createCluster } from "../../../bench/placement/cluster.ts";
 import {
@@ -11,7 +12,6 @@ import { countMoved, countReplicas } from "../../../bench/placement/mapping.ts";
 import { measurePlacement, place } from "../../../bench/placement/measure.ts";
 import { mapPool, type Scheme } from "../../../bench/placement/scheme.ts";
 import { RULE_ID } from "../../../bench/placement/topology.ts";
-import { toOsdMap } from "../../../bench/placement/ceph-scheme.ts";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
@@ -118,6 +118,11 @@ describe("the kelp scheme", () => {
     expect(failed?.moved).toBeLessThanOrEqual(1.15 / 120);
     expect(failed?.maxLoad).toBeLessThan(1.01);
   }, 60_000);
+
+  test.each([3, 7])("maps a whole pool of %d replicas as single lookups do", (replicas) => {
+    const { placement, mapping } = place(kelpScheme, { ...CLUSTER, replicas }, POOL);
+    expect(mapping).toEqual(mapPool({ mapInto: placement.mapInto }, POOL, replicas));
+  });
 
   test("evens out the distribution and respects the failure domain", () => {
     const { devices } = place(kelpScheme, CLUSTER, POOL).mapping;
