@@ -43,7 +43,9 @@ function plannedPlacement(map: PlacementMap, pool: Pool): Placement {
   return {
     ...upmapLookup(map, pool),
     withCluster(cluster, change) {
-      const after = { ...toPlacementMap(cluster, pool, change), pgUpmapItems: map.pgUpmapItems };
+      const { pgUpmapItems } = map;
+      // A spread would create a new hidden class each time, and deoptimize the planner.
+      const after = Object.assign(toPlacementMap(cluster, pool, change), { pgUpmapItems });
       const plan = change?.kind === "failed" ? planRebuild : planUpmaps;
       const planned = withUpmapChanges(after, plan(map, after));
       if (change?.kind !== "failed") return plannedPlacement(planned, pool);

@@ -38,9 +38,7 @@ export function compareWithCrushtool(
 
 const WARM_UP_COUNT = 20_000;
 
-/**
- * Returns nanoseconds per mapping. A run with one input measures startup time, which is subtracted.
- */
+/** Returns nanoseconds per mapping, without the startup time of a run with one input. */
 function timeCrushtool({ map, ruleId, replicas }: Cluster, mappingCount: number): number {
   const userSeconds = (maxX: number): number => {
     const args = ["--test", "--show-bad-mappings", "--rule", String(ruleId)];

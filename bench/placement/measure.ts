@@ -79,6 +79,7 @@ export class SchemeBench {
   readonly #placeableCount: number;
   readonly #changes: readonly PreparedChange[];
   readonly #hooks: SchemeHooks;
+  readonly #baselines = new Map<string, Baseline>();
 
   constructor(
     { cluster, pgCount, seed, erasure }: Scenario,
@@ -104,6 +105,7 @@ export class SchemeBench {
     const baseline = catchCrushError(() => place(scheme, this.#cluster, this.#pool));
     if (baseline instanceof CrushError)
       return { name, about, failure: baseline.message, changes: [] };
+    this.#baselines.set(name, baseline);
     const { placement, mapping } = baseline;
     const changes = this.#changes.map((change) => this.#measureChange(scheme, baseline, change));
     const deviceMs = changes.flatMap(({ ms }, index) =>
@@ -112,8 +114,7 @@ export class SchemeBench {
     return {
       name,
       about,
-      // Timing comes after the changes, which warm up the JIT.
-      ...(scheme.isPeer ? { isPeer: true } : this.#time(baseline)),
+      ...(scheme.isPeer && { isPeer: true }),
       upmapCount: placement.upmapCount,
       mapBytes: placement.mapBytes?.(),
       ...(deviceMs.length > 0 && { changeMs: median(deviceMs) }),
@@ -175,23 +176,25 @@ export class SchemeBench {
     };
   }
 
-  /** Times the scalar and SIMD mappers, and asserts that their results match. */
-  #time({ placement, mapping }: Baseline) {
+  /** Adds the rates of the scalar and SIMD mappers, and asserts that their results match. */
+  time(result: SchemeResult): SchemeResult {
+    const { placement, mapping } = this.#baselines.get(result.name) ?? {};
+    if (!placement || !mapping || result.isPeer) return result;
     const { nowMs } = this.#hooks;
     const inputs = this.#inputs;
-    const mappingsPerSecond = medianRate(inputs.length, nowMs, (start, end) =>
+    const mappingsPerSecond = peakRate(inputs.length, nowMs, (start, end) =>
       mapRange(placement, inputs, mapping, start, end),
     );
     const mapper = placement.createSimdMapper?.();
-    if (mapper === undefined) return { mappingsPerSecond };
+    if (mapper === undefined) return { ...result, mappingsPerSecond };
     const { devices, replicas } = mapping;
     const found = new Int32Array(devices.length);
-    const rate = medianRate(inputs.length, nowMs, (start, end) =>
+    const rate = peakRate(inputs.length, nowMs, (start, end) =>
       found.set(mapper.mapMany(inputs.subarray(start, end)), start * replicas),
     );
     const isSame = found.every((id, at) => devices[at] === (id === VACANT ? NONE : id));
     assert(isSame, "the SIMD mapper must match the scalar mapper");
-    return { mappingsPerSecond, simdMappingsPerSecond: rate };
+    return { ...result, mappingsPerSecond, simdMappingsPerSecond: rate };
   }
 }
 
@@ -209,27 +212,23 @@ export function convertCluster({ convertMap }: Scheme, cluster: Cluster): Cluste
   return convertMap === undefined ? cluster : { ...cluster, map: convertMap(cluster.map) };
 }
 
-/** Returns the median rate over several slices of the input, which filters out brief slowdowns. */
-function medianRate(
-  count: number,
-  nowMs: () => number,
-  mapSlice: (start: number, end: number) => void,
-): number {
+/** Uses the fastest slices, because the clock also counts the threads of the JIT and the GC. */
+function peakRate(count: number, nowMs: () => number, map: (start: number, end: number) => void) {
   const rates: number[] = [];
   const slice = Math.ceil(count / SLICE_COUNT);
-  for (let sample = 0; sample < SAMPLE_COUNT; sample++) {
+  for (let sample = 0; sample < PASS_COUNT * SLICE_COUNT; sample++) {
     const start = (sample % Math.ceil(count / slice)) * slice;
     const end = Math.min(start + slice, count);
     const startMs = nowMs();
-    mapSlice(start, end);
+    map(start, end);
     // The clock may not advance during a small slice.
     rates.push(((end - start) * 1000) / Math.max(nowMs() - startMs, CLOCK_STEP_MS));
   }
-  return median(rates);
+  return median(rates.sort((left, right) => right - left).slice(0, PASS_COUNT));
 }
 
 const SLICE_COUNT = 9;
-const SAMPLE_COUNT = 3 * SLICE_COUNT;
+const PASS_COUNT = 4;
 const CLOCK_STEP_MS = 0.001;
 
 export interface BenchHooks {
@@ -269,6 +268,11 @@ export function measurePlacement(
     ...hooks,
     progress: (label) => hooks.progress({ done: done++, total, label }),
   });
+  const measured = schemes.map((scheme, index) => {
+    // A scheme that cannot represent the cluster skips all steps after its first.
+    done = index * stepsPerScheme;
+    return bench.measure(scheme);
+  });
   const results = {
     deviceCount: shares.size,
     pgCount,
@@ -280,11 +284,8 @@ export function measurePlacement(
       least: mean(trials.map((trial) => optimalMovement(shares, trial.shares))),
       trialCount: trials.length,
     })),
-    schemes: schemes.map((scheme, index) => {
-      // A scheme that cannot represent the cluster skips all steps after its first.
-      done = index * stepsPerScheme;
-      return bench.measure(scheme);
-    }),
+    // Lookups are timed last, when the JIT has compiled the code of every scheme.
+    schemes: measured.map((result) => bench.time(result)),
   };
   return { ...results, conclusions: conclude(results, pgCount * placeableReplicas(shares)) };
 }

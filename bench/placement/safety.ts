@@ -20,12 +20,13 @@ type OsdSet = readonly number[];
 
 /** A PG survives while `needed` of its OSDs do: 1 for replicas, and k for an erasure code. */
 export function measureSafety(cluster: Cluster, mapping: Mapping, needed: number): Safety {
-  const { devices, replicas } = mapping;
+  const { replicas } = mapping;
+  const slots = Array.from(mapping.devices);
   const pgsOf = new Map<number, OsdSet[]>();
   for (const { id, weight } of cluster.devices) if (weight > 0) pgsOf.set(id, []);
   let isLost = false;
-  for (let at = 0; at < devices.length; at += replicas) {
-    const pg = [...devices.subarray(at, at + replicas)].filter((osd) => osd !== NONE);
+  for (let at = 0; at < slots.length; at += replicas) {
+    const pg = slots.slice(at, at + replicas).filter((osd) => osd !== NONE);
     isLost ||= pg.length < needed;
     for (const osd of pg) {
       if (!pgsOf.has(osd)) pgsOf.set(osd, []);

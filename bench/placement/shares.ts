@@ -3,6 +3,7 @@
  * to its weight, with at most one replica of a PG per failure domain.
  */
 import type { Device } from "./cluster.ts";
+import { sum } from "./statistics.ts";
 
 /** For each device ID, the probability that the device holds a replica of a given PG. */
 export type Shares = ReadonlyMap<number, number>;
@@ -32,7 +33,7 @@ function domainShares(
   const heaviestFirst = [...weightOfDomain].sort(([, left], [, right]) => right - left);
   const shares = new Map<number, number>();
   let replicasLeft = replicas;
-  let weightLeft = heaviestFirst.reduce((sum, [, weight]) => sum + weight, 0);
+  let weightLeft = sum(heaviestFirst.map(([, weight]) => weight));
   for (const [domain, weight] of heaviestFirst) {
     if (weight === 0) break;
     const share = Math.min((replicasLeft * weight) / weightLeft, 1);
@@ -47,9 +48,7 @@ function domainShares(
  * Returns the replicas per PG, which is less than requested if there are too few failure domains.
  */
 export function placeableReplicas(shares: Shares): number {
-  let total = 0;
-  for (const share of shares.values()) total += share;
-  return total;
+  return sum([...shares.values()]);
 }
 
 /**

@@ -58,7 +58,7 @@ export class PoolDistribution {
     const isEligible = new Set(this.osds);
     const positions = new Map<RuleBlock, number>();
     for (let seed = 0; seed < pgCount; seed++) {
-      const isMovable = !isPinned(seed) && this.table.isMovable(seed);
+      let isMovable: boolean | undefined;
       for (let position = 0; position < constraints.blockAt.length; position++) {
         const block = constraints.blockAt[position] as RuleBlock;
         const slot = seed * size + position;
@@ -66,7 +66,9 @@ export class PoolDistribution {
         if (!isEligible.has(osd)) continue;
         positions.set(block, (positions.get(block) ?? 0) + 1);
         this.#addDeviation(osd, 1);
-        if (isMovable && movableSlots?.has(slot) !== false) this.#index.add(slot);
+        if (movableSlots?.has(slot) === false) continue;
+        isMovable ??= !isPinned(seed) && this.table.isMovable(seed);
+        if (isMovable) this.#index.add(slot);
       }
     }
     return positions;

@@ -159,8 +159,8 @@ function bench(options: FakeSchemeOptions) {
   const hooks = { nowMs: () => nowMs, progress: (what: string) => steps.push(what) };
   const scenario = { cluster: CLUSTER, pgCount: 400, seed: 1 };
   const fair = { shares, pgCount: 400, span: 1 };
-  const measure = (measured = scheme) =>
-    new SchemeBench(scenario, fair, changes, hooks).measure(measured);
+  const schemeBench = new SchemeBench(scenario, fair, changes, hooks);
+  const measure = (measured = scheme) => schemeBench.time(schemeBench.measure(measured));
   return { scheme, steps, measure };
 }
 
