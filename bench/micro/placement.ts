@@ -40,11 +40,11 @@ function measurementsOf({ schemes, changes, chance }: PlacementResults): Measure
   return [
     ...rates,
     {
-      what: "straw2: stddev of PGs per OSD / random placement",
+      what: "CRUSH: stddev of PGs per OSD / random placement",
       value: stddev / chance.stddev,
       unit: "x",
     },
-    { what: "straw2: replicas moved / minimum", value: (moved ?? 0) / minimum, unit: "x" },
+    { what: "CRUSH: replicas moved / minimum", value: (moved ?? 0) / minimum, unit: "x" },
   ];
 }
 
