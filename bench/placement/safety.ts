@@ -60,6 +60,7 @@ function countSafeSets(pgsOf: ReadonlyMap<number, readonly OsdSet[]>, needed: nu
     triples += countPairs(partners.length);
     triples -= sum(higher.map((b) => higher.filter((c) => c > b && isFatalPair(b, c)).length));
     // The remaining fatal triples contain no fatal pair, so they lie within one PG.
+    // Each pair b < c is stored as its rank among all pairs.
     const fatal = new Set<number>();
     for (const pg of pgsLostTo(3, osd)) {
       const rest = pg.filter((other) => other > osd && osds.has(other) && !allPartners.has(other));
