@@ -70,9 +70,8 @@ async function updateBundles() {
   const files = await bundle("all", ENTRY_POINTS, record);
   for (const command of Object.keys(COMMANDS)) files.push(...(await bundle(command, [], record)));
   files.push(...(await bundle("testing", ["agent/testing/index.ts"], record)));
-  for (const name of ["agent/testing/index", "agent/testing/fault-types"])
+  for (const name of ["agent/testing/index", "agent/testing/fault-types", "crush/api/index"])
     files.push([`dist/${name}.d.ts`, await declareTypes(`${name}.ts`)]);
-  files.push(["dist/crush/api/index.d.ts", await declareTypes("crush/api/index.ts")]);
   files.push(["dist/cli/main.js", createLauncher(), 0o755]);
   for (const file of files) writeOutput(...file);
   for (const [path] of files) record(path);
