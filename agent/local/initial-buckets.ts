@@ -4,8 +4,10 @@ import { newId, openIndex } from "../../admin/s3/gateway.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
+import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { privateAcl } from "../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
@@ -24,6 +26,7 @@ export async function withBuckets(
   const onClose: Session["onClose"] = (close) => closers.push(close);
   const session = { ...access, machine: DEFAULT_MACHINE, label: "up", log: SILENT_LOG, onClose };
   try {
+    await withRetries(access.client, () => loadRevocations(access));
     const client = await openOsds({ session });
     await withControllerClient(access, (controller) =>
       openPools({ zookeeper: access.client, client, controller, newId, isDataPoolOptional: true }),

@@ -32,7 +32,8 @@ import {
   urlOf,
 } from "../layout/daemons.ts";
 import { saveCredential, withDirectoryErrors } from "../layout/data-directory.ts";
-import { caPath, daemonsOf, kindOf, type Layout, osdsOf } from "../layout/layout.ts";
+import { openKeyring } from "../layout/keyring.ts";
+import { caPath, daemonsOf, keyPath, kindOf, type Layout, osdsOf } from "../layout/layout.ts";
 import type { Supervisor } from "../supervisor/supervisor.ts";
 import type { LocalAgent } from "./agent.ts";
 import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
@@ -188,9 +189,11 @@ export class LocalCluster {
 
   /** Runs before the gateways start, so that no probe of any gateway can pass too early. */
   async #createBuckets({ user }: KeyHolder, fail: (error: unknown) => void): Promise<void> {
-    const { layout, keyring, presets, notify } = this.#options;
+    const { directory, layout, presets, notify } = this.#options;
     if (!presets?.buckets.length) return;
     const { ensureBucket, withBuckets } = await import("./initial-buckets.ts");
+    // The agent's keyring must not get a revocation list that is never refreshed.
+    const keyring = await openKeyring(keyPath(directory));
     const access = { coordinator: connectStringOf(layout), client: this.#zookeeper, keyring, fail };
     const isNew = (await readRecordedPools(access.client)) === undefined;
     await withBuckets(access, async (buckets) => {
