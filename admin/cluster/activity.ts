@@ -5,6 +5,7 @@ import {
   connectAgents,
   readAgents,
 } from "../../cluster/coordination/agent-requests.ts";
+import { FEATURES, type Feature } from "../../cluster/map/features.ts";
 import { type OperationContext, perSession, type Session } from "../core/context.ts";
 import type { Activity } from "../view/recovery.ts";
 
@@ -28,7 +29,7 @@ const openSources = perSession(async (session) => {
   return {
     agents,
     agent: undefined as AgentEndpoint | undefined,
-    hasFeature: false,
+    features: new Set() as ReadonlySet<Feature>,
     expiresAtMs: 0,
   };
 });
@@ -39,13 +40,13 @@ export async function readActivity(
 ): Promise<Activity> {
   const sources = await openSources(context);
   if (context.clock.nowMs() >= sources.expiresAtMs) {
-    sources.hasFeature ||= (await context.map()).features.has("rebalancing");
+    if (sources.features.size < FEATURES.length) sources.features = (await context.map()).features;
     sources.agent = await findLocalAgent(context.session);
     sources.expiresAtMs = context.clock.nowMs() + LOOKUP_INTERVAL_MS;
   }
-  const { agents, agent, hasFeature } = sources;
+  const { agents, agent, features } = sources;
   const isLocal = agent !== undefined;
-  if (!hasFeature) return { isLocal, markOuts: [] };
+  if (!features.has("rebalancing")) return { isLocal, markOuts: [] };
   const [{ episode, markOuts }, response] = await Promise.all([
     context.request({ type: "queryEpisode" }, "episode", timeoutMs),
     agent &&
@@ -57,6 +58,7 @@ export async function readActivity(
     isLocal,
     episode,
     markOuts,
+    canRebuildNow: features.has("safe-retries") && markOuts.some(({ obstacle }) => !obstacle),
     load: response?.type === "demoLoad" ? response.load : undefined,
   };
 }

@@ -22,6 +22,8 @@ export interface Activity {
   /** Whether `kelp up` runs the cluster. */
   readonly isLocal: boolean;
   readonly markOuts: readonly PendingMarkOut[];
+  /** Whether a mark-out is counting down, and the cluster has the command that skips the wait. */
+  readonly canRebuildNow?: boolean;
   readonly episode?: EpisodeReport | undefined;
   readonly load?: DemoLoadReport | undefined;
 }
@@ -104,10 +106,6 @@ function describeMarkOuts(markOuts: readonly PendingMarkOut[]): Statement[] {
       : `will be marked out in ${formatCountdown(first?.dueInMs ?? 0)}`;
     return { text: `osd.${first?.osd}${more} ${fate}`, tone: "warning" };
   });
-}
-
-export function hasCountdown({ markOuts }: Activity): boolean {
-  return markOuts.some(({ obstacle }) => !obstacle);
 }
 
 export function formatCountdown(durationMs: number, stepMs = 1_000): string {

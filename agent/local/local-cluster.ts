@@ -196,13 +196,15 @@ export class LocalCluster {
     const keyring = await openKeyring(keyPath(directory));
     const access = { coordinator: connectStringOf(layout), client: this.#zookeeper, keyring, fail };
     const isNew = (await readRecordedPools(access.client)) === undefined;
-    await withBuckets(access, async (buckets) => {
-      for (const bucket of presets.buckets) await ensureBucket(buckets, user, bucket);
-    }).catch((error: Error) => {
+    // A full or damaged cluster must still start, so that it can be repaired.
+    const tolerate = (subject: string) => (error: Error) => {
       if (isNew) throw error;
-      // A full or damaged cluster must still start, so that it can be repaired.
-      notify(`cannot create all initial buckets: ${error.message}`);
-    });
+      notify(`cannot create ${subject}: ${error.message}`);
+    };
+    await withBuckets(access, async (buckets) => {
+      for (const bucket of presets.buckets)
+        await ensureBucket(buckets, user, bucket).catch(tolerate(`bucket ${bucket.name}`));
+    }).catch(tolerate("the initial buckets"));
   }
 
   /** Takes over the daemons of a cluster that has already started. */

@@ -11,7 +11,7 @@ export const TEXT: Rule = ["a non-empty string", isText];
 
 export function integerBetween(min: number, max = Infinity): Rule {
   return [
-    `an integer from ${min} to ${max}`,
+    max === Infinity ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`,
     (value) => Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max,
   ];
 }

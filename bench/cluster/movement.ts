@@ -112,7 +112,12 @@ async function measureFailure(kelp: LocalKelp, progress: Progress): Promise<Meas
   return [
     { what: "failure: copied before it", value: unprompted, unit: "bytes", atMost: 0 },
     { what: "failure: bytes copied, against those lost", value: ratio, unit: "x", atMost: TARGET },
-    { what: "failure: placed differently after the return", value: changed.length, unit: "PGs" },
+    {
+      what: "failure: placed differently after the return",
+      value: changed.length,
+      unit: "PGs",
+      atMost: 0,
+    },
   ];
 }
 

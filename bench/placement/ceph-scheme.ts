@@ -34,7 +34,7 @@ function balance(map: PlacementMap, pool: Pool): Placement {
   return {
     ...upmapLookup(balanced.map, pool),
     interim: upmapLookup(cleaned.map, pool),
-    // The first run stands for the time to start the tool and read the map.
+    // Subtract the cleanup run, which approximates the tool's startup time.
     planningMs: 1000 * Math.max(balanced.userSeconds - cleaned.userSeconds, 0),
     withCluster: (cluster, change) =>
       balance({ ...toPlacementMap(cluster, pool, change), pgUpmapItems }, pool),

@@ -108,7 +108,7 @@ export function toPlacementMap(
     hashpspool: true,
     objectHash: STRING_HASH.rjenkins,
   };
-  // Like the other schemes, the pool ignores the rule's size limits and has no own choose_args.
+  // Like the other schemes, ignore the rule's size limits and the pool's choose_args.
   const chooseArgs = new Map([...map.chooseArgs].filter(([key]) => key !== id));
   const rules = [
     { ...rule, ruleset: 0, type: RULE_TYPE[pool.type], minSize: 1, maxSize: replicas },

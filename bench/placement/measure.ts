@@ -224,11 +224,12 @@ function peakRate(count: number, nowMs: () => number, map: (start: number, end: 
     // The clock may not advance during a small slice.
     rates.push(((end - start) * 1000) / Math.max(nowMs() - startMs, CLOCK_STEP_MS));
   }
-  return median(rates.sort((left, right) => right - left).slice(0, PASS_COUNT));
+  return median(rates.sort((left, right) => right - left).slice(0, FASTEST_SAMPLE_COUNT));
 }
 
 const SLICE_COUNT = 9;
 const PASS_COUNT = 4;
+const FASTEST_SAMPLE_COUNT = 4;
 const CLOCK_STEP_MS = 0.001;
 
 export interface BenchHooks {
@@ -306,7 +307,7 @@ function conclude(results: Omit<PlacementResults, "conclusions">, replicaCount: 
   return drawConclusions(candidates, { pgCount, random: chance, leastCounts });
 }
 
-/** Covers the two lowest levels, normally OSDs and hosts, up to the removal of a host. */
+/** Normally: OSD added, removed and failed; host added and removed. */
 const BRIEF_CHANGE_COUNT = 5;
 
 /** Skips changes that the map cannot hold, such as reweighting one item of a uniform bucket. */

@@ -4,11 +4,11 @@
  */
 
 import { withFailFast } from "../../client/fencing.ts";
-import { StrideSample } from "../../cluster/base/stride-sample.ts";
 import { type ForkAddress, readForks } from "../../client/forks.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { PgUnavailableError } from "../../cluster/base/error.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { StrideSample } from "../../cluster/base/stride-sample.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import {
   countBlocks,

@@ -144,7 +144,7 @@ export const GATEWAY_METRICS_PATH = `${KELP}/metrics-gateway`;
 export const NBD_METRICS_PATH = `${KELP}/metrics-nbd`;
 export const NFS_METRICS_PATH = `${KELP}/metrics-nfs`;
 
-/** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
+/** The IDs of the pools that hold S3 data. Created by `kelp up` or the first gateway. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
 
 /**

@@ -121,7 +121,7 @@ export interface BalanceRequest {
   readonly pools: readonly PoolId[];
   /** Set for a plan: the map before the change. */
   readonly before?: OsdMap;
-  /** Whether the change only marks down OSDs out. */
+  /** Whether the change only marks out OSDs that are down. */
   readonly isRebuild?: boolean;
 }
 

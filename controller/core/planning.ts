@@ -112,7 +112,7 @@ export function withRebuildPlan({ plans }: LeaderState, before: OsdMap, after: O
   return keepUpmapTargets(before, { ...after, pgUpmapItems });
 }
 
-/** Whether placement changes only in that OSDs which are down are marked out. */
+/** Whether the change only marks out OSDs that are down. */
 function isRebuild(before: OsdMap, after: OsdMap): boolean {
   if (before.crush !== after.crush || before.poolSettings !== after.poolSettings) return false;
   const reweighted = listReweighted(before, after);
@@ -146,10 +146,13 @@ export function needsPlan(
   const lowered = [...before.osds].filter(
     ([osd]) => isOsdIn(before, osd) && (newWeights.get(osd) ?? 0) < (oldWeights.get(osd) ?? 0),
   );
-  // Taking weight only from down OSDs starts a repair, which must not wait. Only a mark-out can be
-  // planned in advance.
-  for (const osds of isRebuild(before, after) ? [] : [reweighted, lowered])
-    if (osds.length > 0 && osds.every(([, { up }]) => !up)) return false;
+  // Taking weight only from down OSDs starts a repair, which must not wait for a plan.
+  const isRepair = [reweighted, lowered].some(
+    (osds) => osds.length > 0 && osds.every(([, { up }]) => !up),
+  );
+  const isPrepared =
+    isRebuild(before, after) && !reweighted.some(([osd]) => isInMaintenance(before, osd));
+  if (isRepair && !isPrepared) return false;
   const { pgCount, unreportedCount, sums, states } = summarizePgs(pgs, pipeline.published);
   const isBlocked = [...states].some(([state, count]) => count > 0 && state & BELOW_MIN_SIZE);
   if (cause === "firstBoot" && isBlocked) return false;

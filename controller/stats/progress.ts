@@ -232,7 +232,7 @@ function sumByOsd({ mapped, size }: Mappings, pgBytes: Float64Array) {
   return sums;
 }
 
-/** Counts the bytes that are shown beside it. Only the time left also charges for each object. */
+/** Returns the fraction of the bytes that is copied, or of the objects if all are empty. */
 function computeFraction({ copied, remaining }: Episode): number {
   const unit = copied.bytes + remaining.bytes > 0 ? "bytes" : "objects";
   return copied[unit] / (copied[unit] + remaining[unit] || 1);

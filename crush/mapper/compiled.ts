@@ -60,6 +60,7 @@ class CompiledHierarchy implements Hierarchy {
   readonly #shuffles: (Shuffle | undefined)[];
 
   constructor(map: CrushMap, chooseArgs: ChooseArgs | undefined, columns: Columns) {
+    // Copy the fields, so that every map has the same hidden class.
     this.#map = { buckets: map.buckets, maxDevices: map.maxDevices };
     this.#chooseArgs = chooseArgs;
     this.#columns = columns;

@@ -4,7 +4,7 @@
 
 x-container: &container
   image: kelp
-  healthcheck: { disable: true } # It checks only the single server.
+  healthcheck: { disable: true } # The image's check applies only to kelp up.
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

@@ -420,7 +420,11 @@ function trackSharing(transaction: MetadataTransaction, write: ObjectWrite): Sha
   return { changes: earlier | written, lender: previous?.lender };
 }
 
-function trackRestore(transaction: MetadataTransaction, { ino, index }: ObjectWrite, source: RestoreSource): Sharing {
+function trackRestore(
+  transaction: MetadataTransaction,
+  { ino, index }: ObjectWrite,
+  source: RestoreSource,
+): Sharing {
   const previous = transaction.get(extentTable(ino), index);
   // Once the snapshot is deleted, a write may have changed the source before it was forked.
   const snapshot = requireSnapshot(transaction, source.snapshotId);

@@ -1,6 +1,7 @@
 /** Compares two snapshots by reading the change tables. */
-import { DamageError } from "../store/errors.ts";
+
 import { StrideSample } from "../../cluster/base/stride-sample.ts";
+import { DamageError } from "../store/errors.ts";
 import { measureExtentVersions } from "../store/retained-bytes.ts";
 import {
   CHANGED_SHARD_TABLE,

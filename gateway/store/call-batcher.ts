@@ -6,7 +6,7 @@
  * loop iteration. On a busy shard, writes are also held briefly for those in flight to finish.
  */
 
-import { MAX_KEY_SIZE } from "../../client/class/bucket-index/index-class.ts";
+import { indexClass, MAX_KEY_SIZE } from "../../client/class/bucket-index/index-class.ts";
 import type { OperationResult } from "../../client/pg-queue.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { TransientMap } from "../../cluster/base/transient-map.ts";
@@ -18,7 +18,12 @@ import type { IndexPool } from "./operation.ts";
 export const MAX_CALLS = 16;
 const MIN_BUSY_CALLS = 4;
 export const MAX_HOLD_MS = 25;
-const BATCHED_METHODS = ["get", "put", "remove", "destroyVersion"];
+const BATCHED_METHODS = [
+  indexClass.get,
+  indexClass.put,
+  indexClass.remove,
+  indexClass.destroyVersion,
+].map(({ method }) => method);
 
 export interface BatcherOptions extends IndexPool {
   readonly clock: Clock;

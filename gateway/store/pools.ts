@@ -59,7 +59,7 @@ export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools
   }
 }
 
-/** Returns undefined if no gateway has started in this cluster yet. */
+/** Returns undefined if the pools have not been recorded yet. */
 export async function readRecordedPools(
   zookeeper: ZooKeeperClient,
 ): Promise<GatewayPools | undefined> {

@@ -111,7 +111,7 @@ export function movementChart(scheme: SchemeResult, changes: readonly OptimalMov
     const shown = `${percent(moved)} moved, minimum ${percent(least)}`;
     return `${title}${tick}<line class="link ${rating}" x1="${fixed(xOf(least))}" x2="${fixed(xOf(moved))}" y1="${y}" y2="${y}"/><circle class="dot ${rating}" cx="${fixed(xOf(moved))}" cy="${y}" r="4.5"><title>${shown}</title></circle>${ratio}`;
   });
-  return svg(width, axisY + bottom, "Actual and optimal data movement", [...grid, ...rows]);
+  return svg(width, axisY + bottom, "Actual and minimum data movement", [...grid, ...rows]);
 }
 
 interface LogScale {

@@ -1,10 +1,5 @@
 /** The keys of `kelp watch`, and the line that explains them. */
-import {
-  type Activity,
-  type ClusterState,
-  type DemoAction,
-  hasCountdown,
-} from "../../../admin/view/recovery.ts";
+import type { Activity, ClusterState, DemoAction } from "../../../admin/view/recovery.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import type { Paint } from "../../output/text.ts";
@@ -13,10 +8,10 @@ type RunAction = (input: { action: DemoAction | "rebuild"; osd?: number }) => Pr
 
 /** Changes to OSDs need Enter, so that a stray key does nothing. */
 const PROMPTS = [
-  { key: "k", action: "kill", question: "Kill osd." },
-  { key: "r", action: "start", question: "Restart osd." },
-  { key: "a", action: "add", question: "Add an OSD?" },
-  { key: "n", action: "rebuild", question: "Rebuild now?" },
+  { key: "k", action: "kill", question: "Kill osd.", needsOsd: true },
+  { key: "r", action: "start", question: "Restart osd.", needsOsd: true },
+  { key: "a", action: "add", question: "Add an OSD?", needsOsd: false },
+  { key: "n", action: "rebuild", question: "Rebuild now?", needsOsd: false },
 ] as const;
 const BACKSPACES = ["\x7f", "\b"];
 const MAX_ID_LENGTH = 5;
@@ -56,10 +51,10 @@ export class WatchKeys {
   formatFooter({ activity }: ClusterState, paint: Paint): string {
     if (this.#error !== undefined) return paint("bad", sanitize(this.#error));
     if (this.#prompt !== undefined) {
-      const { question } = this.#prompt;
-      const [input, hint] = question.endsWith("?")
-        ? ["", "Press"]
-        : [`${this.#digits}_`, "Type its number and press"];
+      const { question, needsOsd } = this.#prompt;
+      const [input, hint] = needsOsd
+        ? [`${this.#digits}_`, "Type its number and press"]
+        : ["", "Press"];
       return `${paint("strong", question + input)}  ${paint("faint", `${hint} Enter, or Esc to cancel`)}`;
     }
     const hints = Object.entries(listKeys(activity)).map(
@@ -81,7 +76,7 @@ export class WatchKeys {
 function listKeys(activity: Activity): Record<string, string> {
   const load = `${activity.load?.state === "running" ? "stop" : "start"} demo load`;
   return {
-    ...(hasCountdown(activity) && { n: "rebuild now" }),
+    ...(activity.canRebuildNow && { n: "rebuild now" }),
     ...(activity.isLocal && { k: "kill", r: "restart", a: "add", l: load }),
     q: "quit",
   };

@@ -1,11 +1,6 @@
 /** The progress of recovery and rebalancing, or the reason that there is none. */
 import { countDegraded } from "../../../admin/view/fragments.ts";
-import {
-  type ClusterState,
-  describeLoad,
-  describeRecovery,
-  hasCountdown,
-} from "../../../admin/view/recovery.ts";
+import { type ClusterState, describeLoad, describeRecovery } from "../../../admin/view/recovery.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { useClusterState } from "../../client/live.ts";
 import { ChangeButton } from "../../ui/controls.tsx";
@@ -27,7 +22,7 @@ export function RecoveryCard() {
 function MarkOutButton({ activity }: Pick<ClusterState, "activity">) {
   const osd = activity.markOuts[0]?.osd;
   if (osd === undefined) return null;
-  if (hasCountdown(activity)) {
+  if (activity.canRebuildNow) {
     const open = () => openDialog((close) => <RebuildDialog onClose={close} />);
     return <ChangeButton onClick={open}>Rebuild now</ChangeButton>;
   }

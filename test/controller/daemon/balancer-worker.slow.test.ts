@@ -58,7 +58,13 @@ test("the thread survives a failed task, bounds its queue and computes the same 
     [task, task, task, task, task].map((each) => thread.run(each)),
   );
   const value = work(task);
-  expect(results).toMatchObject([{ value }, { value }, { value }, { value }, { status: "rejected" }]);
+  expect(results).toMatchObject([
+    { value },
+    { value },
+    { value },
+    { value },
+    { status: "rejected" },
+  ]);
   await thread.close();
   await expectRejection(thread.run(task), "INTERRUPTED");
 });

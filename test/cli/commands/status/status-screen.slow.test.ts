@@ -325,7 +325,6 @@ describe("kelp watch at 80x24", () => {
 
 describe("the keys of kelp watch", () => {
   const load = { state: "running", requests: 0, failures: 0, slowestMs: 0 } as const;
-  const countdown = { osd: osdId(1), dueInMs: 1_000 };
 
   test.each<[string, Partial<Activity>, object[]]>([
     ["k13\x7f2\r", {}, [{ action: "kill", osd: 12 }]],
@@ -333,8 +332,8 @@ describe("the keys of kelp watch", () => {
     ["k1\x1b\r\x1b[Aa", {}, []],
     ["l", {}, [{ action: "start-load" }]],
     ["l", { load }, [{ action: "stop-load" }]],
-    ["n\r", { isLocal: false, markOuts: [countdown] }, [{ action: "rebuild" }]],
-    ["n\r", { markOuts: [{ ...countdown, obstacle: "noout is set" }] }, []],
+    ["n\r", { isLocal: false, canRebuildNow: true }, [{ action: "rebuild" }]],
+    ["n\r", { canRebuildNow: false }, []],
     ["k1\ra\rl", { isLocal: false }, []],
   ])("%j with %j run %j", async (typed, activity, expected) => {
     const inputs: object[] = [];
