@@ -1,9 +1,16 @@
 /** Changes to the upmaps of an OSD map, and cleanup of obsolete upmaps. */
 
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import type { OsdId } from "../base/ids.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { pgEntries, pgEntry, updatePgTable } from "../map/pg-table.ts";
-import type { OsdOrNone, Placement, PlacementMap, UpmapPair } from "../map/placement.ts";
+import {
+  type OsdOrNone,
+  Placement,
+  type PlacementMap,
+  type PlacementOsd,
+  type UpmapPair,
+} from "../map/placement.ts";
 import { allowsUpmap } from "../map/rule-constraints.ts";
 import { MAX_POOL_SIZE } from "../map/validate.ts";
 
@@ -55,6 +62,9 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
     return constraints !== undefined && allowsUpmap(constraints, list);
   };
   const isOut = (osd: OsdId): boolean => map.osds[osd]?.weight === 0;
+  // The loss of an OSD can also change CRUSH's other choices, until it returns (invariant C35).
+  const returned = map.osds.map((osd) => (mayReturn(osd) ? { ...osd, weight: WEIGHT_ONE } : osd));
+  const preserved = map.checksUpmaps ? [placement, new Placement({ ...map, osds: returned })] : [];
   const set: [PgId, UpmapPair[]][] = [];
   const remove: PgId[] = [];
   for (const [pg, items] of pgEntries(map.pgUpmapItems)) {
@@ -63,7 +73,9 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
     const isIgnored = (to: OsdId) => (map.checksUpmaps ? !mapping.includes(to) : isOut(to));
     const isEffective = ({ from, to }: UpmapPair) =>
       from !== to && raw.includes(from) && !isIgnored(to);
-    const kept = items.filter((item) => isEffective(item) || isReturnItem(map, item));
+    const isNeeded = (item: UpmapPair) =>
+      isReturnItem(map, item) || preserved.some((each) => each.appliesUpmapItem(pg, item));
+    const kept = items.filter((item) => isEffective(item) || isNeeded(item));
     if (kept.length === 0 || !isValidMapping(pg, mapping)) remove.push(pg);
     else if (kept.length < items.length) set.push([pg, kept]);
   }
@@ -87,10 +99,11 @@ export function withReturnItems(map: PlacementMap, pg: PgId, items: readonly Upm
  * placement if it returns (invariant C35). Keeping it is safe only if placement checks the items.
  */
 function isReturnItem({ osds, checksUpmaps }: PlacementMap, { from, to }: UpmapPair): boolean {
-  const mayReturn = [osds[from], osds[to]].some(
-    (osd) => osd?.exists && !osd.up && osd.weight === 0,
-  );
-  return mayReturn && checksUpmaps === true;
+  return checksUpmaps === true && [osds[from], osds[to]].some(mayReturn);
+}
+
+function mayReturn(osd: PlacementOsd | undefined): boolean {
+  return osd?.exists === true && !osd.up && osd.weight === 0;
 }
 
 /** Whether an operator has set the PG's upmap. Kelp itself writes only upmap items. */

@@ -177,6 +177,17 @@ export class Placement {
     return pgEntry(this.map.pgUpmapItems, pg)?.filter((_, index) => !ignored.has(index)) ?? [];
   }
 
+  /** Whether one of the PG's items replaces an OSD, which may be the target of an earlier item. */
+  appliesUpmapItem(pg: PgId, item: UpmapPair): boolean {
+    let osds = [...(pgEntry(this.map.pgUpmap, pg) ?? this.pgToRaw(pg).osds)];
+    for (const pair of this.validUpmapItemsOf(pg)) {
+      const next = this.#applyPair(osds, pair);
+      if (pair === item) return next !== osds;
+      osds = next;
+    }
+    return false;
+  }
+
   mapPool(id: PoolId, stage: PlacementStage): PoolMappings {
     const { size, pgNum } = assertDefined(this.map.pools.get(id), `pool ${id}`);
     const map = {

@@ -55,6 +55,13 @@ describe("upmap items", () => {
     });
   });
 
+  test("that form a chain are kept, unlike an unused item beside them", () => {
+    const chain = items([a, free], [free, free2]);
+    const pgUpmapItems = tableOf([...chain, ...items([free, sameHostAsB])]);
+    const map = { ...buildMap(), pgUpmapItems, checksUpmaps: true };
+    expect(cleaned(map)).toEqual({ ...NOTHING, set: [[PG, chain]] });
+  });
+
   test("to an out OSD are removed", () => {
     const map = buildMap(TREE, (id) => (id === free ? { weight: 0 } : {}));
     const pgUpmapItems = tableOf(items([a, free]));

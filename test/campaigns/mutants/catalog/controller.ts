@@ -148,12 +148,31 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     name: "controller/forgets-failed-osds-pgs",
     invariant: "C35: an OSD that returns gets its PGs back.",
     file: "cluster/balancer/upmap-changes.ts",
-    find: "isEffective(item) || isReturnItem(map, item)",
+    find: "isEffective(item) || isNeeded(item)",
     replace: "isEffective(item)",
     killedBy: {
       test: "test/controller/core/rebuild-plans.test.ts",
       title: "restores the old placement",
     },
+  },
+  {
+    name: "controller/forgets-reshuffled-fragments",
+    invariant: "C35: a return also restores the fragments that CRUSH had reassigned.",
+    file: "cluster/balancer/upmap-changes.ts",
+    find: "weight: WEIGHT_ONE",
+    replace: "weight: 0 * WEIGHT_ONE",
+    killedBy: {
+      test: "test/cluster/balancer/rebuild-series.test.ts",
+      title: "moves only its lost copies",
+    },
+  },
+  {
+    name: "controller/cleans-chained-upmaps",
+    invariant: "C35: the cleanup of upmap items moves no copy.",
+    file: "cluster/map/placement.ts",
+    find: "osds = next;",
+    replace: "osds = [...osds];",
+    killedBy: { test: "test/cluster/balancer/upmap-changes.test.ts", title: "that form a chain" },
   },
   {
     name: "controller/rebuild-now-ignores-brake",
