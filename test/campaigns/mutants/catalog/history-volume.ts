@@ -186,8 +186,8 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
   {
     name: "history-volume/uneven-sample",
     invariant: "H19: The sample of a file system covers its changes evenly.",
-    file: "fs/core/snapshot-changes.ts",
-    find: "stride *= 3",
+    file: "cluster/base/stride-sample.ts",
+    find: "stride *= STRIDE_FACTOR",
     replace: "stride *= 1",
     killedBy: { test: "test/fs/core/measure-released.slow.test.ts", title: "many small changes" },
   },
