@@ -2,13 +2,14 @@
 import { once } from "node:events";
 import { hostname } from "node:os";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { EXIT_FAILED } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
-import { EXIT_FAILED, Shutdown } from "../../cluster/runtime/shutdown.ts";
+import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { runBackups } from "../backup/run.ts";
 import type { RunnerSettings } from "../backup/scheduler.ts";
 import { OperationContext } from "../core/context.ts";

@@ -1,14 +1,19 @@
 /** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
 import { constants } from "node:os";
 import { CommanderError, InvalidArgumentError } from "@commander-js/extra-typings";
-import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
+import {
+  ClusterError,
+  EXIT_BUG,
+  EXIT_FAILED,
+  isClusterError,
+  messageOf,
+} from "../../cluster/base/error.ts";
 import {
   isOperationError,
   isSystemError,
   type OperationErrorCode,
 } from "../../cluster/base/operation-error.ts";
 import { mapStackTrace } from "../../cluster/runtime/installation.ts";
-import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
 import { wrapHanging } from "../output/text.ts";

@@ -90,3 +90,7 @@ export class PgUnavailableError extends Error {
 export function configError(message: string, cause?: unknown): ClusterError {
   return new ClusterError("CONFIG_INVALID", message, { cause });
 }
+
+export const EXIT_FAILED = 1;
+/** EX_SOFTWARE from sysexits.h. Lets a supervisor distinguish a bug from a failure to start. */
+export const EXIT_BUG = 70;

@@ -8,17 +8,13 @@
  * deadline.
  */
 import type { Clock } from "../base/clock.ts";
-import { ClusterError, combineErrors } from "../base/error.ts";
+import { ClusterError, combineErrors, EXIT_BUG, EXIT_FAILED } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 
 export const PHASES = ["stop accepting", "drain", "close stores"] as const;
 export type Phase = (typeof PHASES)[number];
 
 export const SHUTDOWN_TIMEOUT_MS = 10_000;
-
-export const EXIT_FAILED = 1;
-/** EX_SOFTWARE from sysexits.h. Lets a supervisor distinguish a bug from a failure to start. */
-export const EXIT_BUG = 70;
 
 const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
 type Signal = keyof typeof SIGNAL_NUMBERS;

@@ -4,11 +4,10 @@ import { createInterface } from "node:readline";
 import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { EXIT_BUG, EXIT_FAILED } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import {
-  EXIT_BUG,
-  EXIT_FAILED,
   exitOnSignals,
   type Phase,
   type ProcessLike,
