@@ -103,7 +103,7 @@ async function measureFailure(kelp: LocalKelp, progress: Progress): Promise<Meas
   progress("killing an OSD");
   await kelp.run("osd", "kill", "1");
   await waitUntilSettled(kelp);
-  const ratio = (await readCopiedBytes(kelp)) / lostBytes;
+  const ratio = (await readCopiedBytes(kelp, "osd.1")) / lostBytes;
   await kelp.run("osd", "start", "1");
   await waitUntilSettled(kelp);
   const changed = (await kelp.pgs()).filter(({ up }, at) =>
@@ -162,13 +162,14 @@ async function waitUntilSettled(kelp: LocalKelp): Promise<void> {
   throw new Error("the cluster did not settle");
 }
 
-async function readCopiedBytes(kelp: LocalKelp): Promise<number> {
+async function readCopiedBytes(kelp: LocalKelp, killed?: string): Promise<number> {
   const headers = {
     authorization: `Bearer ${(await kelp.run("auth", "prometheus-token")).trim()}`,
   };
   const discovery = await fetch(new URL("/v1/prometheus/targets", kelp.adminUrl), { headers });
   let bytes = 0;
-  for (const { targets } of (await discovery.json()) as { targets: string[] }[]) {
+  const groups = (await discovery.json()) as { targets: string[]; labels: { daemon: string } }[];
+  for (const { targets } of groups.filter(({ labels }) => labels.daemon !== killed)) {
     const metrics = await (await fetch(`http://${targets[0]}/metrics`)).text();
     const line = metrics
       .split("\n")
