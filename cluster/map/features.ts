@@ -31,6 +31,7 @@ export const FEATURES = [
   "safe-recovery",
   "object-forks",
   "safe-retries",
+  "local-reads",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
