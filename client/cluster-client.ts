@@ -27,6 +27,7 @@ import { afterMicrotasks } from "../cluster/runtime/after-microtasks.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client/client.ts";
 import { type FragmentLocation, FragmentReader, type ImmutableRange } from "./fragment-reader.ts";
 import { type ListCursor, type ListedPage, listPage } from "./list-page.ts";
+import { LocalReader, type OsdFilter } from "./local-reader.ts";
 import { OBJECTER_TICK_MS, Objecter, type SendRequest } from "./objecter.ts";
 import { measureOperation, validateOperation } from "./operation-size.ts";
 import type { OperationResult, PgQueue, Request } from "./pg-queue.ts";
@@ -63,6 +64,8 @@ export interface ClusterClientOptions {
    * can execute in any order.
    */
   readonly fenceableName?: PeerName;
+  /** Selects the OSDs on this host, whose replicas `readImmutable` prefers. */
+  readonly isLocalOsd?: OsdFilter | undefined;
 }
 
 export interface ObjectAddress {
@@ -104,6 +107,7 @@ export class ClusterClient {
   readonly #objecter: Objecter;
   readonly #pgRequests: PgRequester;
   readonly #fragments: FragmentReader;
+  readonly #local: LocalReader | undefined;
   readonly #firstMap: Promise<OsdMap>;
   #firstMapResolvers: { resolve(map: OsdMap): void; reject(error: unknown): void } | undefined;
   readonly #mapChanged = new Waiters();
@@ -112,7 +116,8 @@ export class ClusterClient {
   /** Set when the client is closed. */
   #closeReason: ClusterError | undefined;
 
-  constructor({ client, clock, log, attach, onFailure, fenceableName }: ClusterClientOptions) {
+  constructor(options: ClusterClientOptions) {
+    const { client, clock, log, attach, onFailure, fenceableName, isLocalOsd } = options;
     this.#clock = clock;
     this.#firstMap = new Promise((resolve, reject) => {
       this.#firstMapResolvers = { resolve, reject };
@@ -136,11 +141,9 @@ export class ClusterClient {
       clock,
       map: () => this.#requireMap(),
     });
-    this.#fragments = new FragmentReader({
-      transport: this.#transport,
-      routes: this.#routes,
-      clock,
-    });
+    const direct = { transport: this.#transport, routes: this.#routes, clock };
+    this.#fragments = new FragmentReader(direct);
+    this.#local = isLocalOsd && new LocalReader(direct, isLocalOsd);
     this.#subscription = new MapSubscription({
       client,
       log,
@@ -244,10 +247,15 @@ export class ClusterClient {
     return this.map !== undefined && erasureProfileOf(this.map, pool) !== undefined;
   }
 
+  /** Whether the object's primary is on this host. The placement of each PG is cached. */
+  hasLocalPrimary({ pool, object }: ObjectAddress): boolean {
+    return this.#local?.locate(pool, object)?.hasLocalPrimary === true;
+  }
+
   /**
-   * Reads an object whose write has been acknowledged and whose name is never reused. In an
-   * erasure-coded pool the read bypasses the primary, so it can succeed after a deletion. It rejects
-   * with UNAVAILABLE instead of waiting for a PG that has too few fragments.
+   * Reads an object whose writes have been acknowledged, whose bytes are never overwritten, and whose
+   * name is never reused. The read may bypass the primary, so it can succeed after a deletion. It
+   * rejects with UNAVAILABLE instead of waiting for a PG that has too few fragments.
    */
   async readImmutable(
     address: ObjectAddress,
@@ -255,10 +263,15 @@ export class ClusterClient {
     options: Pick<OperateOptions, "timeoutMs" | "signal"> = {},
   ): Promise<ReadResult> {
     const steps = [{ type: "read", offset: range.offset, length: range.length }] as const;
-    if (!this.isErasureCoded(address.pool))
-      return toReadResult(await this.operate(address, steps, options));
     const deadlineMs = this.#clock.nowMs() + (options.timeoutMs ?? OPERATION_TIMEOUT_MS);
     const query = { deadlineMs, signal: options.signal, ...address };
+    if (!this.isErasureCoded(address.pool)) {
+      const reading = this.#closeReason ? undefined : this.#local?.read(query, range);
+      const data = reading && (await reading);
+      if (data !== undefined) return { type: "done", chunks: [data] };
+      const timeoutMs = deadlineMs - this.#clock.nowMs();
+      return toReadResult(await this.operate(address, steps, { ...options, timeoutMs }));
+    }
     const chunks = await this.#fragments.read(this.#requireMap(), query, range);
     if (chunks !== undefined) return { type: "done", chunks };
     const timeoutMs = deadlineMs - this.#clock.nowMs();
@@ -430,6 +443,7 @@ export class ClusterClient {
 
   #onMap(map: OsdMap, isConsecutive: boolean): void {
     this.#routes.onMap(map);
+    this.#local?.onMap(map);
     this.#objecter.onMap(map, isConsecutive);
     this.#firstMapResolvers?.resolve(map);
     this.#mapChanged.wakeAll();

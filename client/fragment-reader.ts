@@ -54,14 +54,14 @@ export interface FragmentLocation {
   readonly position: number | undefined;
 }
 
-interface FragmentQuery {
+export interface DirectQuery {
   readonly pool: PoolId;
   readonly object: string;
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
-interface ReadContext extends FragmentQuery {
+interface ReadContext extends DirectQuery {
   readonly profile: ErasureProfile;
   readonly positions: PositionHints;
   readonly slowOsds: OsdMap["slowOsds"];
@@ -81,20 +81,20 @@ export class FragmentReader {
   }
 
   /** Returns undefined if the primary must be asked, or the signal aborts. Rejects with TIMEOUT. */
-  async read(map: OsdMap, query: FragmentQuery, range: ImmutableRange) {
+  async read(map: OsdMap, query: DirectQuery, range: ImmutableRange) {
     const { offset, length, size } = range;
     if (map.flags.has("pause") || length === 0 || offset + length > size) return undefined;
     const context = this.#createContext(map, query);
     return context && (await new DirectRead(context, range).run());
   }
 
-  async locate(map: OsdMap, query: FragmentQuery): Promise<FragmentLocation[]> {
+  async locate(map: OsdMap, query: DirectQuery): Promise<FragmentLocation[]> {
     const context = this.#createContext(map, query);
     if (context === undefined) return [];
     return await Promise.all(context.positions.osds.map((osd) => locateOn(context, osd)));
   }
 
-  #createContext(map: OsdMap, query: FragmentQuery): ReadContext | undefined {
+  #createContext(map: OsdMap, query: DirectQuery): ReadContext | undefined {
     const profile = erasureProfileOf(map, query.pool);
     const pool = placementOf(map).map.pools.get(query.pool);
     if (profile === undefined || pool === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Sends `readFragment` requests, limits their number per OSD, and decides when one is late enough
- * to be hedged.
+ * Sends the reads that bypass the primary, limits their number per OSD, and decides when one is late
+ * enough to be hedged.
  *
  * A request that has been sent is never cancelled: its response shows that a stalled OSD works again.
  */
@@ -23,7 +23,7 @@ const STUCK_MS = 1_000;
 
 export interface FragmentRequest {
   readonly osd: OsdId;
-  readonly message: Extract<ClientMessage, { readonly type: "readFragment" }>;
+  readonly message: Extract<ClientMessage, { readonly type: "readFragment" | "readReplica" }>;
   readonly startedAtMs: number;
   readonly deadlineMs: number;
   /** Receives undefined if the request failed. */
@@ -81,7 +81,7 @@ export class FragmentRequests {
     this.#queueOf(request.osd).waiting.delete(request);
   }
 
-  /** Returns true if the caller should now read other fragments instead. */
+  /** Returns true if the caller should now read from other OSDs instead. */
   tryHedge({ osd, startedAtMs }: FragmentRequest): boolean {
     const queue = this.#queueOf(osd);
     if (queue.isStalled) return true;
@@ -104,7 +104,7 @@ export class FragmentRequests {
     let response: InboundMessage<ClientMessage> | undefined;
     queue.inFlight += 1;
     try {
-      // The OSD repairs a fragment only if its own verification fails (invariant R18).
+      // The OSD repairs its copy only if its own verification fails (invariant R18).
       response = await send(true).catch((error: unknown) => {
         if (isClusterError(error, "STORE_CORRUPT")) return send(false);
         throw error;

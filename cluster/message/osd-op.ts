@@ -208,6 +208,21 @@ export const CLIENT_MESSAGES = {
     id: 0x0409,
     body: messageBody({ pg: pgIdCodec, epoch: epochCodec, object: str, offset: u53, length: u53 }),
   },
+  /**
+   * Reads a range of a replica that has `size` bytes (feature `local-reads`). The response is
+   * `operationResult` with only a payload, or `retarget` if the client must ask the primary.
+   */
+  readReplica: {
+    id: 0x040a,
+    body: messageBody({
+      pg: pgIdCodec,
+      epoch: epochCodec,
+      object: str,
+      offset: u53,
+      length: u53,
+      size: u53,
+    }),
+  },
 
   /** The object may exist even if nothing is found. Only its primary can tell (invariant E2). */
   fragment: {

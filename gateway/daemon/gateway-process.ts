@@ -67,6 +67,7 @@ import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway, createReplicationJob } from "./assemble-gateway.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { addCertificateMetric, HISTORY_BYTES } from "./gateway-metrics.ts";
+import { matchLocalOsds } from "./local-osds.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
 import { watchConfig } from "./watch-config.ts";
 
@@ -88,6 +89,8 @@ const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
 
 export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, ServiceOptions {
   readonly listen: string;
+  /** The host name that the OSDs on this machine report. Defaults to `host`. */
+  readonly crushHost?: string | undefined;
   /** Also listens on the endpoint's floating address. */
   readonly floatingAddress?: boolean | undefined;
   readonly httpsPort?: boolean | undefined;
@@ -121,6 +124,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     clock: realClock,
     log,
     attach: createDeferredMessenger({ ...endpoint, registry: clientRegistry }).attach,
+    isLocalOsd: matchLocalOsds(options.crushHost ?? host),
     onFailure: fail,
   });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => client.close() });

@@ -16,6 +16,7 @@ import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
 import {
   MAX_LIST_PAGE_SIZE,
   MAX_OBJECT_NAME_SIZE,
+  MAX_OPERATION_BYTES,
   type Operate,
 } from "../../cluster/message/osd-op.ts";
 import type {
@@ -43,6 +44,7 @@ import type { ClientOperation, OsdActivity } from "./osd-activity.ts";
 import type { MapTracker, PeerClient } from "./peer-client.ts";
 import type { PgRegistry } from "./pg-registry.ts";
 import { describePg } from "./pg-status.ts";
+import { ReplicaReads } from "./replica-reads.ts";
 import type { Reservations } from "./reservations.ts";
 
 /** How long a `waitForPg` request waits for activation. */
@@ -72,9 +74,11 @@ export interface DispatcherOptions {
 
 export class Dispatcher implements TransportHandler<OsdMessage> {
   readonly #options: DispatcherOptions;
+  readonly #replicaReads: ReplicaReads;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
+    this.#replicaReads = new ReplicaReads(options.host);
   }
 
   receive({ from, message, payload }: InboundMessage<OsdMessage>): void | Promise<void> {
@@ -106,6 +110,10 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
         return await this.#readFragment(from, message, readMode);
+      case "readReplica":
+        await maps.waitForEpoch(message.epoch, context);
+        this.#checkPoolAccess(principal, message.pg.pool);
+        return await this.#readReplica(from, message, readMode);
       case "waitForPg":
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
@@ -312,12 +320,37 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     try {
       const stored = await readFragment(host.store, key, request, mode);
       const isCorrupt = stored === "corrupt";
-      if (isCorrupt) pgs.get({ ...pg, seed: pgOfHash(pool, key.hash) })?.noteCorruptFragment();
+      if (isCorrupt) pgs.get({ ...pg, seed: pgOfHash(pool, key.hash) })?.noteCorruptCopy();
       const found = isCorrupt ? undefined : stored;
       payload = found?.parts ?? [];
       return { message: { type: "fragment", found, isCorrupt }, payload };
     } finally {
       operation.end(payloadBytes(payload));
+    }
+  }
+
+  /** Leaves all errors to the primary, including that of a blocklisted client. */
+  async #readReplica(
+    from: PeerName,
+    request: OsdMessageOf<"readReplica">,
+    mode: ReadMode,
+  ): Promise<OsdResponse> {
+    const { host, pgs, activity } = this.#options;
+    const { object: name, pg: id, length } = request;
+    const pool = host.map.pools.get(id.pool);
+    const isValid = length <= MAX_OPERATION_BYTES && utf8Size(name) <= MAX_OBJECT_NAME_SIZE;
+    if (pool?.type !== "replicated" || !isValid || host.map.blocklist.has(from))
+      return this.#retarget();
+    const key = { pool: id.pool, hash: objectHashOf(pool, name), name };
+    const pg = pgs.get({ pool: id.pool, seed: pgOfHash(pool, key.hash) });
+    const operation = activity.begin("read", () => `read of a replica of ${name} for ${from}`);
+    let payload: readonly Uint8Array[] | undefined;
+    try {
+      payload = pg && (await this.#replicaReads.read(pg, key, request, mode));
+      if (payload === undefined) return this.#retarget();
+      return { message: { type: "operationResult", version: undefined, results: [] }, payload };
+    } finally {
+      operation.end(payload && payloadBytes(payload));
     }
   }
 

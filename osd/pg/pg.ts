@@ -311,8 +311,8 @@ export class Pg {
     if (message.type === "repairing") this.replica?.recordDamage(message.needsScrub);
   }
 
-  /** Requests a deep scrub, which repairs the fragment, after a client has found one corrupt. */
-  noteCorruptFragment(): void {
+  /** Requests a deep scrub, which repairs the copy, after a direct read has found it corrupt. */
+  noteCorruptCopy(): void {
     if (this.#interval === undefined || this.#mapping === undefined) return;
     if (isMemberOf(this.#mapping, this.#host.self) && !isUnverified(this.local.damage))
       recordDamage(this.#contextOf(this.#interval), true);

@@ -66,6 +66,13 @@ export class Replica {
     return this.#activation !== undefined;
   }
 
+  /** Whether peering has confirmed this OSD's copy, and no damage awaits a scrub (invariant O20). */
+  isReadable(object: ObjectRef): boolean {
+    const local = this.#local;
+    const isRecovered = local.isBackfilled(object) && !local.missing.has(object.object);
+    return this.#isActive && isRecovered && !isUnverified(local.damage);
+  }
+
   /** Idempotent, because the primary retries if the response is lost. */
   async activate(message: OsdMessageOf<"activate">): Promise<OsdMessage> {
     this.#activation ??= this.#activate(message);

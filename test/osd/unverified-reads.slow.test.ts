@@ -71,7 +71,7 @@ test("the OSD verifies an operation with several reads", TIMEOUT, () =>
 
 test("a corrupt fragment is decoded from the others, and its OSD learns of it", TIMEOUT, () =>
   withCorruptObject("--erasure 2+1", async (client, address) => {
-    const noted = vi.spyOn(Pg.prototype, "noteCorruptFragment");
+    const noted = vi.spyOn(Pg.prototype, "noteCorruptCopy");
     await expectIntact(client, address);
     await waitFor("the OSD finds the damage", () => noted.mock.calls.length > 0);
   }),

@@ -74,6 +74,11 @@ function declareRun(gateway: Command) {
         "JSON file that enables Keystone tokens for Swift",
       ).env("KELP_KEYSTONE_CONFIG"),
     )
+    .addOption(
+      new Option("--crush-host <name>", "in a container, the host of the local OSDs").env(
+        "KELP_CRUSH_HOST",
+      ),
+    )
     .option("--region <name>", "S3 region name", "us-east-1")
     .option("--workers <count>", "number of worker processes sharing the port", parseCount, 1)
     .addOption(
@@ -136,6 +141,7 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
       coordinator: location.coordinator,
       floatingAddress: flags.floatingAddress,
       httpsPort: flags.httpsPort,
+      crushHost: flags.crushHost,
       keyring,
       listen,
       https,

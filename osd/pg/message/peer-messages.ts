@@ -307,7 +307,7 @@ export const osdRegistry = createRegistry(
     if (steps.some((step) => "method" in step && step.method === "destroyVersion")) return false;
     if (role === "osd") return Object.hasOwn(PEER_MESSAGES, type);
     if (role === "admin") return Object.hasOwn(CLIENT_MESSAGES, type);
-    if (type === "operate" || type === "readFragment")
+    if (type === "operate" || type === "readFragment" || type === "readReplica")
       return !request.object.startsWith(SNAPSHOT_OBJECT_PREFIX);
     return type === "listObjects" || type === "waitForPg";
   },

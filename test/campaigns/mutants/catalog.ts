@@ -53,6 +53,7 @@ import { PATH_MUTANTS } from "./catalog/paths.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
+import { READ_MUTANTS } from "./catalog/reads.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
@@ -100,6 +101,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RETRY_MUTANTS,
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,
+  ...READ_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...HISTORY_SPACE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,

@@ -31,7 +31,7 @@ const CONTROLLER: Table = {
 const OBJECT_RESPONSES =
   "operationResult failed retarget backoff pgActive pgDescription pgCommandDone objectList fragment";
 const OSD: Table = {
-  "monitor admin gateway client nbd nfs": "operate listObjects waitForPg readFragment",
+  "monitor admin gateway client nbd nfs": "operate listObjects waitForPg readFragment readReplica",
   "monitor admin": `describePg pgCommand ${OBJECT_RESPONSES}`,
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
@@ -41,7 +41,7 @@ const OSD: Table = {
     pullFragment pulledFragment`,
 };
 const CLIENT: Table = {
-  monitor: `operate listObjects waitForPg readFragment describePg pgCommand ${OBJECT_RESPONSES}`,
+  monitor: `operate listObjects waitForPg readFragment readReplica describePg pgCommand ${OBJECT_RESPONSES}`,
 };
 const MONITOR: Table = {
   monitor: `

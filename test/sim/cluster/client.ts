@@ -55,8 +55,8 @@ export async function runClient(env: SimEnv<never>, options: ClientOptions): Pro
   options.onFinished();
 }
 
-/** Creates a cluster client with a unique name. */
-export function connect(env: SimEnv<never>, coordinator: string): ClusterClient {
+/** Creates a cluster client with a unique name. It reads from the replicas on `host`. */
+export function connect(env: SimEnv<never>, coordinator: string, host?: string): ClusterClient {
   const name = peerName(`${env.name}.${randomNonce(env).toString(36)}`);
   return new ClusterClient({
     client: connectZooKeeper(env, coordinator),
@@ -64,6 +64,7 @@ export function connect(env: SimEnv<never>, coordinator: string): ClusterClient 
     log: env.log,
     attach: (handler) => createMessenger(env, { registry: clientRegistry, handler, name }),
     onFailure: env.exit,
+    isLocalOsd: (osd) => osd.host === host,
   });
 }
 

@@ -95,7 +95,8 @@ export class FullCluster implements Backend {
   }
 
   async open(env: SimEnv<never>): Promise<ObjectPools> {
-    const client = connect(env, SINGLE_MONITOR);
+    // Gateway N shares the host of the OSDs on hN. Other processes read from the primaries.
+    const client = connect(env, SINGLE_MONITOR, env.name.replace("client.gateway", "h"));
     const index = await waitForPool(env, client, GATEWAY_POOL_NAMES.index);
     const data = await waitForPool(env, client, GATEWAY_POOL_NAMES.data);
     if (!this.#hasErasurePool) return { client, pools: { index, data } };

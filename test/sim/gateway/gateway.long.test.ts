@@ -1,4 +1,5 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import { ReplicaReads } from "../../../osd/daemon/replica-reads.ts";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { gatewayAccess } from "./access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway.ts";
@@ -7,7 +8,10 @@ const SCALE = IS_LONG_RUN ? 10 : 1;
 
 describe("gateway simulations", () => {
   test("the gateway scenario passes its first seeds", async () => {
+    const { mock } = vi.spyOn(ReplicaReads.prototype, "read");
     const summaries = await runSeeds(gateway, seedsUpTo(3 * SCALE));
+    const localReads = mock.settledResults.filter(({ value }) => Array.isArray(value));
+    expect(localReads.length).toBeGreaterThan(SCALE);
     expect(sumCounter(summaries, "write")).toBeGreaterThan(100 * SCALE);
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(4 * SCALE);
     expect(sumCounter(summaries, "batches of put")).toBeGreaterThan(SCALE);

@@ -205,6 +205,10 @@ env:
     valueFrom: { fieldRef: { fieldPath: status.podIP } }
   - name: NODE_NAME
     valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+  {{- if eq (index . 1) "gateway" }}
+  - name: KELP_CRUSH_HOST
+    valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+  {{- end }}
   {{- if has (index . 1) (list "monitor" "controller") }}
   - name: KELP_DASHBOARD_HOST
     value: {{ include "kelp.adminHost" $ }}
