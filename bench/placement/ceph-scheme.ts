@@ -1,10 +1,12 @@
 /** Ceph with its own upmap balancer. osdmaptool decides on every upmap. */
-import { epoch, osdId, poolId } from "../../cluster/base/ids.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { epoch, osdId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { encodeCephOsdMap } from "../../cluster/map/ceph/ceph-osdmap.ts";
 import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import { NEW_OSD } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { parsePgId } from "../../cluster/map/pg-id.ts";
 import { pgTable } from "../../cluster/map/pg-table.ts";
 import type { PlacementMap } from "../../cluster/map/placement.ts";
 import { requireCephTool, runCephTool } from "./ceph-tool.ts";
@@ -46,13 +48,13 @@ function runOsdmaptool(map: PlacementMap, args: readonly string[]) {
   const encoded = encodeCephOsdMap(toOsdMap(map), { fsid: FSID });
   const { stdout, userSeconds } = runCephTool("osdmaptool", [...args, "--print"], encoded);
   if (!stdout.includes(FSID)) throw new OperationError("FAILED", "osdmaptool printed no map");
-  const lines = stdout.matchAll(/^pg_upmap_items (\d+)\.(\w+) (\S+)$/gm);
-  const entries = Array.from(lines, ([, pool, seed = "", list = ""]) => {
+  const lines = stdout.matchAll(/^pg_upmap_items (\S+) (\S+)$/gm);
+  const entries = Array.from(lines, ([, pg = "", list = ""]) => {
     const pairs = Array.from(list.matchAll(/\b(\d+),(\d+)/g), ([, from, to]) => ({
       from: osdId(Number(from)),
       to: osdId(Number(to)),
     }));
-    return [{ pool: poolId(Number(pool)), seed: Number.parseInt(seed, 16) }, pairs] as const;
+    return [assertDefined(parsePgId(pg), `the PG ID ${pg}`), pairs] as const;
   });
   const pools = new Map([...map.pools].map(([id, { fillsHoles: _, ...pool }]) => [id, pool]));
   const pgUpmapItems = pgTable(entries);
