@@ -1,6 +1,7 @@
 import { type S3, S3ServiceException } from "@aws-sdk/client-s3";
 import { test } from "vitest";
-import { checkRace, connect, RACE, type Win } from "./lock-race.ts";
+import { connectSdk } from "../agent/testing/sdk-client.ts";
+import { checkRace, RACE, type Win } from "./lock-race.ts";
 
 /** A 412 does not refill a client's retry quota, so a client that keeps losing stops retrying. */
 const KEYS_PER_CLIENT = 10;
@@ -23,7 +24,9 @@ test("the AWS SDK reports one winner per key despite lost responses", { timeout:
     const wins: Win[] = [];
     for (let first = 0; first < RACE.keys.length; first += KEYS_PER_CLIENT) {
       const keys = RACE.keys.slice(first, first + KEYS_PER_CLIENT);
-      const writers = Array.from({ length: RACE.writers }, () => connect(cluster));
+      const writers = Array.from({ length: RACE.writers }, () =>
+        connectSdk(cluster, RACE.maxAttempts),
+      );
       const results = await Promise.all(
         keys.flatMap((key) => writers.map((s3) => acquire(s3, key))),
       );

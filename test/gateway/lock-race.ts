@@ -1,7 +1,7 @@
 /** Writers race to create each key while a fifth of the responses are dropped (invariant G53). */
-import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished } from "vitest";
 import { type Cluster, startCluster } from "../../agent/testing/index.ts";
+import { connectSdk } from "../agent/testing/sdk-client.ts";
 
 const { KELP_LONG } = process.env;
 const KEY_COUNT = KELP_LONG ? 1_000 : 30;
@@ -22,17 +22,12 @@ export interface Win {
   readonly attempts: number;
 }
 
-export function connect({ endpoint, region, accessKey, secretKey }: Cluster): S3 {
-  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
-  return new S3({ endpoint, region, credentials, maxAttempts: RACE.maxAttempts });
-}
-
 /** Checks that each key has one version and one winner. `race` returns the wins in key order. */
 export async function checkRace(race: (cluster: Cluster) => Promise<readonly Win[]>) {
   const Bucket = RACE.bucket;
   const cluster = await startCluster();
   onTestFinished(() => cluster.stop());
-  const s3 = connect(cluster);
+  const s3 = connectSdk(cluster, RACE.maxAttempts);
   onTestFinished(() => s3.destroy());
   await s3.createBucket({ Bucket });
   await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: "Enabled" } });

@@ -1,8 +1,11 @@
 import { S3 } from "@aws-sdk/client-s3";
 import type { Cluster } from "../../../agent/testing/index.ts";
 
-/** Returns a client that never retries, so that a test sees every failure. */
-export function connectSdk({ endpoint, region, accessKey, secretKey }: Cluster): S3 {
+/** By default the client never retries, so that a test sees every failure. */
+export function connectSdk(
+  { endpoint, region, accessKey, secretKey }: Cluster,
+  maxAttempts = 1,
+): S3 {
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
-  return new S3({ endpoint, region, credentials, maxAttempts: 1 });
+  return new S3({ endpoint, region, credentials, maxAttempts });
 }
