@@ -188,8 +188,9 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminGetPg: createDraft("GET /v1/pools/1/pgs/1"),
     AdminMute: json("PUT /v1/health/mutes/OSD_DOWN", { durationMs: 1_000 }),
     AdminUnmute: createDraft("DELETE /v1/health/mutes/OSD_DOWN"),
-    // Mutations of this command cannot make the cluster unavailable.
+    // Mutations of these commands cannot make the cluster unavailable.
     AdminCommand: json("POST /v1/commands", { type: "flagUnset", flags: ["noout"] }),
+    AdminRebuild: json("POST /v1/commands", { type: "osdRebuild" }),
     AdminPreviewPool: json("POST /v1/previews/command", {
       type: "poolCreate",
       name,
