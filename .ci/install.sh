@@ -63,7 +63,7 @@ install_kubernetes_tools() {
     kubernetes-{server,node,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
 }
 
-# The MinIO server and mc, for test/interop/s3/minio.interop.test.ts.
+# The MinIO server and mc, for test/interop/s3/minio.interop.test.ts and the benchmarks.
 install_minio() {
   export KELP_CONDA_TOOLS=$SCRATCH/minio
   micromamba create --yes --quiet -p "$KELP_CONDA_TOOLS" -c conda-forge \

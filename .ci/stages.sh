@@ -132,7 +132,8 @@ stage_applications() {
 }
 
 stage_benchmarks() {
-  install_debian_packages system zookeeper tools swift s3-clients nbd-clients
+  install_debian_packages system zookeeper tools swift s3-clients nbd-clients disk-model
+  if [[ $* == *bench/hosts* ]]; then install_minio; fi
   run_tests test:interop "$@"
 }
 

@@ -89,6 +89,7 @@ const OTHER_ENTRY_POINTS = [
   "bench/backup/generated.ts",
   "bench/budget/preload.ts",
   "bench/fairness/attacker.ts",
+  "bench/disk/self-check.ts",
   "bench/floor/main.ts",
   "bench/load/baseline-store.ts",
   "bench/load/main.ts",

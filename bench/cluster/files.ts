@@ -13,13 +13,17 @@ import { CephCluster } from "../load/ceph-cluster.ts";
 import {
   measureTurn,
   SEQUENTIAL_WRITE_TARGETS,
+  selectTargets,
   startKelp,
   type Titled,
+  withJoinedSides,
   withSides,
 } from "../load/ceph-comparison.ts";
+import { type JoinedKelp, waitUntilHealthy } from "../load/joined-kelp.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { type MountedDirectory, mountNfs3, mountNfs4, type NfsServer } from "../load/nfs-mounts.ts";
 import { peakResidentMiB, processesWith, waitUntilIdle } from "../load/processes.ts";
+import { isHostsProfile } from "../load/site.ts";
 import {
   type Comparison,
   compareSides,
@@ -56,11 +60,7 @@ const MAX_SNAPSHOT_PAUSE_MS = 1_000;
 /** Lookups are so fast that each file needs several for a stable measurement. */
 const LOOKUPS_PER_FILE = 10;
 
-const {
-  BENCH_PARTS = "small,large,directory,snapshots",
-  BENCH_MIB = 200,
-  BENCH_NFS = "4.1",
-} = process.env;
+const { BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
 const SIZES = {
   full: {
     files: 4_000,
@@ -121,14 +121,21 @@ const SMALL_FILE_WORKLOADS: readonly Workload[] = [
   },
 ];
 
+const PATTERN = randomBytes(2 * MIB);
+
+/** Each MiB of the large file is another slice of the pattern. The range must lie within one. */
+function contentAt(offset: number, length: number): Buffer {
+  const start = Math.floor(offset / MIB) + (offset % MIB);
+  return PATTERN.subarray(start, start + length);
+}
+
 const SEQUENTIAL_WRITE: Workload = {
   title: "1 MiB write",
   targets: SEQUENTIAL_WRITE_TARGETS,
   async run(directory, { mib }) {
     const file = await directory.open("large", "create");
-    const data = randomBytes(MIB);
     await repeat(mib, async (index) => {
-      const count = await file.write(index * MIB, data, "UNSTABLE");
+      const count = await file.write(index * MIB, contentAt(index * MIB, MIB), "UNSTABLE");
       assert(count === MIB, `a write stored only ${count} bytes`);
     });
     await file.commit();
@@ -149,7 +156,12 @@ function sequentialRead(title: string, size: number, depth: number): Workload {
   const run: Workload["run"] = async (directory, { mib }) => {
     const file = await directory.open("large", "read");
     const read = async (index: number) => {
-      const count = await file.read(index * size, size);
+      let count = 0;
+      for (const part of await file.read(index * size, size)) {
+        const offset = index * size + count;
+        assert(contentAt(offset, part.length).equals(part), `wrong data at offset ${offset}`);
+        count += part.length;
+      }
       assert(count === size, `a read returned only ${count} bytes`);
     };
     const readCount = await repeat((mib * MIB) / size, read, depth);
@@ -168,12 +180,13 @@ export const filesBench: Bench = {
   skippedParts: () =>
     hasCeph() ? [] : [`CephFS: run as root, after apt-get install ${CEPH_PACKAGES.join(" ")}`],
   async run(scale, progress) {
+    const localParts = isHostsProfile() ? {} : { directory: [], snapshots: [] };
+    const { BENCH_PARTS = ["small", "large", ...Object.keys(localParts)].join() } = process.env;
     const parts = {
       small: SMALL_FILE_WORKLOADS,
       large: LARGE_FILE_WORKLOADS,
       write: [SEQUENTIAL_WRITE],
-      directory: [],
-      snapshots: [],
+      ...localParts,
     };
     const workloads = selectCases(parts, BENCH_PARTS).flat();
     const measurements: Measurement[] = [];
@@ -196,7 +209,7 @@ async function compareWithCephFs(
   const [mount = mountNfs4] = selectCases({ 3: mountNfs3, 4.1: mountNfs4 }, BENCH_NFS, "BENCH_NFS");
   const startCeph = () => CephCluster.start((cluster) => cluster.addFileSystem());
   const usesCeph = sizes.usesCeph && hasCeph();
-  return await withSides(createFileSystem, usesCeph ? startCeph : undefined, async (servers) => {
+  const compare = async (servers: readonly Titled<Server>[]) => {
     const kelp = servers.find(({ title }) => title === "Kelp");
     const results = workloads.map((workload) => ({
       workload,
@@ -226,14 +239,16 @@ async function compareWithCephFs(
       }
     }
     const measurements = results.flatMap(({ workload, rounds, nfs3Turns }) => {
-      const compared = compareSides(workload, rounds);
+      const compared = compareSides(selectTargets(workload), rounds);
       if (kelp === undefined || nfs3Turns.length === 0) return compared;
       const what = `${workload.title}, Kelp, NFSv4.1 vs NFSv3`;
       const ratio = ratioOf(what, ratesOf(rounds.get(kelp)), ratesOf(nfs3Turns));
       return [...compared, { ...ratio, atLeast: 1 }];
     });
     return kelp ? [...measurements, measureMemory("NFS server, peak memory", kelp)] : measurements;
-  });
+  };
+  if (isHostsProfile()) return await withJoinedSides(createJoinedFileSystem, compare);
+  return await withSides(createFileSystem, usesCeph ? startCeph : undefined, compare);
 }
 
 /** Uses small writes, because enough large ones for V8 to optimize would fill the disk. */
@@ -373,6 +388,12 @@ async function fillDirectory({ address }: Server, fileSystem: string, count: num
 async function createFileSystem(kelp: LocalKelp, { nfs }: ConnectionInfo): Promise<Server> {
   await kelp.run("fs", "create", "bench");
   return { address: assertDefined(nfs, "the NFS address"), pids: processesWith(kelp.directory) };
+}
+
+async function createJoinedFileSystem({ site, first, info }: JoinedKelp): Promise<Server> {
+  await first.run(`kelp fs create bench --clients ${site.net.ipOf(0)}/24 --no-privileged-port`);
+  await waitUntilHealthy(first);
+  return { address: assertDefined(info.nfs, "the NFS address"), pids: site.listPids() };
 }
 
 function measureMemory(what: string, server: Server): Measurement {

@@ -5,11 +5,11 @@
  */
 import { readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { selectCluster } from "../load/cluster-kinds.ts";
 import { createCluster } from "../placement/cluster.ts";
 import { compareWithCrushtool } from "../placement/crushtool.ts";
 import type { KelpTimings, TimingSummary } from "../placement/report.ts";
 import { buildMap, RULE_ID } from "../placement/topology.ts";
-import { selectCluster } from "../s3/clusters.ts";
 import { CHART_FILE, drawS3Chart, formatS3Section, selectPublished } from "../s3/report.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
 import {

@@ -1,10 +1,17 @@
 /** S3 throughput of Kelp. BENCH_SIDES adds other systems, and BENCH_WORKLOADS selects workloads. */
 
+import { isHostsProfile } from "../load/site.ts";
 import { formatTargets } from "../s3/report.ts";
 import { measureSides, type S3Results } from "../s3/rounds.ts";
 import { isInstalled, SIDES, type Side } from "../s3/sides.ts";
 import { compareWithTargets } from "../s3/targets.ts";
-import { type TargetWorkload, VARIANTS, WORKLOADS, workloadTitle } from "../s3/workloads.ts";
+import {
+  LINK_WORKLOADS,
+  type TargetWorkload,
+  VARIANTS,
+  WORKLOADS,
+  workloadTitle,
+} from "../s3/workloads.ts";
 import {
   type Bench,
   type Measurement,
@@ -26,8 +33,9 @@ export const s3Bench: Bench = {
 /** Without BENCH_SIDES, measures `defaultSides`, or else every side that is installed. */
 export async function measureS3(scale: Scale, progress: Progress, defaultSides?: string) {
   const sides = selectSides(defaultSides).filter(isInstalled);
-  const { BENCH_WORKLOADS = Object.keys(WORKLOADS).join() } = process.env;
-  const cases = { ...WORKLOADS, ...VARIANTS };
+  const defaults = { ...WORKLOADS, ...(isHostsProfile() && LINK_WORKLOADS) };
+  const { BENCH_WORKLOADS = Object.keys(defaults).join() } = process.env;
+  const cases = { ...defaults, ...VARIANTS };
   const workloads = selectCases<TargetWorkload>(cases, BENCH_WORKLOADS, "BENCH_WORKLOADS");
   const results = await measureSides(sides, workloads, scale, progress);
   if (scale === "full") console.error(`\n${formatTargets(results)}`);
@@ -46,6 +54,9 @@ export function listMissingSides(defaultSides?: string): string[] {
 
 function selectSides(defaultSides: string | undefined): Side[] {
   const { BENCH_SIDES } = process.env;
+  const { kelp, baseline, minio4 } = SIDES;
+  if (isHostsProfile())
+    return selectCases<Side>({ kelp, baseline, minio4 }, BENCH_SIDES, "BENCH_SIDES");
   return selectCases<Side>(SIDES, BENCH_SIDES ?? defaultSides, "BENCH_SIDES");
 }
 

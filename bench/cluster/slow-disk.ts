@@ -1,10 +1,9 @@
 /** The read latency of a replicated pool after one disk of six has become slow. */
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
-import { sourcePath } from "../../test/harness/kelp-script.ts";
+import { COUNT_ONLY, DiskModel } from "../disk/disk-model.ts";
 import { runLoad } from "../load/closed-loop.ts";
 import { ObjectSet } from "../load/recovery-objects.ts";
 import type { Bench, Measurement, Progress, Scale } from "../support/bench.ts";
@@ -19,7 +18,7 @@ const SIZES = {
 
 export const slowDiskBench: Bench = {
   name: "slow-disk",
-  about: "read latency with 200 ms added to every I/O of one OSD of six",
+  about: "read latency with 200 ms added to every read and sync of one OSD of six",
   unavailable: () => (spawnSync("cc", ["--version"]).error ? "needs a C compiler" : undefined),
   async run(scale, progress) {
     const osds = SIZES[scale].osds - 1;
@@ -29,15 +28,13 @@ export const slowDiskBench: Bench = {
 };
 
 /** Returns a function that slows down the new OSD's disk. */
-async function addFaultyOsd(cluster: TestCluster): Promise<() => Promise<void>> {
-  const library = join(cluster.directory, "delayed-io.so");
-  const trigger = join(cluster.directory, "delay");
-  const source = sourcePath("bench/cluster/delayed-io.c");
-  execFileSync("cc", ["-shared", "-fPIC", "-O2", "-o", library, source]);
-  // I/O through io_uring would bypass the library.
-  const env = { LD_PRELOAD: library, UV_USE_IO_URING: "0", BENCH_DELAY_FILE: trigger };
-  await cluster.addOsd({ env });
-  return () => writeFile(trigger, "");
+async function addFaultyOsd(cluster: TestCluster): Promise<() => void> {
+  const disk = join(cluster.directory, `osd.${cluster.osds.size}`);
+  const model = await DiskModel.create(cluster.directory, [disk]);
+  model.setTiming(COUNT_ONLY);
+  await cluster.addOsd({ env: model.env });
+  model.requireActivity();
+  return () => model.setTiming({ ...COUNT_ONLY, delayUs: 200_000 });
 }
 
 async function measure(
@@ -59,7 +56,7 @@ async function measure(
   await read(turnMs);
   const normal = await read(turnMs);
   progress("reading until the slow OSD has lost its primaries");
-  await slowDown();
+  slowDown();
   const startMs = performance.now();
   const slow = await read(maxWaitMs, () => cluster.map.slowOsds.size > 0);
   await cluster.activeAndClean();

@@ -8,23 +8,20 @@ import { setTimeout as delay } from "node:timers/promises";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
   measureTurn,
+  type ProfileComparison,
   SEQUENTIAL_WRITE_TARGETS,
+  selectTargets,
   startKelp,
   type Titled,
+  withJoinedSides,
   withSides,
 } from "../load/ceph-comparison.ts";
-import { type FioJob, runFio } from "../load/fio.ts";
+import { type FioExport, type FioJob, runFio } from "../load/fio.ts";
+import { type JoinedKelp, waitUntilHealthy } from "../load/joined-kelp.ts";
 import { withLocalKelp } from "../load/local-kelp.ts";
 import { processesWith, residentMiB, sampleDuring } from "../load/processes.ts";
-import {
-  type Comparison,
-  compareSides,
-  orderTurns,
-  ratesOf,
-  ratioOf,
-  settle,
-  type Turn,
-} from "../load/turns.ts";
+import { isHostsProfile } from "../load/site.ts";
+import { compareSides, orderTurns, ratesOf, ratioOf, settle, type Turn } from "../load/turns.ts";
 import { LARGE, SMALL } from "../s3/workloads.ts";
 import {
   type Bench,
@@ -44,11 +41,7 @@ const MAX_SNAPSHOT_MS = 1_000;
 const MAX_PERCENT_OF_PEAK = 10;
 const POLL_MS = 500;
 
-const {
-  BENCH_PARTS = "read,write,random,snapshots",
-  BENCH_MIB = 1_000,
-  BENCH_SECONDS = 3,
-} = process.env;
+const { BENCH_MIB = 1_000, BENCH_SECONDS = 3 } = process.env;
 const SIZES = {
   full: {
     mib: Number(BENCH_MIB),
@@ -71,7 +64,15 @@ const SIZES = {
 };
 type Sizes = typeof SIZES.full;
 
-type Workload = Comparison & Pick<FioJob, "mode" | "blockSize">;
+type Workload = ProfileComparison & Pick<FioJob, "mode" | "blockSize">;
+
+const RANDOM_READ: Workload = {
+  title: "4 KiB random read",
+  mode: "randread",
+  blockSize: 4_096,
+  targets: { Ceph: 1.2 },
+  hostsTarget: 1.3,
+};
 
 const PARTS: Record<string, readonly Workload[]> = {
   read: [{ title: "1 MiB read", mode: "read", blockSize: MIB, targets: { Ceph: 1 } }],
@@ -79,14 +80,13 @@ const PARTS: Record<string, readonly Workload[]> = {
     { title: "1 MiB overwrite", mode: "write", blockSize: MIB, targets: SEQUENTIAL_WRITE_TARGETS },
   ],
   random: [
-    { title: "4 KiB random read", mode: "randread", blockSize: 4_096, targets: { Ceph: 1.2 } },
+    RANDOM_READ,
     { title: "4 KiB random write", mode: "randwrite", blockSize: 4_096, targets: { Ceph: 1.2 } },
   ],
-  snapshots: [],
+  "random-read": [RANDOM_READ],
 };
 
-interface Server {
-  readonly uri: string;
+interface Server extends FioExport {
   readonly pids: readonly number[];
 }
 
@@ -99,7 +99,13 @@ export const volumesBench: Bench = {
   skippedParts: () => (hasCeph() ? [] : [`Ceph RBD: apt-get install ${CEPH_PACKAGES.join(" ")}`]),
   async run(scale, progress) {
     const measurements: Measurement[] = [];
-    const workloads = selectCases(PARTS, BENCH_PARTS).flat();
+    const localParts = isHostsProfile() ? {} : { snapshots: [] };
+    const { BENCH_PARTS = ["read", "write", "random", ...Object.keys(localParts)].join() } =
+      process.env;
+    const workloads = selectCases<readonly Workload[]>(
+      { ...PARTS, ...localParts },
+      BENCH_PARTS,
+    ).flat();
     if (workloads.length > 0)
       measurements.push(...(await compareWithRbd(workloads, SIZES[scale], progress)));
     if (BENCH_PARTS.includes("snapshots"))
@@ -112,6 +118,9 @@ function compareWithRbd(workloads: readonly Workload[], sizes: Sizes, progress: 
   progress("starting the clusters");
   // The warm-up has its own range at the end, so that the rest is still unwritten afterwards.
   const mib = sizes.mib + sizes.warmUpCounts.large;
+  const run = (servers: readonly Titled<Server>[]) =>
+    runWorkloads(servers, workloads, sizes, progress);
+  if (isHostsProfile()) return withJoinedSides((kelp) => createJoinedVolume(kelp, mib), run);
   const startCeph = () => CephCluster.start((cluster) => cluster.addImage(mib));
   return withSides(
     async (kelp, { nbd }): Promise<Server> => {
@@ -119,8 +128,17 @@ function compareWithRbd(workloads: readonly Workload[], sizes: Sizes, progress: 
       return { uri: `${nbd}/bench`, pids: processesWith(kelp.directory) };
     },
     sizes.usesCeph && hasCeph() ? startCeph : undefined,
-    (servers) => runWorkloads(servers, workloads, sizes, progress),
+    run,
   );
+}
+
+async function createJoinedVolume({ site, first, info }: JoinedKelp, mib: number): Promise<Server> {
+  await first.run(`kelp volume create bench --size=${mib}M`);
+  await first.run("mkdir /mnt/.pki; kelp nbd credential fio --out /mnt/.pki/libnbd");
+  await first.run("kelp volume grant bench fio");
+  await waitUntilHealthy(first);
+  const home = first.pathOf("mnt");
+  return { uri: `${info.nbd}/bench`, home, verifiesData: true, pids: site.listPids() };
 }
 
 async function runWorkloads(
@@ -132,9 +150,10 @@ async function runWorkloads(
   const slice = Math.floor(sizes.mib / sizes.rounds) * MIB;
   const size = slice * sizes.rounds;
   const measurements: Measurement[] = [];
-  const measure = async (comparison: Comparison, jobOf: (round: number) => FioJob) => {
+  const measure = async (comparison: ProfileComparison, jobOf: (round: number) => FioJob) => {
     const report: Progress = (step) => progress(`${comparison.title}, ${step}`);
-    measurements.push(...compareSides(comparison, await alternate(servers, jobOf, sizes, report)));
+    const rounds = await alternate(servers, jobOf, sizes, report);
+    measurements.push(...compareSides(selectTargets(comparison), rounds));
   };
   const nbdPids = processesWith("nbd\0run").filter((pid) =>
     servers.some(({ title, pids }) => title === "Kelp" && pids.includes(pid)),
@@ -166,11 +185,11 @@ async function runWorkloads(
   ];
 }
 
-async function warmUp({ uri, pids }: Server, mode: "read" | "write", offset: number, sizes: Sizes) {
+async function warmUp(server: Server, mode: "read" | "write", offset: number, sizes: Sizes) {
   const { small, large } = sizes.warmUpCounts;
-  await runFio(uri, { mode: `rand${mode}`, blockSize: 4_096, offset, size: small * 4_096 });
-  await runFio(uri, { mode, blockSize: MIB, offset, size: large * MIB });
-  await settle(pids, sizes.maxWaitMs);
+  await runFio(server, { mode: `rand${mode}`, blockSize: 4_096, offset, size: small * 4_096 });
+  await runFio(server, { mode, blockSize: MIB, offset, size: large * MIB });
+  await settle(server.pids, sizes.maxWaitMs);
 }
 
 async function alternate<Side extends Server>(
@@ -182,8 +201,8 @@ async function alternate<Side extends Server>(
   const results = new Map(servers.map((server): [Side, Turn[]] => [server, []]));
   for (let round = 0; round < rounds; round++) {
     progress(`round ${round + 1} of ${rounds}`);
-    for (const [{ uri, pids }, turns] of orderTurns([...results], round))
-      turns.push(await measureTurn(pids, maxWaitMs, () => runFio(uri, jobOf(round))));
+    for (const [server, turns] of orderTurns([...results], round))
+      turns.push(await measureTurn(server.pids, maxWaitMs, () => runFio(server, jobOf(round))));
   }
   return results;
 }
@@ -192,12 +211,13 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
   return withLocalKelp(async (kelp) => {
     const { nbd: url } = await startKelp(kelp);
     const volume = (line: string) => kelp.run("volume", ...line.split(" "));
+    const exportOf = (name: string) => ({ uri: `${url}/${name}` });
     // Every snapshot contributes an equal slice of the data that is read.
     const slice = Math.ceil(sizes.mib / 4 / (sizes.snapshots + 1)) * MIB;
     const size = slice * (sizes.snapshots + 1);
     await volume("create plain --size=1T");
     await volume("create layered --size=1T");
-    await runFio(`${url}/plain`, { mode: "write", blockSize: MIB, size });
+    await runFio(exportOf("plain"), { mode: "write", blockSize: MIB, size });
     const snapshotMs: number[] = [];
     const cloneMs: number[] = [];
     for (let count = 0; count <= sizes.snapshots; count++) {
@@ -206,7 +226,7 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
         snapshotMs.push(await elapsedMs(() => volume(`snapshot layered@${count}`)));
         cloneMs.push(await elapsedMs(() => volume(`clone layered@${count} clone${count}`)));
       }
-      await runFio(`${url}/layered`, {
+      await runFio(exportOf("layered"), {
         mode: "write",
         blockSize: MIB,
         offset: count * slice,
@@ -214,7 +234,7 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
       });
     }
     const pids = processesWith(kelp.directory);
-    const servers = ["layered", "plain"].map((name) => ({ uri: `${url}/${name}`, pids }));
+    const servers = ["layered", "plain"].map((name) => ({ ...exportOf(name), pids }));
     const job = { mode: "randread", blockSize: 4_096, size, seconds: sizes.seconds } as const;
     for (const server of servers) await warmUp(server, "read", 0, sizes);
     const results = await alternate(servers, () => job, sizes, progress);
@@ -222,7 +242,7 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
 
     progress("trimming and removing");
     const peakBytes = kelp.osdBytes();
-    await runFio(`${url}/plain`, { mode: "trim", blockSize: slice, size });
+    await runFio(exportOf("plain"), { mode: "trim", blockSize: slice, size });
     for (let count = 1; count <= sizes.snapshots; count++) await volume(`rm clone${count} --yes`);
     await volume("rm layered --yes");
     const percentOfPeak = () => (100 * kelp.osdBytes()) / peakBytes;

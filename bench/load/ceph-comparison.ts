@@ -2,9 +2,11 @@
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { selectCases } from "../support/bench.ts";
+import { type JoinedKelp, startJoinedKelp } from "./joined-kelp.ts";
 import { findBaselineScript, type LocalKelp, withLocalKelp } from "./local-kelp.ts";
 import { totalCpuSeconds } from "./processes.ts";
-import { settle, type Turn } from "./turns.ts";
+import { isHostsProfile } from "./site.ts";
+import { type Comparison, settle, type Turn } from "./turns.ts";
 
 /** The baseline is commit 7fd12bd4. */
 export const SEQUENTIAL_WRITE_TARGETS = { Ceph: 1, Baseline: 1.8 };
@@ -42,6 +44,40 @@ export function withSides<Server, T>(
     return await withLocalKelp(run, scripts[title]);
   };
   return startNext([]);
+}
+
+/** Like `withSides`, but for BENCH_PROFILE=hosts, which Ceph does not run on. */
+export async function withJoinedSides<Server, T>(
+  prepare: (kelp: JoinedKelp) => Promise<Server>,
+  body: (servers: readonly Titled<Server>[]) => Promise<T>,
+): Promise<T> {
+  const { BENCH_SIDES } = process.env;
+  const sides = {
+    kelp: { title: "Kelp", script: KELP_SCRIPT },
+    baseline: { title: "Baseline", script: findBaselineScript() },
+  };
+  const clusters: JoinedKelp[] = [];
+  const servers: Titled<Server>[] = [];
+  try {
+    for (const { title, script } of selectCases(sides, BENCH_SIDES, "BENCH_SIDES")) {
+      if (script === undefined) continue;
+      const kelp = await startJoinedKelp(script);
+      clusters.push(kelp);
+      servers.push({ ...(await prepare(kelp)), title });
+    }
+    return await body(servers);
+  } finally {
+    for (const { site } of clusters) site.remove();
+  }
+}
+
+export interface ProfileComparison extends Comparison {
+  /** The minimum ratio to commit 3257727b for BENCH_PROFILE=hosts. The default is 1. */
+  readonly hostsTarget?: number;
+}
+
+export function selectTargets({ title, targets, hostsTarget = 1 }: ProfileComparison): Comparison {
+  return { title, targets: isHostsProfile() ? { Baseline: hostsTarget } : targets };
 }
 
 export async function measureTurn(

@@ -1,5 +1,4 @@
 /** File operations as the calls that Linux sends for them, over NFSv3 or NFSv4.1 and without caching. */
-import { sizeOf } from "../../cluster/base/bytes.ts";
 import { encodeAttributes, maskOf } from "../../fs/nfs4/attributes.ts";
 import { SHARE } from "../../fs/state/types.ts";
 import { type Handle, NfsClient } from "../../test/fs/nfs/nfs-client.ts";
@@ -11,8 +10,7 @@ export interface NfsServer {
 }
 
 export interface MountedFile {
-  /** Returns the number of bytes read. */
-  read(offset: number, count: number): Promise<number>;
+  read(offset: number, count: number): Promise<readonly Uint8Array[]>;
   write(offset: number, data: Uint8Array, stability: "UNSTABLE" | "FILE_SYNC"): Promise<number>;
   commit(): Promise<unknown>;
   close(): Promise<unknown>;
@@ -44,7 +42,7 @@ export async function mountNfs3(server: NfsServer, name: string): Promise<Mounte
     async open(name, mode) {
       const handle = await client[mode === "create" ? "create" : "lookup"](directory, name);
       return {
-        read: async (offset, count) => (await client.call("read", { handle, offset, count })).count,
+        read: async (offset, count) => (await client.call("read", { handle, offset, count })).data,
         async write(offset, data, stability) {
           await client.write(handle, offset, data, stability);
           return data.length;
@@ -101,7 +99,7 @@ async function openNfs4(
   const putFile = op.putfh({ handle });
   return {
     read: async (offset, count) =>
-      sizeOf((await client.callOn(handle, op.read({ stateid, offset, count }))).data),
+      (await client.callOn(handle, op.read({ stateid, offset, count }))).data,
     async write(offset, data, stability) {
       const write = op.write({ stateid, offset, stability, data: [data] });
       return (await client.call(putFile, write, GET_CACHE_ATTRIBUTES))[1].count;

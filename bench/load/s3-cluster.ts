@@ -6,11 +6,14 @@ import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";
 import { processesWith } from "./processes.ts";
+import type { Site } from "./site.ts";
 
 export interface S3Server {
   readonly endpoint: LoadEndpoint;
   /** Process ids of all its daemons. */
   readonly pids: readonly number[];
+  /** Present if the daemons run on hosts of their own. */
+  readonly site?: Site;
   close(): Promise<void>;
 }
 

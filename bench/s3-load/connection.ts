@@ -60,6 +60,7 @@ const PAYLOAD = "UNSIGNED-PAYLOAD";
 const READ_BUFFER = Buffer.allocUnsafe(256 << 10);
 
 interface PendingRequest {
+  readonly expectedBody: Buffer | undefined;
   readonly resolve: (response: S3Response) => void;
   readonly reject: (error: Error) => void;
 }
@@ -96,7 +97,12 @@ export class S3Connection {
   }
 
   /** `target` is a path and query in canonical SigV4 form: parameters sorted and encoded. */
-  send(method: string, target: string, body?: Uint8Array): Promise<S3Response> {
+  send(
+    method: string,
+    target: string,
+    body?: Uint8Array,
+    expectedBody?: Buffer,
+  ): Promise<S3Response> {
     const socket = this.#socket?.writable ? this.#socket : this.#connect();
     const head = this.#format.buildHead(method, target, body?.byteLength ?? 0);
     if (body === undefined) {
@@ -108,7 +114,7 @@ export class S3Connection {
       socket.uncork();
     }
     return new Promise((resolve, reject) => {
-      this.#pending = { resolve, reject };
+      this.#pending = { expectedBody, resolve, reject };
     });
   }
 
@@ -117,7 +123,7 @@ export class S3Connection {
     const parser = new ResponseParser();
     const callback = (length: number): boolean => {
       try {
-        const response = parser.push(READ_BUFFER.subarray(0, length));
+        const response = parser.push(READ_BUFFER.subarray(0, length), this.#pending?.expectedBody);
         if (response?.isLast) socket.destroy();
         if (response !== undefined) this.#takePending()?.resolve(response);
       } catch (error) {

@@ -31,12 +31,16 @@ const SETUP_CONCURRENCY = 16;
 /** Bodies are made unique at this interval, so that servers cannot deduplicate their blocks. */
 const STAMP_INTERVAL_BYTES = 64 << 10;
 const STAMP_BYTES = 4;
+/** Number of different bodies of one size, if data is verified. */
+const BODY_COUNT = 1 << 20;
 
 export interface Workload {
   readonly operation: (typeof OPERATIONS)[number];
   /** Object size in bytes. */
   readonly size: number;
   readonly concurrency: number;
+  /** Spreads the connections evenly over these addresses, instead of using the endpoint's. */
+  readonly hosts?: readonly string[];
 }
 
 export interface WorkloadResult extends LatencySummary {
@@ -49,6 +53,10 @@ export interface WorkloadResult extends LatencySummary {
 export interface LoadOptions {
   /** Number of objects that GET and LIST read. By default 2,000, or fewer if they are large. */
   readonly objectCount?: number | undefined;
+  /** Limits the default `objectCount`. */
+  readonly workingSetBytes?: number;
+  /** Compares every byte that GET returns, instead of only the length. */
+  readonly verifiesData?: boolean;
   readonly keyOrder?: (typeof KEY_ORDERS)[number];
   /** Ends a workload early, once its requests in flight have completed. */
   readonly signal?: AbortSignal;
@@ -63,6 +71,8 @@ interface ObjectRange {
   next: number;
   /** The rate of the latest DELETE workload. */
   deletesPerSecond: number;
+  /** If data is verified, each body is a slice of these random bytes. */
+  pattern?: Buffer;
 }
 
 /** Sends one request and returns the size of the body that was transferred. */
@@ -162,7 +172,7 @@ export class LoadGenerator {
   }
 
   #workingSetCount(size: number): number {
-    const limit = Math.ceil(MAX_WORKING_SET_BYTES / size);
+    const limit = Math.ceil((this.#options.workingSetBytes ?? MAX_WORKING_SET_BYTES) / size);
     return this.#options.objectCount ?? Math.min(DEFAULT_OBJECT_COUNT, limit);
   }
 
@@ -190,7 +200,7 @@ export class LoadGenerator {
     const { next } = range;
     const requests = times(workload.concurrency, () => this.#createRequest(workload, range));
     try {
-      return await this.#drive(requests, hasNext, latencies);
+      return await this.#drive(requests, hasNext, latencies, workload.hosts);
     } catch (error) {
       // A failed PUT leaves a gap, so later workloads must write these objects again.
       range.next = next;
@@ -202,11 +212,17 @@ export class LoadGenerator {
    * Repeats each request on its own connection, and returns the bytes transferred. No request is in
    * flight when this settles, so none can create an object after cleanup.
    */
-  async #drive(requests: readonly Request[], hasNext: () => boolean, latencies?: Latencies) {
+  async #drive(
+    requests: readonly Request[],
+    hasNext: () => boolean,
+    latencies?: Latencies,
+    hosts?: readonly string[],
+  ) {
     const errors: unknown[] = [];
     let bytes = 0;
-    const repeat = async (request: Request): Promise<void> => {
-      const connection = new S3Connection(this.#endpoint);
+    const repeat = async (request: Request, index: number): Promise<void> => {
+      const host = hosts?.[index % hosts.length] ?? this.#endpoint.host;
+      const connection = new S3Connection({ ...this.#endpoint, host });
       try {
         while (errors.length === 0 && hasNext()) {
           const startMs = performance.now();
@@ -239,12 +255,10 @@ export class LoadGenerator {
   }
 
   #createPut(range: ObjectRange): Request {
-    const body = randomBytes(range.size);
+    const buffer = this.#options.verifiesData ? undefined : randomBytes(range.size);
     return async (connection) => {
       const stamp = this.#putCount++ >>> 0;
-      for (let at = 0; at + STAMP_BYTES <= body.length; at += STAMP_INTERVAL_BYTES) {
-        body.writeUInt32LE(stamp, at);
-      }
+      const body = buffer ? stampBody(buffer, stamp) : bodyOf(range, range.next);
       const path = `/${this.bucket}/${this.#keyOf(range, range.next++)}`;
       expectStatus(await connection.send("PUT", path, body), this.#createdStatus, "PutObject");
       return body.length;
@@ -254,8 +268,10 @@ export class LoadGenerator {
   #createGet(range: ObjectRange): Request {
     const count = this.#workingSetCount(range.size);
     return async (connection) => {
-      const key = this.#keyOf(range, range.first + Math.floor(Math.random() * count));
-      const response = await connection.send("GET", `/${this.bucket}/${key}`);
+      const index = range.first + Math.floor(Math.random() * count);
+      const path = `/${this.bucket}/${this.#keyOf(range, index)}`;
+      const expected = this.#options.verifiesData ? bodyOf(range, index) : undefined;
+      const response = await connection.send("GET", path, undefined, expected);
       const { length } = expectStatus(response, 200, "GetObject");
       if (length === range.size) return length;
       throw new S3RequestError(`GetObject returned ${length} bytes instead of ${range.size}`);
@@ -298,6 +314,19 @@ export class LoadGenerator {
     const response = connection.send(method, `/${this.bucket}${query}`, body);
     return response.finally(() => connection.close());
   }
+}
+
+function stampBody(body: Buffer, stamp: number): Buffer {
+  for (let at = 0; at + STAMP_BYTES <= body.length; at += STAMP_INTERVAL_BYTES) {
+    body.writeUInt32LE(stamp, at);
+  }
+  return body;
+}
+
+function bodyOf(range: ObjectRange, index: number): Buffer {
+  range.pattern ??= randomBytes(range.size + BODY_COUNT);
+  const start = index % BODY_COUNT;
+  return range.pattern.subarray(start, start + range.size);
 }
 
 function times<T>(count: number, create: () => T): T[] {

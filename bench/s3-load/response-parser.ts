@@ -27,12 +27,15 @@ export class ResponseParser {
   #remaining = 0;
   #text: Buffer[] | undefined;
 
-  /** Returns the response once it is complete. Does not retain `bytes`. Throws on invalid input. */
-  push(bytes: Buffer): S3Response | undefined {
+  /**
+   * Returns the response once it is complete. Does not retain `bytes`. Throws on invalid input, and
+   * if a part of a successful response's body differs from the same part of `expected`.
+   */
+  push(bytes: Buffer, expected?: Buffer): S3Response | undefined {
     let at = 0;
     while (at < bytes.length && this.#state !== "done") {
       const isData = this.#state === "body" || this.#state === "chunk";
-      at = isData ? this.#readData(bytes, at) : this.#readText(bytes, at);
+      at = isData ? this.#readData(bytes, at, expected) : this.#readText(bytes, at);
     }
     if (this.#state !== "done") return undefined;
     if (at < bytes.length) throw new Error("the response is longer than its declared length");
@@ -41,8 +44,13 @@ export class ResponseParser {
     return { status: this.#status, text, length: this.#length, isLast: this.#isLast };
   }
 
-  #readData(bytes: Buffer, at: number): number {
+  #readData(bytes: Buffer, at: number, expected: Buffer | undefined): number {
     const count = Math.min(this.#remaining, bytes.length - at);
+    if (expected !== undefined && this.#status === 200) {
+      const part = expected.subarray(this.#length, this.#length + count);
+      if (part.compare(bytes, at, at + count) !== 0)
+        throw new Error(`the response has wrong data at or after offset ${this.#length}`);
+    }
     this.#length += count;
     this.#remaining -= count;
     if (this.#text !== undefined) {

@@ -11,6 +11,8 @@ import { WORKLOADS, workloadTitle } from "./workloads.ts";
 
 export const CHART_FILE = "benchmarks-s3.svg";
 
+type Field = Exclude<keyof Round, "sentPerByte">;
+
 const isServer = (side: Side): boolean => side.kind !== "floor" && side !== SIDES.baseline;
 
 /** The floor, the baseline and the variants are for developers, so they are not published. */
@@ -69,7 +71,7 @@ export function formatS3Section(results: S3Results): string {
 
 function formatField(
   { sides, workloads }: S3Results,
-  field: keyof Round,
+  field: Field,
   format = (values: number[]) => figure(median(values)),
 ): string {
   const rows = workloads.map(({ workload, rounds }) => [
@@ -86,14 +88,15 @@ function formatField(
 export function formatTargets({ sides, workloads }: S3Results): string {
   const formatRounds = (rounds?: readonly Round[]) => {
     if (rounds === undefined) return "–";
-    const format = (field: keyof Round) => figure(median(rounds.map((round) => round[field])));
+    const format = (field: Field) => figure(median(rounds.map((round) => round[field])));
     return `${format("perSecond")} (${format("cpuMs")})`;
   };
   const rows = workloads.map((measured) => [
     workloadTitle(measured.workload),
     ...sides.map((side) => formatRounds(measured.rounds.get(side))),
     compareWithTargets(measured)
-      .flatMap(({ value, atLeast }) => (atLeast ? `${figure(value)} (${atLeast})` : []))
+      .filter(({ atLeast, atMost }) => atLeast ?? atMost)
+      .map(({ value, atLeast, atMost }) => `${figure(value)} (${atLeast ?? `≤ ${atMost}`})`)
       .join(", "),
     evaluateTarget(measured),
   ]);

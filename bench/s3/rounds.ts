@@ -5,9 +5,9 @@ import { IDLE_CORES, totalCpuSeconds } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import { orderTurns, settle, type Turn } from "../load/turns.ts";
 import { S3RequestError } from "../s3-load/connection.ts";
-import { LoadGenerator, workloadName } from "../s3-load/load-generator.ts";
+import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
 import type { Progress, Scale } from "../support/bench.ts";
-import type { Side } from "./sides.ts";
+import { SIDES, type Side } from "./sides.ts";
 import { type TargetWorkload, WORKLOADS, workloadTitle } from "./workloads.ts";
 
 const { BENCH_SECONDS = 2, BENCH_WARM_UP = 1, BENCH_PEER_WARM_UP = BENCH_WARM_UP } = process.env;
@@ -21,6 +21,7 @@ export const SIZES = {
     maxSettleMs: 15_000,
     pgNum: 32,
     objectCount: undefined,
+    linkRequestFactor: 1,
   },
   tiny: {
     roundCount: 1,
@@ -30,14 +31,20 @@ export const SIZES = {
     maxSettleMs: 0,
     pgNum: 2,
     objectCount: 8,
+    linkRequestFactor: 1 / 12,
   },
 };
 
 /** Bounds disk use by ending a turn early. Deleting the objects would cause background work. */
 export const MAX_TURN_MIB = 160;
 
+/** With fewer large objects, the share whose primary is on the gateway's host varies too much. */
+const HOSTS_WORKING_SET_BYTES = 256 << 20;
+
 export interface Round extends Turn {
   readonly p99Ms: number;
+  /** Bytes that the hosts sent per byte of the bodies. */
+  readonly sentPerByte?: number;
 }
 
 export interface WorkloadRounds {
@@ -122,7 +129,9 @@ async function measureUndisturbed(
   workload: TargetWorkload,
 ): Promise<Round> {
   // Sides may share a cluster.
-  const others = running.filter(({ server }) => server.pids !== turn.server.pids);
+  const others = running.filter(
+    (other) => other !== turn && other.server.pids !== turn.server.pids,
+  );
   const before = others.map((other) => other.cpuSeconds());
   const startMs = performance.now();
   const round = await turn.measure(workload);
@@ -170,25 +179,49 @@ class RunningSide {
   async warmUp(workload: TargetWorkload): Promise<void> {
     const load = await this.#loadFor(workload);
     // One client sends the same requests as many, but random keys must fill their own bucket.
-    const key = `${load.bucket} ${workloadName(workload)}`;
+    const key = `${load.bucket} ${workloadName(workload)} ${workload.usesAllHosts}`;
     if (this.#warmWorkloads.has(key)) return;
     this.#warmWorkloads.add(key);
     const { warmUpFactor, peerWarmUpFactor } = this.#sizes;
     const runsOnNode = this.side.kind === "kelp" || this.side.kind === "floor";
     const count = workload.warmUpCount * (runsOnNode ? warmUpFactor : peerWarmUpFactor);
-    await load.run(workload, Infinity, Math.ceil(count));
+    await load.run(this.#assignHosts(workload), Infinity, Math.ceil(count));
     await this.settle();
   }
 
   async measure(workload: TargetWorkload): Promise<Round> {
     const load = await this.#loadFor(workload);
-    const maxCount = workload.operation === "put" ? (MAX_TURN_MIB << 20) / workload.size : Infinity;
+    const { site } = this.server;
+    const { links } = workload;
+    if (links) site?.limitLinks(links.mbit);
+    const sentBefore = site?.sentBytes() ?? 0;
     this.#timedCpuSeconds = 0;
-    const { perSecond, p99Ms, count } = await load.run(workload, this.#sizes.roundMs, maxCount);
-    const before = this.cpuSeconds();
-    await this.settle();
-    const seconds = this.#timedCpuSeconds + this.cpuSeconds() - before;
-    return { perSecond, p99Ms, cpuMs: (1_000 * seconds) / count };
+    try {
+      const result = await load.run(this.#assignHosts(workload), ...this.#limitsOf(workload));
+      const { perSecond, p99Ms, count } = result;
+      const before = this.cpuSeconds();
+      await site?.drainLinks();
+      await this.settle();
+      const seconds = this.#timedCpuSeconds + this.cpuSeconds() - before;
+      const round = { perSecond, p99Ms, cpuMs: (1_000 * seconds) / count };
+      const bytes = result.bytesPerSecond * result.seconds;
+      if (site === undefined || bytes === 0) return round;
+      return { ...round, sentPerByte: (site.sentBytes() - sentBefore) / bytes };
+    } finally {
+      if (links) site?.limitLinks();
+    }
+  }
+
+  #limitsOf({ links, operation, size }: TargetWorkload): [durationMs: number, maxCount: number] {
+    const { roundMs, linkRequestFactor } = this.#sizes;
+    if (links) return [Infinity, links.requestCount * linkRequestFactor];
+    return [roundMs, operation === "put" ? (MAX_TURN_MIB << 20) / size : Infinity];
+  }
+
+  #assignHosts(workload: TargetWorkload): Workload {
+    const { site } = this.server;
+    const isSpread = site && workload.usesAllHosts && this.side !== SIDES.baseline;
+    return isSpread ? { ...workload, hosts: site.addresses } : workload;
   }
 
   settle(): Promise<void> {
@@ -212,6 +245,7 @@ class RunningSide {
     return new LoadGenerator(this.server.endpoint, {
       keyOrder,
       objectCount: this.#sizes.objectCount,
+      ...(this.server.site && { verifiesData: true, workingSetBytes: HOSTS_WORKING_SET_BYTES }),
       onClock: (isRunning) => {
         this.#timedCpuSeconds += isRunning ? -this.cpuSeconds() : this.cpuSeconds();
       },

@@ -1,17 +1,22 @@
 /** Starts Kelp, MinIO, Garage, SeaweedFS and the floor, each in a temporary directory. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { S3_PORT } from "../../agent/layout/daemons.ts";
 import { Daemon } from "../../test/harness/cluster/daemon.ts";
 import { freePorts } from "../../test/harness/free-ports.ts";
-import { compiledPath, sourcePath } from "../../test/harness/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
+import { createThirdPartyCa } from "../../test/harness/third-party-ca.ts";
+import { DiskModel } from "../disk/disk-model.ts";
+import { selectCluster } from "../load/cluster-kinds.ts";
+import { startJoinedKelp } from "../load/joined-kelp.ts";
 import { processesWith } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
+import { isHostsProfile, Site } from "../load/site.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";
-import { selectCluster } from "./clusters.ts";
 
 const HOST = "127.0.0.1";
 /** These are in the format that Garage requires. */
@@ -23,6 +28,16 @@ const COMMAND_TIMEOUT_MS = 60_000;
 const START_TIMEOUT_MS = 180_000;
 const POLL = { intervalMs: 250 };
 const NODES = [0, 1, 2];
+const MINIO_ENV = {
+  MINIO_ROOT_USER: KEYS.accessKey,
+  MINIO_ROOT_PASSWORD: KEYS.secretKey,
+  MINIO_UPDATE: "off",
+  MINIO_BROWSER: "off",
+  // The scanner would otherwise run during the turns of other systems.
+  MINIO_SCANNER_SPEED: "slowest",
+  // Allows the drives to be on the root file system.
+  MINIO_CI_CD: "1",
+};
 
 /** The processes and files of one server. */
 export class Deployment {
@@ -86,9 +101,13 @@ async function waitForHttp(daemon: Daemon, url: string): Promise<void> {
   await daemon.until(`${url} responds`, isOk, POLL);
 }
 
-/** Runs `kelp up` from the build that `script` belongs to, so each build uses its own defaults. */
+/** Runs the build that `script` belongs to, so each build uses its own defaults. */
 export async function startKelpBuild(script: string): Promise<S3Server> {
-  const { node, options, hasSlowDisks } = selectCluster();
+  if (isHostsProfile()) {
+    const { site, first, info } = await startJoinedKelp(script);
+    return await describeSite(site, first.pathOf(`${info.caFile}`), info.s3);
+  }
+  const { node, hostCount = 0, options, hasSlowDisks } = selectCluster();
   let pids: readonly number[] = [];
   const server = await deploy(async (deployment) => {
     // The supervisor must stop its daemons before their files are removed.
@@ -96,25 +115,36 @@ export async function startKelpBuild(script: string): Promise<S3Server> {
     const [port = 0] = await freePorts(1);
     const directory = deployment.path("cluster");
     const flags = [`--dir=${directory}`, `--port=${port}`, "--monitors=1", "--no-nbd", "--no-nfs"];
+    if (hostCount > 0) flags.push(`--osds=${hostCount}`, `--hosts=${hostCount}`);
+    const disks = Array.from({ length: hostCount }, (_, id) => join(directory, `osd.${id}`));
+    const model = hasSlowDisks
+      ? await DiskModel.create(deployment.directory, disks, node)
+      : undefined;
     const supervisor = deployment.spawn([node, script, "up", "--json", ...flags, ...options], {
       KELP_ACCESS_KEY: KEYS.accessKey,
       KELP_SECRET_KEY: KEYS.secretKey,
-      ...(hasSlowDisks && (await buildSlowDisk(deployment))),
+      ...model?.env,
     });
     await supervisor.until("Kelp is ready", () => supervisor.stdout !== "", {
       timeoutMs: START_TIMEOUT_MS,
     });
+    model?.requireActivity();
     pids = processesWith(directory);
     return port;
   });
   return { ...server, pids };
 }
 
-async function buildSlowDisk(deployment: Deployment): Promise<NodeJS.ProcessEnv> {
-  const library = deployment.path("slow-disk.so");
-  await run(["cc", "-shared", "-fPIC", "-O2", "-o", library, sourcePath("bench/s3/slow-disk.c")]);
-  // Writes through io_uring would bypass the library.
-  return { LD_PRELOAD: library, UV_USE_IO_URING: "0" };
+async function describeSite(site: Site, caFile: string, keys: typeof KEYS): Promise<S3Server> {
+  const ca = { file: caFile, pem: await readFile(caFile, "utf8") };
+  return {
+    endpoint: { ...keys, host: site.net.ipOf(1), port: S3_PORT, isTls: true, ca },
+    site,
+    get pids() {
+      return site.listPids();
+    },
+    close: async () => site.remove(),
+  };
 }
 
 /** The pids are those of the primary, the two replicas and the gateway, in that order. */
@@ -141,6 +171,7 @@ export function startMinio(): Promise<S3Server> {
 
 /** Four processes with one drive each. In a container, MinIO refuses a loopback address for them. */
 export function startMinioCluster(): Promise<S3Server> {
+  if (isHostsProfile()) return Site.start(4, deployMinioWithTls);
   const { BENCH_MINIO_HOST: host = HOST } = process.env;
   return deploy(async (deployment) => {
     const ports = await freePorts(4);
@@ -148,6 +179,29 @@ export function startMinioCluster(): Promise<S3Server> {
     await Promise.all(ports.map((port) => spawnMinioNode(deployment, `${host}:${port}`, drives)));
     return ports[0] as number;
   }, host);
+}
+
+async function deployMinioWithTls(site: Site): Promise<S3Server> {
+  const { directory, addresses, net } = site;
+  const ca = await createThirdPartyCa("bench");
+  const keyStore = await ca.issue("CN=minio", { names: addresses });
+  const keyLength = keyStore.indexOf("-----BEGIN CERTIFICATE");
+  const caFile = join(directory, "CAs/ca.pem");
+  await mkdir(join(directory, "CAs"));
+  await writeFile(caFile, ca.pem);
+  await writeFile(join(directory, "private.key"), keyStore.slice(0, keyLength));
+  await writeFile(join(directory, "public.crt"), keyStore.slice(keyLength));
+  const originOf = (address: string) => `https://${address}:${S3_PORT}`;
+  const drives = addresses.map((address) => originOf(address) + join(directory, address));
+  const command = ["minio", "server", "--quiet", "--certs-dir", directory, ...drives];
+  const curl = ["curl", "--fail", "--noproxy", "*", "--cacert", caFile];
+  await Promise.all(
+    net.hosts.map(({ namespace, address }) => {
+      const daemon = new Daemon(command, { env: { ...MINIO_ENV, NO_PROXY: "*" }, namespace });
+      return retry(daemon, [...curl, `${originOf(address)}/minio/health/cluster`]);
+    }),
+  );
+  return await describeSite(site, caFile, KEYS);
 }
 
 /** `drives` is relative to the deployment's directory, and may be a range such as `d{1...4}`. */
@@ -159,16 +213,7 @@ export async function spawnMinio(deployment: Deployment, drives: string): Promis
 
 async function spawnMinioNode(deployment: Deployment, address: string, drives: readonly string[]) {
   const flags = ["--quiet", "--certs-dir", deployment.path("certs"), `--address=${address}`];
-  const daemon = deployment.spawn(["minio", "server", ...flags, ...drives], {
-    MINIO_ROOT_USER: KEYS.accessKey,
-    MINIO_ROOT_PASSWORD: KEYS.secretKey,
-    MINIO_UPDATE: "off",
-    MINIO_BROWSER: "off",
-    // The scanner would otherwise run during the turns of other systems.
-    MINIO_SCANNER_SPEED: "slowest",
-    // Allows the drives to be on the root file system.
-    MINIO_CI_CD: "1",
-  });
+  const daemon = deployment.spawn(["minio", "server", ...flags, ...drives], MINIO_ENV);
   await waitForHttp(daemon, `http://${address}/minio/health/cluster`);
 }
 

@@ -46,7 +46,7 @@ describe("the suites", () => {
   test.each(["bench 'aging' works", "bench 's3' works", "a new test"])(
     "put %j in one part",
     (title) => {
-      const parts = selectSuites(sampled, ["benchmarks"]);
+      const parts = selectSuites(sampled, ["test/bench/smoke"]);
       expect(parts.filter(({ titlePattern = "" }) => title.match(titlePattern))).toHaveLength(1);
     },
   );

@@ -88,6 +88,7 @@ const FILE_STAGES: readonly FileStage[] = [
     parts: { "a-b": "bench '?[a-b]", "c-f": "bench '?[c-f]", "g-r": "bench '?[g-r]" },
     setupSeconds: 90,
   },
+  { name: "benchmarks", files: /\/bench\/(?:hosts|disk-model)\.interop\./, setupSeconds: 90 },
   {
     name: "zookeeper",
     files: /\/interop\/zookeeper\/.*\.interop\./,

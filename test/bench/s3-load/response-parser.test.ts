@@ -45,3 +45,13 @@ test.each([
 ])("rejects invalid response %#", (text, message) => {
   expect(() => new ResponseParser().push(Buffer.from(text))).toThrow(message);
 });
+
+test("compares each piece of a body with the expected data", () => {
+  const parse = (rest: string) => {
+    const [parser, expected] = [new ResponseParser(), Buffer.from("abcd")];
+    parser.push(Buffer.from(`${OK}Content-Length: 4\r\n\r\nab`), expected);
+    return parser.push(Buffer.from(rest), expected);
+  };
+  expect(parse("cd")).toMatchObject({ length: 4 });
+  expect(() => parse("ab")).toThrow("wrong data");
+});

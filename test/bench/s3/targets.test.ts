@@ -1,5 +1,6 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { SIDES } from "../../../bench/s3/sides.ts";
+import type { Round } from "../../../bench/s3/rounds.ts";
+import { SIDES, type Side } from "../../../bench/s3/sides.ts";
 import { evaluateTarget } from "../../../bench/s3/targets.ts";
 import { WORKLOADS } from "../../../bench/s3/workloads.ts";
 
@@ -23,5 +24,21 @@ test.each([
       [{ perSecond, p99Ms: 1, cpuMs: 1 }],
     ]),
   );
+  expect(evaluateTarget({ workload: WORKLOADS[name], rounds })).toBe(verdict);
+});
+
+test.each([
+  ["put-4m", { cpuMs: 85 }, "met"],
+  ["put-4m", { cpuMs: 86, perSecond: 200 }, "missed"],
+  ["get-4m", { perSecond: 130, sentPerByte: 1.1 }, "met"],
+  ["get-4m", { perSecond: 130, sentPerByte: 1.2 }, "missed"],
+  ["get-4m", { perSecond: 129, sentPerByte: 1 }, "missed"],
+] as const)("%s on joined hosts with %j is %s", (name, change, verdict) => {
+  vi.stubEnv("BENCH_PROFILE", "hosts");
+  const baseline = { perSecond: 100, p99Ms: 1, cpuMs: 100, sentPerByte: 1.7 };
+  const rounds = new Map<Side, Round[]>([
+    [SIDES.kelp, [{ ...baseline, ...change }]],
+    [SIDES.baseline, [baseline]],
+  ]);
   expect(evaluateTarget({ workload: WORKLOADS[name], rounds })).toBe(verdict);
 });

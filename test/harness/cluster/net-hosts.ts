@@ -61,10 +61,11 @@ let count = 0;
 export class NetHosts {
   readonly hosts: readonly NetHost[];
   readonly bridge = `kelp${process.pid}${String.fromCharCode(97 + (count++ % 26))}`;
-  /** A subnet of the non-routed benchmarking range (RFC 2544). */
-  readonly #subnet = `198.18.${process.pid % 250}`;
+  readonly #subnet: string;
 
-  constructor(count: number) {
+  /** The default subnet is in the non-routed benchmarking range (RFC 2544). */
+  constructor(count: number, subnet = `198.18.${process.pid % 250}`) {
+    this.#subnet = subnet;
     process.once("exit", this.remove);
     try {
       ip("link", "add", this.bridge, "address", BRIDGE_MAC, "type", "bridge");
