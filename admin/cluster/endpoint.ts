@@ -4,9 +4,13 @@ import { isIP, SocketAddress } from "node:net";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { usageError, withUsageErrors } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError, withUsageErrors } from "../../cluster/base/operation-error.ts";
 import {
+  addressesOf,
   type Endpoint,
+  type FloatingAddresses,
+  ipOf,
+  MAX_ADDRESSES,
   MAX_PROXIES,
   readEndpoint,
   s3UrlOf,
@@ -22,10 +26,10 @@ import {
 } from "../../cluster/coordination/endpoint-certificates.ts";
 import { ENDPOINT_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
-import { parseIpRange } from "../../cluster/net/ip-range.ts";
+import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatPublicUrl, parsePublicUrl } from "../../gateway/s3/protocol/request.ts";
-import type { Session } from "../core/context.ts";
+import type { OperationContext, Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { type EndpointView, endpointStatus } from "../view/endpoint-schemas.ts";
 import { json, type Shape } from "../view/json-schema.ts";
@@ -37,7 +41,8 @@ const removable = (description: string, maxLength = 300) =>
 const changes = json.partial({
   // A bucket name and a dot must fit in the 253 characters of a DNS name.
   name: json.string({ maxLength: 189 }),
-  address: removable("The floating address, as IP/PREFIX."),
+  address: removable("The only floating address, as IP/PREFIX."),
+  addresses: json.array(json.string({ maxLength: 64 }), { maxItems: MAX_ADDRESSES }),
   port: json.integer({ minimum: 1, maximum: 65_535, description: "The port in the S3 URL." }),
   dashboardUrl: removable("The origin at which browsers open the dashboard."),
   proxies: json.array(json.string({ maxLength: 64 }), { maxItems: MAX_PROXIES }),
@@ -72,24 +77,24 @@ export const setEndpoint = defineOperation({
   allow: ["apiAdmin"],
   input: changes,
   output: endpointStatus,
-  async run({ session }, input, origin?: CertificateOrigin) {
+  async run(context, input, origin?: CertificateOrigin) {
+    const { session } = context;
     const endpoint = await updateEndpoint(session.client, async (old) => {
       const name = parseName(input.name ?? old?.name);
-      const address = parseFloatingAddress(input.address ?? old?.address);
       const certificate = planCertificate(session, { ...input, name }, old, origin);
       const urls = await planUrls(session, { ...input, name }, old);
-      if (address && address !== old?.address) await checkFloatingAddress(session, address);
-      const clusterCertificate = await issueClusterCertificate(session.keyring, { name, address });
-      return { name, address, clusterCertificate, ...certificate, ...urls };
+      const names = { name, ...(await planAddresses(context, input, addressesOf(old))) };
+      const clusterCertificate = await issueClusterCertificate(session.keyring, names);
+      return { clusterCertificate, ...names, ...certificate, ...urls };
     });
     return { endpoint: describeEndpoint(session, endpoint) };
   },
   // `kelp dashboard` puts an admin's sign-in token in a link to the dashboard's URL.
   announce: ({ name, dashboardUrl }) => Boolean(name || dashboardUrl) && "access",
-  audit: ({ cert }, { endpoint: { s3Url, address, dashboardUrl, proxies } }) =>
+  audit: ({ cert }, { endpoint: { s3Url, addresses, dashboardUrl, proxies } }) =>
     [
       `set the endpoint to ${s3Url}`,
-      address && `at ${address}`,
+      addresses.length > 0 && `at ${addresses.join(", ")}`,
       dashboardUrl && `(dashboard ${dashboardUrl})`,
       proxies.length > 0 && `behind ${proxies.join(", ")}`,
       cert && "with a new certificate",
@@ -125,8 +130,34 @@ function parseName(text: string | undefined): string {
   throw usageError(`invalid name "${text}"; expected a DNS name such as s3.example.com`);
 }
 
-function parseFloatingAddress(text: string | undefined): string | undefined {
-  if (!text) return undefined;
+async function planAddresses(
+  context: OperationContext,
+  input: EndpointChanges,
+  old: readonly string[],
+): Promise<FloatingAddresses> {
+  if (input.address !== undefined && input.addresses !== undefined)
+    throw usageError("specify either address or addresses");
+  const texts = input.address === undefined ? input.addresses : [input.address].filter(Boolean);
+  const all = (texts ?? old).map(parseFloatingAddress);
+  const repeated = all.find((each, index) => all.indexOf(each) !== index);
+  if (repeated !== undefined) throw usageError(`the address ${repeated} is listed twice`);
+  // NFS clients have mounted the first address, so it stays first wherever it is listed.
+  const address = all.find((each) => each === old[0]) ?? all[0];
+  if (address === undefined) return {};
+  const extras = all.filter((each) => each !== address);
+  const subnet = parseIpRange(address);
+  for (const extra of extras) {
+    if (!subnet || parseIpRange(extra)?.bits !== subnet.bits || !isInRange(ipOf(extra), subnet))
+      throw usageError(`${extra} is not in the subnet of ${address}`);
+  }
+  if (extras.length > 0 && !(await context.map()).features.has("local-reads"))
+    throw new OperationError("REJECTED", "cannot set several addresses: finish the upgrade first");
+  for (const each of all)
+    if (!old.includes(each)) await checkFloatingAddress(context.session, each);
+  return { address, extraAddresses: extras.length > 0 ? extras : undefined };
+}
+
+function parseFloatingAddress(text: string): string {
   const [, ip = "", prefix] = /^([\d.]+|[\da-f:]+)\/([1-9]\d{0,2})$/i.exec(text) ?? [];
   if (isIP(ip) === 0 || parseIpRange(text) === undefined)
     throw usageError(`invalid address "${text}"; expected IP/PREFIX, such as 10.0.0.100/24`);
@@ -202,8 +233,8 @@ function parseDashboardUrl(text: string | undefined, s3: Pick<Endpoint, "name" |
 }
 
 function describeEndpoint({ keyring }: Session, endpoint: Endpoint): EndpointView {
-  const { clusterCertificate: _, operatorCertificate, ...settings } = endpoint;
-  const view = { ...settings, s3Url: s3UrlOf(endpoint) };
+  const { clusterCertificate, extraAddresses, operatorCertificate, ...settings } = endpoint;
+  const view = { ...settings, addresses: addressesOf(endpoint), s3Url: s3UrlOf(endpoint) };
   const pem = unsealCertificate(keyring, operatorCertificate);
   if (pem === undefined) return view;
   const leaf = new X509Certificate(pem.cert);

@@ -2,7 +2,7 @@
 import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { requestAgent } from "../../cluster/coordination/agent-requests.ts";
-import { floatingIpOf } from "../../cluster/coordination/endpoint.ts";
+import { ipOf } from "../../cluster/coordination/endpoint.ts";
 import {
   type CandidateStatus,
   describeCandidates,
@@ -21,7 +21,7 @@ export async function checkFloatingAddress({ client, keyring, machine }: Session
   const refuse = (problem: string, hint: string) =>
     errorWithHint("REJECTED", `cannot use ${address}: ${problem}`, hint);
   const hosts = await readJoinedHosts(client);
-  const [owner] = [...hosts].find(([, host]) => host.address === floatingIpOf({ address })) ?? [];
+  const [owner] = [...hosts].find(([, host]) => host.address === ipOf(address)) ?? [];
   if (owner !== undefined)
     throw refuse(`it is already in use by ${owner}`, "Choose an unused address of its subnet.");
   const candidates = selectCandidates(hosts);

@@ -14,7 +14,7 @@ import {
   runAgentCommand,
 } from "../../cluster/coordination/agent-requests.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
-import { addressReport } from "../../cluster/coordination/floating-address.ts";
+import { addressReport, listHeld } from "../../cluster/coordination/floating-address.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import {
   AGENT_PORT,
@@ -349,7 +349,7 @@ function hostPartOf(address: string): string {
 export interface HostReport extends Host {
   readonly state: "maintenance" | "down" | "degraded" | "draining" | "drained" | "up";
   readonly upOsdCount: number;
-  /** IP/PREFIX, if the host holds the floating address. */
+  /** The floating addresses that the host holds, as IP/PREFIX, separated by commas. */
   readonly floatingAddress: string | undefined;
   readonly dataBytes: number;
   /** The utilization of the host's fullest disk. Undefined if no OSD has reported one. */
@@ -384,7 +384,7 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
     return {
       ...host,
       roles,
-      floatingAddress: floating?.isHolder && !isAgentDown ? floating.address : undefined,
+      floatingAddress: (floating && !isAgentDown && listHeld(floating).join(", ")) || undefined,
       failedDaemons,
       hasAgent: host.hasAgent && !isAgentDown,
       state: map.maintenance.has(host.name)

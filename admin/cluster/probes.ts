@@ -7,7 +7,7 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { type Endpoint, floatingIpOf } from "../../cluster/coordination/endpoint.ts";
+import { addressesOf, type Endpoint, ipOf } from "../../cluster/coordination/endpoint.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 
@@ -64,8 +64,8 @@ export async function probeEndpoint(endpoint: Endpoint, clusterCa: string) {
   const verification =
     addresses.error === undefined ? await verifyCertificate(name, port, clusterCa) : addresses;
   // Behind a proxy, the name resolves to the proxy.
-  const expectedIp = proxies.length === 0 ? floatingIpOf(endpoint) : undefined;
-  return { name, port, expectedIp, addresses, subdomain, verification };
+  const expectedIps = proxies.length === 0 ? addressesOf(endpoint).map(ipOf) : [];
+  return { name, port, expectedIps, addresses, subdomain, verification };
 }
 
 /** Sends no data. The result's value is "valid", or the code of the verification error. */

@@ -102,12 +102,13 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   let child: AdminChild | undefined;
   const timeout = new AdaptiveTimeout(MIN_CHILD_TIMEOUT_MS, MAX_CHILD_TIMEOUT_MS);
   // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S8).
-  // It reserves the port on all addresses, of which only the host's and the floating one are served.
+  // It reserves the port on all addresses, of which only the host's and the floating ones are served.
   const { KELP_DASHBOARD_FD } = process.env;
   const socketOptions = { pauseOnConnect: true, noDelay: true };
   const server = createServer(socketOptions, (socket) => {
     socket.on("error", () => {});
-    if (KELP_DASHBOARD_FD && ![host, floatingIp?.current].includes(socket.localAddress ?? ""))
+    const floating = [floatingIp, ...(floatingIp?.extras ?? [])].map((each) => each?.current);
+    if (KELP_DASHBOARD_FD && ![host, ...floating].includes(socket.localAddress ?? ""))
       return void socket.destroy();
     if (child === undefined || child.hasExited)
       child = new AdminChild({ ...options, https }, timeout);

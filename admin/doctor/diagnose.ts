@@ -293,11 +293,11 @@ function* checkEndpoint({ cluster }: Survey): Check {
   const { value, error } = cluster.value?.endpoint ?? { error: "this needs a quorum" };
   if (error !== undefined) yield unchecked("cluster", error);
   if (value === undefined) return error === undefined ? "none is set" : "unknown";
-  const { name, port, addresses, expectedIp, subdomain, verification } = value;
-  const fixDns = `Point the DNS records ${name} and *.${name} at ${expectedIp ?? "the gateways or your proxy"}.`;
+  const { name, port, addresses, expectedIps, subdomain, verification } = value;
+  const fixDns = `Point the DNS records ${name} and *.${name} at ${expectedIps.join(", ") || "the gateways or your proxy"}.`;
   if (addresses.error !== undefined) {
     yield problem("NAME_UNRESOLVED", name, addresses.error, fixDns);
-  } else if (expectedIp !== undefined && !addresses.value.includes(expectedIp)) {
+  } else if (expectedIps.some((ip) => !addresses.value.includes(ip))) {
     yield problem("NAME_MISDIRECTED", name, `it resolves to ${addresses.value.join(", ")}`, fixDns);
   } else if (verification.error !== undefined) {
     const fix = `Check kelp endpoint info, and that the firewall allows port ${port}.`;

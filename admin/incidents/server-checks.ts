@@ -7,8 +7,8 @@
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { findPool } from "../../client/service-pools.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
-import { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
-import { describeCandidates } from "../../cluster/coordination/floating-address.ts";
+import { addressesOf, EndpointWatch } from "../../cluster/coordination/endpoint.ts";
+import { describeCandidates, listHolders } from "../../cluster/coordination/floating-address.ts";
 import { type Hosts, hostRecord } from "../../cluster/coordination/host-store.ts";
 import {
   ADDRESS_PATH,
@@ -111,10 +111,12 @@ export class ServerChecks {
       if (problem && !this.#context.map()?.maintenance.has(host))
         yield ["ADDRESS_DEGRADED", `${host} cannot hold ${address}: ${problem}`, host];
     }
-    const holders = candidates.flatMap(({ host, isHolder }) => (isHolder ? host : []));
-    if (holders.length === 0) yield ["ADDRESS_UNAVAILABLE", `no host holds ${address}`];
-    if (holders.length > 1)
-      yield ["ADDRESS_DEGRADED", `${address} is held by ${holders.join(" and ")}`];
+    for (const each of addressesOf(this.#endpoint.current)) {
+      const holders = listHolders(each, candidates);
+      if (holders.length === 0) yield ["ADDRESS_UNAVAILABLE", `no host holds ${each}`];
+      if (holders.length > 1)
+        yield ["ADDRESS_DEGRADED", `${each} is held by ${holders.join(" and ")}`];
+    }
   }
 
   /** Skips damaged records. */

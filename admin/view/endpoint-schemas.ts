@@ -8,15 +8,16 @@ const certificate = json.object(
 );
 
 const candidate = json.object(
-  { host: text, isHolder: json.boolean(), problem: optionalText },
+  { host: text, isHolder: json.boolean(), held: json.array(text), problem: optionalText },
   {
-    description: "A host that may hold the floating address, and what prevents that, if anything.",
+    description: "A host that may hold floating addresses. `isHolder` refers to the first one.",
   },
 );
 
 const endpoint = json.object({
   name: text,
   address: optionalText,
+  addresses: json.array(text),
   candidates: json.optional(json.array(candidate)),
   port: json.integer(),
   s3Url: text,

@@ -1,7 +1,7 @@
 /** File systems and NFS servers as the CLI and the admin API show them. */
 
 import { isIPv6 } from "node:net";
-import { type Endpoint, floatingIpOf } from "../../cluster/coordination/endpoint.ts";
+import { addressesOf, type Endpoint, ipOf } from "../../cluster/coordination/endpoint.ts";
 import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
 import {
   DEFAULT_SETTINGS,
@@ -73,11 +73,11 @@ export async function describeFileSystem(
 }
 
 function describeFloatingAddress(endpoint?: Endpoint, server?: NfsServerEntry) {
-  const ip = floatingIpOf(endpoint);
+  const [ip, ...extras] = addressesOf(endpoint).map(ipOf);
   if (endpoint === undefined || ip === undefined || server === undefined) return undefined;
   const addressAt = (host: string) =>
     server.address.replace(/^.*:/, isIPv6(host) ? `[${host}]:` : `${host}:`);
-  // With a reverse proxy, the name points at the proxy, which forwards only HTTP.
-  const mountAddress = addressAt(endpoint.proxies.length > 0 ? ip : endpoint.name);
+  // The name may point at a reverse proxy or at further addresses, which serve only HTTP.
+  const mountAddress = addressAt(endpoint.proxies.length + extras.length > 0 ? ip : endpoint.name);
   return { mountAddress, floatingAddress: addressAt(ip) };
 }

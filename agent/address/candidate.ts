@@ -4,7 +4,7 @@ import { sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
-import { EndpointWatch, floatingIpOf } from "../../cluster/coordination/endpoint.ts";
+import { addressesOf, EndpointWatch, ipOf } from "../../cluster/coordination/endpoint.ts";
 import {
   type AddressReport,
   addressReport,
@@ -22,13 +22,16 @@ import { holdsIp } from "../../cluster/net/floating-ip.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList, Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { DEFAULT_GROUP } from "../../fs/catalog/record.ts";
 import { addressOf, portOf } from "../layout/daemons.ts";
 import { findEntry, type JoinedLayout } from "../layout/layout.ts";
 import { Eligibility, type Fault } from "./eligibility.ts";
 import { type KeeperRequest, LEASE_MS } from "./keeper-client.ts";
+import { Spreader } from "./spreader.ts";
 
 const POLL_MS = 1_000;
 const DAEMON_POLL_MS = 5_000;
@@ -56,6 +59,7 @@ export class AddressCandidate {
   readonly #name: string;
   readonly #endpoint: EndpointWatch;
   readonly #eligibility: Eligibility;
+  readonly #spreader: Spreader;
   readonly #poller: Poller;
   /** Keeps a renewal from overtaking a release. */
   readonly #queue = new SerialQueue();
@@ -74,6 +78,7 @@ export class AddressCandidate {
     this.#options = options;
     this.#name = options.layout().member.name;
     this.#eligibility = new Eligibility(() => clock.nowMs());
+    this.#spreader = new Spreader(this.#name);
     const poll = () => this.#queue.run(() => this.#renew());
     this.#poller = new Poller(clock, { intervalMs: POLL_MS, poll, onFailure });
     const setup = options.jobs.start({
@@ -96,7 +101,7 @@ export class AddressCandidate {
     return this.#address !== undefined && others.some(([, { roles }]) => roles.includes("nfs"));
   }
 
-  /** Keeps the address on another host during `work`, if there is one that can take it. */
+  /** Keeps the addresses on other hosts during `work`, if there is one that can take them. */
   async withdrawDuring<Result>(work: () => Promise<Result>): Promise<Result> {
     for (let waitedMs = 0; waitedMs < SUCCESSOR_TIMEOUT_MS; waitedMs += POLL_MS) {
       if (!this.#isHolder || this.#hasSuccessor || this.#candidates.size < 2) break;
@@ -134,34 +139,46 @@ export class AddressCandidate {
   }
 
   get #isHolder(): boolean {
-    return holdsIp(floatingIpOf(this.#endpoint.current));
+    return addressesOf(this.#endpoint.current).map(ipOf).some(holdsIp);
+  }
+
+  get #statuses() {
+    if (this.#address === undefined || this.#watches === undefined) return [];
+    return describeCandidates(this.#address, this.#candidates, this.#watches.reports.members);
   }
 
   get #hasSuccessor(): boolean {
-    if (this.#address === undefined || this.#watches === undefined) return false;
-    const { reports, maps } = this.#watches;
-    return describeCandidates(this.#address, this.#candidates, reports.members).some(
-      ({ host, problem }) => host !== this.#name && !problem && !maps.map?.maintenance.has(host),
+    const maintenance = this.#watches?.maps.map?.maintenance;
+    return this.#statuses.some(
+      ({ host, problem }) => host !== this.#name && !problem && !maintenance?.has(host),
     );
   }
 
   async #renew(): Promise<void> {
     if (!this.#isLoaded) return;
-    const { layout, requestKeeper } = this.#options;
+    const { client, layout, requestKeeper } = this.#options;
     const address = this.#address;
     if (address === undefined) {
       await this.#release();
       return this.#report(undefined);
     }
+    const endpoint = this.#endpoint.current;
+    const addresses = addressesOf(endpoint);
     const fault = await this.#findFault();
+    const nowMs = client.clock.nowMs();
     let problem = fault?.text;
     if (fault === undefined || (!fault.isLasting && (this.#hasLease ?? this.#isHolder))) {
       const candidates = Array.from(this.#candidates.values(), (host) => host.address);
-      const settings = { address, source: layout().address, candidates };
+      const claim = fault
+        ? undefined
+        : this.#spreader.chooseClaim(addresses, this.#statuses, nowMs);
+      const settings = { address: addresses.join(), claim, source: layout().address, candidates };
       this.#hasLease = true;
       problem = (await requestKeeper({ type: "renew", leaseMs: LEASE_MS, ...settings })) ?? problem;
     } else await this.#release();
-    this.#report({ address, isHolder: this.#isHolder, problem });
+    if (problem) this.#spreader.recordProblem(nowMs);
+    const heldExtras = endpoint?.extraAddresses?.filter((each) => holdsIp(ipOf(each)));
+    this.#report({ address, isHolder: holdsIp(ipOf(address)), heldExtras, problem });
   }
 
   async #findFault(): Promise<Fault | undefined> {
@@ -209,9 +226,18 @@ export class AddressCandidate {
     if (!this.#isLoaded || keyring.isRotating) return;
     await setDashboard(this.#address !== undefined);
     if (this.#address === undefined || client.status !== "connected") return;
-    // A gateway's credential cannot create this znode.
-    await ensurePath(client, CONNECTIONS_PATH);
+    await this.#updateClientRecords();
     if (this.needsNfs && !findEntry(layout(), `nfs.${this.#name}`)) await this.#addNfsStandby();
+  }
+
+  /** A gateway's credential cannot create or delete these znodes. */
+  async #updateClientRecords(): Promise<void> {
+    const { client } = this.#options;
+    const ips = this.#endpoint.current?.extraAddresses?.map(ipOf) ?? [];
+    const pathOf = (ip: string) => childPath(CONNECTIONS_PATH, ip);
+    for (const path of [CONNECTIONS_PATH, ...ips.map(pathOf)]) await ensurePath(client, path);
+    for (const ip of (await client.getChildren(CONNECTIONS_PATH)).children)
+      if (!ips.includes(ip)) await ignoreError("NONODE", client.delete(pathOf(ip)));
   }
 
   /** The role is recorded first, so that SERVER_DOWN reports a server that cannot start. */

@@ -15,7 +15,7 @@ export const KEEPER_NAME = "kelp-address";
 export const KEEPER_SOCKET = `/run/${KEEPER_NAME}.sock`;
 /** The socket in the keeper's directory, without systemd. */
 export const SOCKET_FILE = "socket";
-/** Input for `ip -batch` that removes the address. */
+/** Input for `ip -batch` that removes the addresses. */
 export const CLEANUP_FILE = "cleanup";
 /** Covers a restart of the agent. */
 export const LEASE_MS = 15_000;

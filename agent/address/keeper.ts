@@ -18,6 +18,7 @@ import { promisify } from "node:util";
 import { messageOf } from "../../cluster/base/error.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { ipOf } from "../../cluster/coordination/endpoint.ts";
 import { holdsIp } from "../../cluster/net/floating-ip.ts";
 import { lockDirectory } from "../layout/lock.ts";
 import { planVrrp, type VrrpPlan } from "./keepalived-config.ts";
@@ -41,7 +42,8 @@ const CONFIG_FILE = "keepalived.conf";
 
 interface Instance {
   plan: VrrpPlan;
-  wasHeld: boolean;
+  /** The IPs that the host had at the last renewal. */
+  held: readonly string[];
   readonly process: ChildProcess;
   readonly exited: Promise<unknown>;
 }
@@ -52,7 +54,7 @@ export async function runKeeper(directory: string): Promise<void> {
   if (!isActivated && !(await lockDirectory(directory))) return;
   const path = join(directory, SOCKET_FILE);
   const keeper = new Keeper(directory);
-  await keeper.removeAddress();
+  await keeper.removeAddresses();
   await rm(path, { force: true });
   const server = createServer({ allowHalfOpen: true }, (socket) => keeper.serve(socket));
   server.maxConnections = MAX_CONNECTIONS;
@@ -69,7 +71,8 @@ class Keeper {
   readonly #queue = new SerialQueue();
   #lease = setTimeout(() => this.exit(), LEASE_MS);
   #instance: Instance | undefined;
-  #lastLine = "";
+  /** By the name of the VRRP instance. */
+  readonly #lastMessages = new Map<string | undefined, string>();
   #crashedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(directory: string) {
@@ -99,8 +102,8 @@ class Keeper {
     if (this.#instance === undefined) this.#lease.refresh();
     const plan = planVrrp(request);
     if (request.type === "check") {
-      await requireUsable(plan);
-      return await requireUnanswered(plan);
+      await requireUsable(plan.ips);
+      return await requireUnanswered(ipOf(plan.address), plan.device);
     }
     await this.#apply(plan);
     clearTimeout(this.#lease);
@@ -115,25 +118,34 @@ class Keeper {
       await this.#stop();
       return await this.#start(plan);
     }
+    const lost = instance.held.filter((ip) => !holdsIp(ip));
+    instance.held = listManagedIps(instance).filter(holdsIp);
+    await Promise.all(lost.map(resetConnections));
     if (instance.plan.config !== plan.config) {
-      await writeFile(join(this.#directory, CONFIG_FILE), plan.config);
+      await this.#configure(plan, listManagedIps(instance));
       instance.plan = plan;
       instance.process.kill("SIGHUP");
     }
-    const isHeld = holdsIp(plan.ip);
-    if (instance.wasHeld && !isHeld) await resetConnections(plan.ip);
-    instance.wasHeld = isHeld;
+  }
+
+  /** Writes the files for `plan`. `managed` lists the IPs that keepalived may have already. */
+  async #configure({ ips, device, config }: VrrpPlan, managed: readonly string[]): Promise<void> {
+    const added = ips.filter((ip) => !managed.includes(ip));
+    if (added.length > 0) await requireUsable(added);
+    // An NFS client keeps its port. A stale socket would answer it instead of resetting it.
+    await Promise.all(added.map(killSockets)).catch(logError);
+    // Unlike "delete", "flush" does not end the batch at an address that the host lacks.
+    const cleanup = [...managed, ...added].map((ip) => `address flush dev ${device} to ${ip}\n`);
+    await writeFile(join(this.#directory, CLEANUP_FILE), cleanup.join(""));
+    await writeFile(join(this.#directory, CONFIG_FILE), config);
   }
 
   async #start(plan: VrrpPlan): Promise<void> {
-    await requireUsable(plan);
-    // An NFS client keeps its port. A stale socket would answer it instead of resetting it.
-    await killSockets(plan.ip).catch(logError);
+    await this.#configure(plan, []);
     const pathOf = (name: string) => join(this.#directory, name);
-    await writeFile(pathOf(CLEANUP_FILE), `address delete ${plan.address} dev ${plan.device}\n`);
-    await writeFile(pathOf(CONFIG_FILE), plan.config);
+    const version = isIP(ipOf(plan.address));
     // Servers can then listen before the address arrives, so that no connection is refused.
-    await writeFile(`/proc/sys/net/ipv${isIP(plan.ip)}/ip_nonlocal_bind`, "1").catch(logError);
+    await writeFile(`/proc/sys/net/ipv${version}/ip_nonlocal_bind`, "1").catch(logError);
     const args = ["--vrrp", "--dont-fork", "--dont-respawn", "--log-console", "--no-syslog"];
     for (const option of ["pid", "vrrp_pid"]) {
       await rm(pathOf(option), { force: true });
@@ -150,7 +162,7 @@ class Keeper {
     createInterface({ input: child.stderr }).on("error", logError).on("line", this.#log);
     // The VRRP subprocess shares the pipe, so "close" means that it has ended too.
     const exited = once(child, "close").catch(logError);
-    this.#instance = { plan, wasHeld: false, process: child, exited };
+    this.#instance = { plan, held: [], process: child, exited };
     const onExit = async (): Promise<void> => {
       if (this.#instance?.process !== child) return;
       this.#crashedAtMs = performance.now();
@@ -161,9 +173,10 @@ class Keeper {
 
   async #stop(): Promise<void> {
     if (this.#instance === undefined) return;
-    const { plan, wasHeld, process: child, exited } = this.#instance;
+    const { held, process: child, exited } = this.#instance;
+    const ips = listManagedIps(this.#instance);
     this.#instance = undefined;
-    const hasClients = wasHeld || holdsIp(plan.ip);
+    const served = ips.filter((ip) => held.includes(ip) || holdsIp(ip));
     child.kill("SIGTERM");
     const timer = setTimeout(
       () => child.pid && process.kill(-child.pid, "SIGKILL"),
@@ -171,15 +184,15 @@ class Keeper {
     );
     await exited;
     clearTimeout(timer);
-    await this.removeAddress(plan.ip);
-    if (hasClients) await resetConnections(plan.ip);
+    await this.removeAddresses(ips);
+    await Promise.all(served.map(resetConnections));
   }
 
-  /** Removes the address that a killed keepalived has left behind. Usually there is none. */
-  async removeAddress(ip?: string): Promise<void> {
+  /** Removes the addresses that a killed keepalived has left behind. Usually there are none. */
+  async removeAddresses(ips: readonly string[] = []): Promise<void> {
     const path = join(this.#directory, CLEANUP_FILE);
     await run("ip", "-batch", path).catch((error: unknown) => {
-      if (holdsIp(ip)) throw error;
+      if (ips.some(holdsIp)) throw error;
     });
     await rm(path, { force: true });
   }
@@ -187,12 +200,18 @@ class Keeper {
   /** Omits repetitions. A sole candidate would log each of its own advertisements. */
   readonly #log = (line: string): void => {
     const message = line.slice(line.indexOf(": "));
-    if (message !== this.#lastLine) process.stderr.write(`${line}\n`);
-    this.#lastLine = message;
+    const name = /^: \((kelp\d*)\)/.exec(message)?.[1];
+    if (message !== this.#lastMessages.get(name)) process.stderr.write(`${line}\n`);
+    this.#lastMessages.set(name, message);
   };
 }
 
-async function requireUsable({ ip }: VrrpPlan): Promise<void> {
+/** Includes an IP that has left the plan, until keepalived has released it. */
+function listManagedIps({ plan, held }: Instance): string[] {
+  return [...new Set([...plan.ips, ...held])];
+}
+
+async function requireUsable(ips: readonly string[]): Promise<void> {
   const [, mask = "0"] =
     /^CapEff:\t(\w+)$/m.exec(await readFile("/proc/self/status", "utf8")) ?? [];
   if ((BigInt(`0x${mask}`) & NETWORK_CAPABILITIES) !== NETWORK_CAPABILITIES)
@@ -202,11 +221,12 @@ async function requireUsable({ ip }: VrrpPlan): Promise<void> {
     throw usageError("keepalived is not installed; install the package keepalived");
   });
   // keepalived would take the address away from this host.
-  if (holdsIp(ip)) throw usageError(`${ip} is already in use on this host`);
+  const ip = ips.find(holdsIp);
+  if (ip !== undefined) throw usageError(`${ip} is already in use on this host`);
 }
 
 /** Unlike a ping, address resolution also finds a machine that has a firewall. */
-async function requireUnanswered({ ip, device }: VrrpPlan): Promise<void> {
+async function requireUnanswered(ip: string, device: string): Promise<void> {
   await run("ip", "neighbour", "flush", "to", ip, "dev", device);
   const probe = connect(DISCARD_PORT, ip).on("error", () => {});
   await delay(PROBE_MS);

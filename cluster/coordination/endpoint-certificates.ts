@@ -15,7 +15,13 @@ import { configError } from "../base/error.ts";
 import { formatTime, truncate } from "../base/format.ts";
 import { DAY_MS } from "../base/units.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { type Endpoint, floatingIpOf, type SealedCertificate, updateEndpoint } from "./endpoint.ts";
+import {
+  addressesOf,
+  type Endpoint,
+  ipOf,
+  type SealedCertificate,
+  updateEndpoint,
+} from "./endpoint.ts";
 
 /** Maximum length of a PEM chain or key. Both must fit in one request to the admin API. */
 export const MAX_PEM_LENGTH = 24 << 10;
@@ -47,12 +53,12 @@ export function unsealCertificate(
 
 export async function issueClusterCertificate(
   keyring: Keyring,
-  endpoint: Pick<Endpoint, "name" | "address">,
+  endpoint: Pick<Endpoint, "name" | "address" | "extraAddresses">,
 ): Promise<SealedCertificate> {
   const { publicKey, privateKey } = (await import("../auth/authority.ts")).generateKeyPair();
   const certificate = await (await keyring.oldest.authority()).issueForEndpoint({
     publicKey,
-    hosts: [endpoint.name, `*.${endpoint.name}`, floatingIpOf(endpoint) ?? []].flat(),
+    hosts: [endpoint.name, `*.${endpoint.name}`, ...addressesOf(endpoint).map(ipOf)],
     issuedAtMs: Date.now(),
     lifetimeMs: CLUSTER_LIFETIME_MS,
   });

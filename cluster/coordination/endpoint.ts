@@ -18,7 +18,7 @@ import {
   tryDecode,
   u32,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { extendedRecord } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../zookeeper/recipe/retry.ts";
@@ -26,6 +26,7 @@ import { readNode, updateNode } from "../zookeeper/recipe/update-node.ts";
 import { ENDPOINT_PATH } from "./paths.ts";
 
 export const MAX_PROXIES = 32;
+export const MAX_ADDRESSES = 16;
 const DAMAGED = `${ENDPOINT_PATH} is damaged; run kelp endpoint rm, and set the endpoint again`;
 
 /** A PEM certificate chain and its encrypted private key. */
@@ -34,12 +35,11 @@ export type SealedCertificate = TypeOf<typeof sealedCertificate>;
 
 const certificateFiles = record({ host: str, certFile: str, keyFile: str });
 
-export const endpointRecord = versioned(
-  1,
-  record({
+export const endpointRecord = extendedRecord(
+  {
     /** A lowercase DNS name. */
     name: str,
-    /** The floating address, as IP/PREFIX. */
+    /** The first floating address, as IP/PREFIX. NFS is served only on this one. */
     address: optional(str),
     /** The port in the S3 URL. */
     port: u32,
@@ -47,18 +47,27 @@ export const endpointRecord = versioned(
     dashboardUrl: optional(str),
     /** CIDR ranges of trusted reverse proxies, which may also use plain HTTP. */
     proxies: list(str, { max: MAX_PROXIES }),
-    /** Issued by the cluster's CA for the name, its subdomains and the address. */
+    /** Issued by the cluster's CA for the name, its subdomains and the addresses. */
     clusterCertificate: sealedCertificate,
     /** Takes precedence for the names that it covers. */
     operatorCertificate: optional(sealedCertificate),
     /** Where an agent looks for renewals of the operator's certificate. */
     certificateFiles: optional(certificateFiles),
-  }),
+  },
+  // Needs the feature local-reads.
+  { extraAddresses: optional(list(str, { max: MAX_ADDRESSES - 1 })) },
 );
 export type Endpoint = TypeOf<typeof endpointRecord>;
 
-export function floatingIpOf(endpoint: Pick<Endpoint, "address"> | undefined): string | undefined {
-  return endpoint?.address?.split("/")[0];
+export type FloatingAddresses = Pick<Endpoint, "address" | "extraAddresses">;
+
+/** Returns all floating addresses, as IP/PREFIX. */
+export function addressesOf({ address, extraAddresses = [] }: FloatingAddresses = {}): string[] {
+  return address === undefined ? [] : [address, ...extraAddresses];
+}
+
+export function ipOf(address: string): string {
+  return address.split("/", 1).join();
 }
 
 export function s3UrlOf({ name, port }: Pick<Endpoint, "name" | "port">): string {

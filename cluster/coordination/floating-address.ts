@@ -13,30 +13,40 @@ import {
   tryDecode,
   u16,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { extendedRecord, versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { childPath } from "../zookeeper/protocol/path.ts";
 import type { Members } from "../zookeeper/recipe/service-registry.ts";
-import { EndpointWatch, floatingIpOf } from "./endpoint.ts";
+import { addressesOf, type Endpoint, EndpointWatch, ipOf, MAX_ADDRESSES } from "./endpoint.ts";
 import type { Hosts } from "./host-store.ts";
 import { CONNECTIONS_PATH } from "./paths.ts";
 
 export const MAX_CANDIDATES = 16;
 
 /** The ephemeral znode /kelp/address/<host>. */
-export const addressReport = versioned(
-  1,
-  record({
-    /** IP/PREFIX. */
+export const addressReport = extendedRecord(
+  {
+    /** The first address, as IP/PREFIX. */
     address: str,
     isHolder: bool,
     /** Why the host cannot take the address. */
     problem: optional(str),
-  }),
+  },
+  { heldExtras: optional(list(str, { max: MAX_ADDRESSES })) },
 );
 export type AddressReport = TypeOf<typeof addressReport>;
 
-export interface CandidateStatus extends Omit<AddressReport, "address"> {
+export interface CandidateStatus extends Pick<AddressReport, "isHolder" | "problem"> {
   readonly host: string;
+  readonly held: readonly string[];
+}
+
+export function listHeld({ address, isHolder, heldExtras = [] }: AddressReport): readonly string[] {
+  return isHolder ? [address, ...heldExtras] : heldExtras;
+}
+
+export function listHolders(address: string, candidates: readonly CandidateStatus[]): string[] {
+  return candidates.flatMap(({ host, held }) => (held.includes(address) ? host : []));
 }
 
 /**
@@ -61,30 +71,30 @@ export function describeCandidates(
   return Array.from(selectCandidates(hosts).keys(), (host) => {
     const report = tryDecode(addressReport, reports.get(host) ?? new Uint8Array());
     return report?.address === address
-      ? { host, isHolder: report.isHolder, problem: report.problem }
-      : { host, isHolder: false, problem: "its agent has not reported" };
+      ? { host, isHolder: report.isHolder, held: listHeld(report), problem: report.problem }
+      : { host, isHolder: false, held: [], problem: "its agent has not reported" };
   });
 }
 
-/** The znode /kelp/connections. */
+/** The znode /kelp/connections, and its children. */
 const recordedClients = versioned(
   1,
   list(record({ host: str, port: u16 }), { max: MAX_RECORDED_CLIENTS }),
 );
 
 /** A damaged record counts as empty, because its clients then only wait for their own timeouts. */
-export function openClientRecord(client: ZooKeeperClient): ClientRecord {
+export function openClientRecord(client: ZooKeeperClient, path = CONNECTIONS_PATH): ClientRecord {
   return {
-    read: async () =>
-      tryDecode(recordedClients, (await client.getData(CONNECTIONS_PATH)).data) ?? [],
-    write: (clients) => client.setData(CONNECTIONS_PATH, encode(recordedClients, clients)),
+    read: async () => tryDecode(recordedClients, (await client.getData(path)).data) ?? [],
+    write: (clients) => client.setData(path, encode(recordedClients, clients)),
   };
 }
 
-/** The last known floating IP. It outlasts the session from which it was read. */
+/** The last known floating IPs. They outlast the session from which they were read. */
 export class FloatingIpWatch implements FloatingIp {
   readonly clients: ClientRecord | undefined;
   current: string | undefined;
+  extras: readonly FloatingIp[] = [];
 
   constructor(clients?: ClientRecord) {
     this.clients = clients;
@@ -94,12 +104,15 @@ export class FloatingIpWatch implements FloatingIp {
     client: ZooKeeperClient,
     { log, shutdown, fail }: { log: Log; shutdown: Shutdown; fail(error: unknown): void },
   ): this {
-    const watch = new EndpointWatch({
-      client,
-      log,
-      onChange: (endpoint) => (this.current = floatingIpOf(endpoint)),
-      onFailure: fail,
-    });
+    const onChange = (endpoint: Endpoint | undefined): void => {
+      const [first, ...extras] = addressesOf(endpoint).map(ipOf);
+      this.current = first;
+      this.extras = extras.map((ip) => ({
+        current: ip,
+        clients: this.clients && openClientRecord(client, childPath(CONNECTIONS_PATH, ip)),
+      }));
+    };
+    const watch = new EndpointWatch({ client, log, onChange, onFailure: fail });
     shutdown.register({ name: "floating IP", phase: "drain", close: () => watch.stop() });
     return this;
   }

@@ -31,7 +31,8 @@
  *   /kelp/oidc                OpenID Connect providers
  *   /kelp/endpoint            the name, floating address and certificates that clients use
  *   /kelp/address/<host>      whether a host holds the floating address, or why it cannot
- *   /kelp/connections         the S3 clients that are connected to the floating address
+ *   /kelp/connections         the S3 clients that are connected to the first floating address
+ *   /kelp/connections/<ip>    the same for each further address
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/security/<source>.<day>    security log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list

@@ -26,10 +26,16 @@ export interface FloatingIp {
   /** Undefined if the cluster has no floating address. */
   readonly current: string | undefined;
   readonly clients?: ClientRecord | undefined;
+  /** The endpoint's further addresses. */
+  readonly extras?: readonly FloatingIp[];
 }
 
-/** The client record holds the connections of only one port. */
-type PortOptions = ServerOpts & { readonly log: Log; readonly skipsClientRecord?: boolean };
+interface PortOptions extends ServerOpts {
+  readonly log: Log;
+  /** The client record holds the connections of only one port. */
+  readonly skipsClientRecord?: boolean;
+  readonly skipsExtras?: boolean;
+}
 
 /** Lists the addresses of the interfaces that are up, except loopback. */
 export function listLocalAddresses() {
@@ -60,47 +66,68 @@ export function listenOnFloatingIp(
   return new FloatingPort(server, bound.port, floatingIp, options).close;
 }
 
-/** Keeps trying to listen on the current address. */
+/** Keeps trying to listen on the current addresses. */
 export class FloatingPort {
-  /** Why the port is not being served. */
-  problem: string | undefined;
   readonly #listener: Server;
   readonly #port: number;
   readonly #floatingIp: FloatingIp;
   readonly #timer = setInterval(() => this.#listen(), FLOATING_IP_POLL_MS).unref();
+  readonly #extras = new Map<string | undefined, FloatingPort>();
+  readonly #openExtra: ((extra: FloatingIp) => FloatingPort) | undefined;
+  #problem: string | undefined;
   #host: string | undefined;
   #isClosed = false;
 
   constructor(server: Server, port: number, floatingIp: FloatingIp, options: PortOptions) {
-    const { log, skipsClientRecord, ...socketOptions } = options;
+    const { log, skipsClientRecord, skipsExtras, ...socketOptions } = options;
     const listener = createServer(socketOptions, (socket) => server.emit("connection", socket));
     this.#listener = listener;
     this.#port = port;
     this.#floatingIp = floatingIp;
-    listener.on("listening", () => (this.problem = undefined));
+    if (!skipsExtras) this.#openExtra = (extra) => new FloatingPort(server, port, extra, options);
+    listener.on("listening", () => (this.#problem = undefined));
     listener.on("error", ({ code, message }: NodeJS.ErrnoException) => {
       // Without ip_nonlocal_bind, binding fails until the address first arrives.
-      if (code === "EADDRNOTAVAIL" || message === this.problem) return;
+      if (code === "EADDRNOTAVAIL" || message === this.#problem) return;
       log.warn(`cannot serve the endpoint: ${message}`);
-      this.problem = message;
+      this.#problem = message;
     });
     this.#listen();
     if (floatingIp.clients && !skipsClientRecord) void this.#trackClients(floatingIp.clients, log);
   }
 
-  readonly close = (): Promise<void> => {
+  /** Why the port is not being served. */
+  get problem(): string | undefined {
+    return this.#problem ?? [...this.#extras.values()].find(({ problem }) => problem)?.problem;
+  }
+
+  readonly close = async (): Promise<void> => {
     this.#isClosed = true;
     clearInterval(this.#timer);
-    return new Promise((resolve) => this.#listener.close(() => resolve()));
+    const extras = Array.from(this.#extras.values(), (port) => port.close());
+    await Promise.all([new Promise((resolve) => this.#listener.close(resolve)), ...extras]);
   };
 
   #listen(): void {
     const [listener, host] = [this.#listener, this.#floatingIp.current];
     if (listener.listening && host !== this.#host) listener.close();
-    if (host !== this.#host) this.problem = undefined;
+    if (host !== this.#host) this.#problem = undefined;
     this.#host = host;
+    this.#updateExtras();
     if (host !== undefined && !listener.listening && !this.#isClosed)
       listener.listen({ host, port: this.#port, backlog: LISTEN_BACKLOG });
+  }
+
+  #updateExtras(): void {
+    if (this.#openExtra === undefined || this.#isClosed) return;
+    const { extras = [] } = this.#floatingIp;
+    for (const [ip, port] of this.#extras) {
+      if (extras.some(({ current }) => current === ip)) continue;
+      this.#extras.delete(ip);
+      void port.close();
+    }
+    for (const extra of extras)
+      if (!this.#extras.has(extra.current)) this.#extras.set(extra.current, this.#openExtra(extra));
   }
 
   /** When this host gets the address, resets the previous holder's clients, and records its own. */

@@ -254,6 +254,7 @@ components:
           type: object
           required:
             - name
+            - addresses
             - port
             - s3Url
             - proxies
@@ -262,6 +263,10 @@ components:
               type: string
             address:
               type: string
+            addresses:
+              type: array
+              items:
+                type: string
             candidates:
               type: array
               items:
@@ -269,13 +274,18 @@ components:
                 required:
                   - host
                   - isHolder
-                description: A host that may hold the floating address, and what prevents that,
-                  if anything.
+                  - held
+                description: A host that may hold floating addresses. `isHolder` refers to the
+                  first one.
                 properties:
                   host:
                     type: string
                   isHolder:
                     type: boolean
+                  held:
+                    type: array
+                    items:
+                      type: string
                   problem:
                     type: string
             port:
@@ -2432,7 +2442,14 @@ paths:
                 address:
                   type: string
                   maxLength: 300
-                  description: The floating address, as IP/PREFIX. An empty string removes it.
+                  description: The only floating address, as IP/PREFIX. An empty string removes
+                    it.
+                addresses:
+                  type: array
+                  items:
+                    type: string
+                    maxLength: 64
+                  maxItems: 16
                 port:
                   type: integer
                   minimum: 1

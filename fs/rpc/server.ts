@@ -53,7 +53,8 @@ export class RpcServer {
   /** Resolves with the bound address. */
   async listen(address: string, floatingIp?: FloatingIp): Promise<string> {
     const listener = await listenOn(this.#server.listener, address);
-    const options = { log: this.#options.log, ...SOCKET_OPTIONS };
+    // The active server follows only the first address, so a mount of another would later hang.
+    const options = { log: this.#options.log, skipsExtras: true, ...SOCKET_OPTIONS };
     this.#closeFloating = listenOnFloatingIp(this.#server.listener, floatingIp, options);
     return listener.address;
   }

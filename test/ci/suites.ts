@@ -67,7 +67,12 @@ const FILE_STAGES: readonly FileStage[] = [
     workers: 2,
     setupSeconds: 120,
   },
-  { name: "failover", files: /\/floating-address\.interop\./, isLong: true, setupSeconds: 45 },
+  {
+    name: "failover",
+    files: /\/(?:floating-address|spreader)\.interop\./,
+    isLong: true,
+    setupSeconds: 45,
+  },
   { name: "cluster", files: /\.cluster\./, workers: 3, setupSeconds: 15 },
   { name: "long", files: /\.long\./, workers: 3, setupSeconds: 15 },
   {

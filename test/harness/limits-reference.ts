@@ -56,7 +56,8 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 |---|---|
 | OSDs | ${count("controller/membership/boot.ts", "MAX_OSDS_IN_MAP")} |
 | Joined hosts | ${count("cluster/coordination/host-store.ts", "MAX_JOINED_HOSTS")}, with ${count("cluster/coordination/host-store.ts", "MAX_DISKS_PER_JOIN")} disks per join |
-| Hosts that may hold the floating address | The first ${count("cluster/coordination/floating-address.ts", "MAX_CANDIDATES")} |
+| Floating addresses | ${count("cluster/coordination/endpoint.ts", "MAX_ADDRESSES")} |
+| Hosts that may hold a floating address | The first ${count("cluster/coordination/floating-address.ts", "MAX_CANDIDATES")} |
 | PGs | ${count("cluster/map/validate.ts", "MAX_PG_COUNT")}; ${count("controller/commands/pool.ts", "MAX_PG_NUM")} per pool; ${setting(controllerConfig, "pgs-per-osd-max")} per OSD |
 | Erasure profile | ${count("cluster/erasure/profile.ts", "MAX_DATA_FRAGMENTS")}+${count("cluster/erasure/profile.ts", "MAX_PARITY_FRAGMENTS")} |
 | Object in a replicated pool | ${bytes("cluster/message/osd-op.ts", "MAX_OBJECT_SIZE")} |

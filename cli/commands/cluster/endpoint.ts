@@ -14,13 +14,14 @@ import { findLayout } from "../../../agent/layout/data-directory.ts";
 import { readPem } from "../../../cluster/auth/certificate-files.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { floatingIpOf } from "../../../cluster/coordination/endpoint.ts";
+import { ipOf } from "../../../cluster/coordination/endpoint.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { type CommandContext, perform, withContext } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatFields, type TableOptions } from "../../output/table.ts";
+import { wrapLine } from "../../output/text.ts";
 
 export function registerEndpoint(program: Command): void {
   const endpoint = subcommand(program, "endpoint", "give the cluster one name and address");
@@ -42,8 +43,8 @@ export function registerEndpoint(program: Command): void {
 function declareSet(endpoint: Command) {
   return addQueryOptions(subcommand(endpoint, "set", "set or change the endpoint on all hosts"))
     .option("--name <name>", "DNS name, such as s3.example.com")
-    .option("--address <ip/prefix>", "floating address, which moves to a working host")
-    .option("--no-address", "remove the floating address")
+    .option("--address <ip/prefix...>", "floating addresses, which spread over the working hosts")
+    .option("--no-address", "remove the floating addresses")
     .option("--cert <file>", "PEM certificate chain for the name; watched for renewals")
     .option("--key <file>", "PEM private key for --cert")
     .option("--no-cert", "use a certificate from the cluster's CA")
@@ -67,7 +68,7 @@ async function runSet(flags: FlagsOf<typeof declareSet>): Promise<void> {
     name,
     port,
     dashboardUrl,
-    address: address === false ? "" : address,
+    addresses: address === false ? [] : address?.join().split(",").filter(Boolean),
     proxies: proxy === false ? [] : proxy,
     ...(cert === false && { cert: "" }),
     ...(paths && { cert: await readPem(paths.certFile), key: await readPem(paths.keyFile) }),
@@ -94,11 +95,12 @@ function findLocalHost({ session }: CommandContext, dir: string | undefined) {
 /** Only warns, because the clients may use another resolver. */
 async function checkDns(endpoint: EndpointView): Promise<void> {
   const { name, proxies } = endpoint;
-  const expected = proxies.length > 0 ? undefined : floatingIpOf(endpoint);
+  const expected = proxies.length > 0 ? [] : endpoint.addresses.map(ipOf);
   const found = await lookup(name, { all: true }).catch(() => []);
-  if (found.some(({ address }) => address === (expected ?? address))) return;
+  const missing = expected.filter((ip) => !found.some(({ address }) => address === ip)).join(", ");
+  if (found.length > 0 && !missing) return;
   process.stderr.write(
-    `kelp: ${name} does not resolve${expected ? ` to ${expected}` : ""} on this host\n` +
+    wrapLine(`kelp: ${name} does not resolve${missing && ` to ${missing}`} on this host`) +
       `  Add DNS records for ${name} and *.${name}.\n`,
   );
 }
@@ -112,8 +114,7 @@ function formatStatus({ endpoint }: EndpointStatus, options: TableOptions): stri
     S3: s3Url,
     Buckets: s3Url.replace("//", "//BUCKET.") + caveat,
     Dashboard: endpoint.dashboardUrl,
-    Address: endpoint.address,
-    ...Object.fromEntries(describeHolders(endpoint)),
+    ...Object.fromEntries(describeHolders(endpoint, "Address")),
     Proxies: endpoint.proxies.join(", "),
     Certificate: `from ${certificate?.issuer ?? "the cluster's CA; see kelp auth ca"}`,
     Expires: certificate && `${formatTime(certificate.expiresMs)} UTC`,

@@ -152,7 +152,7 @@ function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): stri
     textColumn("DAEMONS", (host) => listDaemons(host).join(", ") || "-"),
   ]);
   const holders = hosts.flatMap(({ name, floatingAddress }) =>
-    floatingAddress ? `${name} holds the floating address ${floatingAddress}\n` : [],
+    (floatingAddress?.split(", ") ?? []).map((ip) => `${name} holds the floating address ${ip}\n`),
   );
   return [...table, ...holders];
 }

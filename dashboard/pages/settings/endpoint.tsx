@@ -53,8 +53,8 @@ function EndpointFacts(endpoint: EndpointView) {
       rows={[
         ["S3", endpoint.s3Url],
         ["Dashboard", endpoint.dashboardUrl ?? "Each monitor's own URL"],
-        ["Floating address", endpoint.address ?? "None"],
-        ...describeHolders(endpoint),
+        ...(endpoint.address ? [] : [["Floating address", "None"] as const]),
+        ...describeHolders(endpoint, "Floating address"),
         ["Proxies", endpoint.proxies.join(", ") || "None"],
         ["Certificate", validity ?? "From the cluster's CA"],
         ["Renewal", certificate ? renewal : "Automatic"],
@@ -92,9 +92,9 @@ function useTextField(label: string, hint: string, initial = "") {
 function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () => void }) {
   const name = useTextField("DNS name", "Such as s3.example.com.", endpoint?.name);
   const address = useTextField(
-    "Floating address",
-    "Optional, such as 10.0.0.100/24.",
-    endpoint?.address,
+    "Floating addresses",
+    "Optional, such as 10.0.0.100/24. With one for each host, all hosts serve S3.",
+    endpoint?.addresses.join(", "),
   );
   const proxies = useTextField(
     "Proxies",
@@ -107,7 +107,7 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
   const pem = useInput();
   const body = {
     name: name.edited,
-    address: address.edited,
+    addresses: address.edited?.split(/[\s,]/).filter(Boolean),
     port: port.edited ? Number(port.edited) : undefined,
     proxies: proxies.edited?.split(/[\s,]/).filter(Boolean),
     dashboardUrl: url.edited,

@@ -103,4 +103,6 @@ test("the mount command uses the name only if it points at a floating address", 
   expect((await json("fs info shared")).floatingAddress).toMatch(/^127\.0\.0\.9:\d+$/);
   await change({ proxies: ["10.0.0.50"] });
   expect((await json("fs mount-command shared")).host).toBe("127.0.0.9");
+  await change({ extraAddresses: ["127.0.0.10/8"], proxies: [] });
+  expect((await json("fs mount-command shared")).host).toBe("127.0.0.9");
 });

@@ -29,6 +29,7 @@ import {
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
+import type { Feature } from "../../../cluster/map/features.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
@@ -87,6 +88,10 @@ test("bad input changes nothing", async () => {
     ...[`https://${NAME}:9000`, `https://a.${NAME}:9000`, "http://a.test", "https://a.test/b"].map(
       (dashboardUrl) => ({ dashboardUrl }),
     ),
+    ...["", "10.0.0.1/24", "10.0.0.1/25", "10.0.1.2/24", "fd00::2/120"].map((second) => ({
+      addresses: ["10.0.0.1/24", second],
+    })),
+    { address: "", addresses: [] },
     { name: "other.test" },
     { cert: pem },
     { proxies: ["proxy.test"] },
@@ -94,6 +99,39 @@ test("bad input changes nothing", async () => {
     await expect(set(input), JSON.stringify(input)).rejects.toMatchObject({ code: "INVALID" });
   }
   expect(await read()).toEqual(before);
+});
+
+describe("several addresses", () => {
+  const [first, second, third] = ["10.0.0.100/24", "10.0.0.101/24", "10.0.0.102/24"];
+
+  async function setWith(features: Feature[], input: object) {
+    const context = new OperationContext(sessionOf(), { role: "admin", author: "ann" });
+    const map = { ...(await context.map()), features: new Set(features) };
+    context.map = async () => map;
+    return (await setEndpoint.run(context, input)).endpoint.addresses;
+  }
+
+  // This cluster has no agents that could check a new address.
+  beforeEach(async () => {
+    const addresses = { address: first, extraAddresses: [second, third] };
+    await updateEndpoint(cluster.client, (old) => old && { ...old, ...addresses });
+  });
+
+  test("keep their first, and are all in the certificate", async () => {
+    expect(await setWith(["local-reads"], { port: 443 })).toEqual([first, second, third]);
+    expect(await setWith(["local-reads"], { addresses: [third, first] })).toEqual([first, third]);
+    const { subjectAltName } = new X509Certificate((await read()).clusterCertificate.chain);
+    expect(subjectAltName?.match(/10\.0\.0\.\d+/g)).toEqual(["10.0.0.100", "10.0.0.102"]);
+  });
+
+  test("need the feature, without which the record keeps its format", async () => {
+    await expect(setWith([], { addresses: [first, second] })).rejects.toMatchObject({
+      code: "REJECTED",
+    });
+    expect(await setWith([], { addresses: [first] })).toEqual([first]);
+    expect((await cluster.client.getData(ENDPOINT_PATH)).data[0]).toBe(1);
+    expect(await setWith([], { address: "" })).toEqual([]);
+  });
 });
 
 test("concurrent changes keep each other's settings", async () => {

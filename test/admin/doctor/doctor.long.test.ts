@@ -322,6 +322,8 @@ test("checks the endpoint's name, and the certificate that is served there", asy
   expect((await doctor()).codes).toContain("SUBDOMAINS_UNRESOLVED");
   expect(await check({ name: "s3.invalid" })).toEqual(["NAME_UNRESOLVED"]);
   expect(await check({ address: "192.0.2.1/24" })).toEqual(["NAME_MISDIRECTED"]);
+  const partlyListed = { address: "127.0.0.1/8", extraAddresses: ["127.0.0.2/8"] };
+  expect(await check(partlyListed)).toEqual(["NAME_MISDIRECTED"]);
   expect(await check({ address: "192.0.2.1/24", proxies: ["127.0.0.1"] })).toEqual([]);
   expect(await check({ port: 1 })).toEqual(["ENDPOINT_UNREACHABLE"]);
   expect(await check({}, issue(90, "other.example"))).toEqual(["ENDPOINT_INVALID"]);

@@ -96,7 +96,7 @@ test("reports a host's missing server after a grace period, except during mainte
   expect(await listAlerts()).toEqual([]);
 });
 
-test("expects exactly one holder of the floating address, and a standby on every candidate", async () => {
+test("expects exactly one holder of each floating address, and a standby on every candidate", async () => {
   const { fixture, client, map, listAlerts, register } = await setUp(FS_SERVICE);
   const address = "10.0.0.100/24";
   for (const [name, ip] of Object.entries({ a: "10.0.0.1", b: "10.0.0.2" })) {
@@ -112,8 +112,13 @@ test("expects exactly one holder of the floating address, and a standby on every
   const clusterCertificate = { chain: "", sealedKey: utf8("") };
   const endpoint = { name: "s3.test", address, port: 1, proxies: [], clusterCertificate };
   await fixture.until(updateEndpoint(client, () => endpoint));
-  const report = async (host: string, isHolder: boolean, problem?: string) => {
-    const data = encode(addressReport, { address, isHolder, problem });
+  const report = async (
+    host: string,
+    isHolder: boolean,
+    problem?: string,
+    heldExtras?: string[],
+  ) => {
+    const data = encode(addressReport, { address, isHolder, problem, heldExtras });
     await fixture.until(client.setData(`${ADDRESS_PATH}/${host}`, data));
     return await listAlerts();
   };
@@ -123,6 +128,12 @@ test("expects exactly one holder of the floating address, and a standby on every
   expect(await report("a", false, "a problem")).toEqual(["ADDRESS_DEGRADED"]);
   map.maintenance.add("a");
   expect(await listAlerts()).toEqual([]);
+
+  const extraAddresses = ["10.0.0.101/24"];
+  await fixture.until(updateEndpoint(client, () => ({ ...endpoint, extraAddresses })));
+  expect(await listAlerts()).toEqual(["ADDRESS_UNAVAILABLE"]);
+  expect(await report("a", false, undefined, extraAddresses)).toEqual([]);
+  expect(await report("b", true, undefined, extraAddresses)).toEqual(["ADDRESS_DEGRADED"]);
 });
 
 test("without agents, reports a file system whose group has no active server", async () => {

@@ -30,17 +30,40 @@ test.each([
   "10.0.0.255/24",
   "10.0.0.2/24",
   "fd00::100/64",
+  "10.0.0.100/24,10.1.0.100/16",
+  "10.0.0.100/24,10.0.0.255/24",
+  "10.0.0.100/24,10.0.0.2/24",
+  "10.0.0.100/24,",
 ])("refuses the address %s", (address) => {
   expect(() => plan({ address })).toThrow(INVALID);
+});
+
+test("further addresses and claims leave the first address's instance unchanged", () => {
+  const { config } = plan({ address: "10.0.0.100/24,10.0.0.101/24", claim: "10.0.0.101/24" });
+  const [before, added] = config.split(plan({}).config);
+  expect(before).toBe("");
+  expect(added).toContain("10.0.0.101/24 dev lan\n");
+  expect(added).not.toContain("nopreempt");
+});
+
+test("addresses that hash to the same router ID get different ones", () => {
+  const listIds = (address: string) => plan({ address }).config.match(/virtual_router_id \d+/g);
+  const colliding = ["10.0.0.13/24", "10.0.0.35/24", "10.0.0.193/24"];
+  expect(new Set(colliding.flatMap(listIds)).size).toBe(1);
+  expect(new Set(listIds(colliding.join())).size).toBe(colliding.length);
 });
 
 test("S13: a request cannot add a line to the configuration", () => {
   const script = "\n}\nnotify_master script\n";
   const ipv6 = { address: "fd00::100/64", source: "fd00::2", candidates: ["fd00::2"] };
   expect(plan(ipv6).device).toBe("lan");
+  const ignored = { address: `10.0.0.100/24,10.0.0.101/24${script}`, claim: script };
+  expect(plan(ignored).config).not.toContain("script");
   for (const changes of [
     { address: `10.0.0.100/24${script}` },
     { address: `10.0.0.100${script}/24` },
+    { address: `10.0.0.100/24,10.0.0.101${script}/24` },
+    { ...ipv6, address: "fd00::100/64,fd00::101%lan/64" },
     { source: `10.1.0.2${script}` },
     { candidates: ["10.1.0.2", `10.1.0.1${script}`] },
     { candidates: ["10.1.0.2", ["10.1.0.1"]] },

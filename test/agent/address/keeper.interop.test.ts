@@ -49,12 +49,15 @@ async function startKeepers(count: number, { version = 4, env = [] as string[] }
       send: (type: string, changes = {}) =>
         sendText(JSON.stringify({ type, ...settings, ...changes })),
       holds: () => runIp("address").includes(` ${ip}/`),
+      listHeld: (addresses: string[]) =>
+        addresses.filter((each) => runIp("address").includes(each)),
       keepalivedPid: () => Number(readFileSync(join(directory, "pid"), "utf8")),
     };
   };
   const hosts = await Promise.all(net.hosts.map(start));
   type Host = (typeof hosts)[number];
-  return { ip, candidates, hosts: hosts as [Host, Host] };
+  const addresses = [50, 51, 52].map((number) => `${ipOf(number)}/${prefix}`);
+  return { ip, addresses, candidates, hosts: hosts as [Host, Host] };
 }
 
 describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
@@ -82,6 +85,38 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
         expect(second.holds()).toBe(false);
         await expect.poll(first.holds, WAIT).toBe(true);
         if (reset) expect(await reset).toMatchObject([{ code: "ECONNRESET" }]);
+      },
+    );
+
+    test.each(KELP_LONG ? [4, 6] : [4])(
+      "adds, claims and removes IPv%i addresses without moving the first",
+      async (version) => {
+        const { addresses, hosts } = await startKeepers(2, { version });
+        const [taker, holder] = hosts;
+        const [first, second, third] = addresses;
+        const all = { address: addresses.join() };
+        const listHeld = () => hosts.map((host) => host.listHeld(addresses));
+        await holder.send("renew");
+        await expect.poll(holder.holds, WAIT).toBe(true);
+        const pid = holder.keepalivedPid();
+
+        holder.runIp(`address add ${third} dev eth0`);
+        expect(await holder.send("renew", all)).toContain("already in use");
+        holder.runIp(`address delete ${third} dev eth0`);
+        expect(await holder.send("renew", all)).toBe(OK);
+        await expect.poll(listHeld, WAIT).toEqual([[], addresses]);
+
+        await holder.send("renew", all);
+        await taker.send("renew", { claim: third, ...all });
+        await expect.poll(listHeld, WAIT).toEqual([[third], [first, second]]);
+
+        for (const host of hosts) await host.send("renew", { address: `${first},${third}` });
+        await expect.poll(listHeld, WAIT).toEqual([[third], [first]]);
+        expect(holder.keepalivedPid()).toBe(pid);
+
+        // The cleanup must continue past the addresses that this host does not have.
+        process.kill(-taker.keepalivedPid(), "SIGKILL");
+        await expect.poll(listHeld, WAIT).toEqual([[], [first, third]]);
       },
     );
 

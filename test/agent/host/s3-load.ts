@@ -1,6 +1,8 @@
 /** Writes and reads S3 objects, retrying each request on the next gateway. */
 import { createHash } from "node:crypto";
+import { lookup } from "node:dns";
 import { Agent } from "node:https";
+import type { LookupFunction } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { GetObjectCommand, PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -13,6 +15,8 @@ const REQUEST_TIMEOUT_MS = 60_000;
 
 export interface LoadOptions {
   readonly endpoints: readonly string[];
+  /** The IPv4 address to which the names of the endpoints resolve. */
+  readonly ip?: string;
   readonly bucket: string;
   readonly ca: string;
   readonly credentials: { readonly accessKeyId: string; readonly secretAccessKey: string };
@@ -21,6 +25,10 @@ export interface LoadOptions {
 /** Every fourth object is too large to be stored in the bucket index. */
 function bodyOf(key: number): Buffer {
   return Buffer.alloc(key % 4 === 0 ? 100_000 : 1_000, createHash("md5").update(`${key}`).digest());
+}
+
+function resolveTo(address: string): LookupFunction {
+  return (_name, options, callback) => lookup(address, options, callback);
 }
 
 export class S3Load {
@@ -34,11 +42,11 @@ export class S3Load {
   #turn = 0;
   #isStopped = false;
 
-  constructor({ endpoints, bucket, ca, credentials }: LoadOptions) {
+  constructor({ endpoints, ip, bucket, ca, credentials }: LoadOptions) {
     this.#bucket = bucket;
     const settings = { credentials, region: "us-east-1", forcePathStyle: true, maxAttempts: 1 };
     this.#clients = endpoints.map((endpoint) => {
-      const httpsAgent = new Agent({ ca, keepAlive: true });
+      const httpsAgent = new Agent({ ca, keepAlive: true, ...(ip && { lookup: resolveTo(ip) }) });
       const requestHandler = { httpsAgent, connectionTimeout: 1_000 };
       return new S3Client({ ...settings, endpoint, requestHandler });
     });

@@ -265,6 +265,10 @@ function optionalRequests(name: string): Record<string, Draft> {
       cert: "",
       key: "",
     }),
+    AdminSetAddresses: json("PATCH /v1/endpoint", {
+      name: "s3.fuzz.test",
+      addresses: ["192.0.2.100/24", "192.0.2.101/24"],
+    }),
     AdminRemoveEndpoint: createDraft("DELETE /v1/endpoint"),
     ProvisionerGrant: json(`PUT /v1/volumes/${name}-own/initiators/iqn.2000-01.test:a`, {
       access: "read",

@@ -41,9 +41,9 @@ export class Site {
     return assertDefined(this.#machines[number - 1], `host${number}`);
   }
 
-  readonly listHolders = (): number[] =>
+  readonly listHolders = (ip = this.ip): number[] =>
     this.net.hosts.flatMap(({ namespace }, index) =>
-      execFileSync("ip", ["-n", namespace, "address"]).includes(`${this.ip}/24`) ? index + 1 : [],
+      execFileSync("ip", ["-n", namespace, "address"]).includes(`${ip}/24`) ? index + 1 : [],
     );
 
   /** Restarts a daemon as `kelp restart --rolling` does. */

@@ -2,6 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const ELIGIBILITY = "test/agent/address/eligibility.test.ts";
 const KEEPER = "test/agent/address/keeper.critical.test.ts";
+const SPREADER = "test/agent/address/spreader.test.ts";
 const SERVERS = "test/fs/server/server.slow.test.ts";
 
 export const ADDRESS_MUTANTS: readonly Mutant[] = [
@@ -60,5 +61,45 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
     find: "if (this.#holding !== undefined) return;",
     replace: "",
     killedBy: { test: SERVERS, title: "the holder does not yield" },
+  },
+  {
+    name: "address/spread-moves-first",
+    invariant: "S25: the first address is never claimed.",
+    file: "agent/address/spreader.ts",
+    find: "address !== addresses[0]",
+    replace: 'address !== ""',
+    killedBy: { test: SPREADER, title: "fewest moves" },
+  },
+  {
+    name: "address/spread-oscillates",
+    invariant: "S25: a claim must make the counts more even.",
+    file: "agent/address/spreader.ts",
+    find: "length < 2",
+    replace: "length < 1",
+    killedBy: { test: SPREADER, title: "fewest moves" },
+  },
+  {
+    name: "address/spread-during-move",
+    invariant: "S25: only one address moves at a time.",
+    file: "agent/address/spreader.ts",
+    find: "length !== 1",
+    replace: "length < 1",
+    killedBy: { test: SPREADER, title: "no holder or two" },
+  },
+  {
+    name: "address/spread-undamped",
+    invariant: "S25: a host that keeps failing waits longer.",
+    file: "agent/address/spreader.ts",
+    find: "2 * this.#holdDownMs",
+    replace: "this.#holdDownMs",
+    killedBy: { test: SPREADER, title: "hold-down grows" },
+  },
+  {
+    name: "address/spread-reorders",
+    invariant: "S25: the first address stays first.",
+    file: "admin/cluster/endpoint.ts",
+    find: "all.find((each) => each === old[0]) ?? all[0]",
+    replace: "all[0]",
+    killedBy: { test: "test/admin/cluster/endpoint.slow.test.ts", title: "keep their first" },
   },
 ];
