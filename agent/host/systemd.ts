@@ -320,6 +320,7 @@ StandardError=journal
 KillMode=mixed
 # A runner that ignores SIGTERM delays the release of the dashboard's port.
 TimeoutStopSec=2
+OOMPolicy=continue
 TemporaryFileSystem=${quote(`${directory}:mode=0777,size=16M`)}
 LogsDirectory=${name}
 BindPaths=/var/log/${name}:${quote(join(directory, "log"))}

@@ -13,7 +13,7 @@ export const COORDINATOR_TLS_VARIABLE = "KELP_COORDINATOR_TLS";
 
 /** `hosts` are extra names for a self-issued certificate. */
 export async function openKeyring(keyFile: string, hosts?: readonly string[]): Promise<Keyring> {
-  const layout = findLayoutOfKey(resolve(keyFile));
+  const layout = findLayoutOfKey(keyFile);
   if (!layout?.tls) {
     return await Keyring.open(keyFile, { ...(await readTlsSettings()), hosts });
   }
@@ -26,7 +26,8 @@ export async function openKeyring(keyFile: string, hosts?: readonly string[]): P
   return keyring;
 }
 
-function findLayoutOfKey(path: string): Layout | undefined {
+export function findLayoutOfKey(keyFile: string): Layout | undefined {
+  const path = resolve(keyFile);
   const parent = dirname(path);
   const directory = path === keyPath(parent) ? parent : dirname(parent);
   const isOwn = path === keyPath(directory) || parent === tlsDirectory(directory);

@@ -182,6 +182,8 @@ export function gauge<Label extends string = never>(
 }
 
 export class Metrics {
+  /** Adds the metrics of the daemon's other processes to the text of a scrape. */
+  merge = (text: string): string => text;
   readonly #registry = new Registry();
   readonly #collectors: (() => void | Promise<void>)[] = [];
 
@@ -220,7 +222,7 @@ export class Metrics {
     const text = await this.#registry.metrics();
     // prom-client writes "Nan", but the exposition format requires "NaN".
     const corrected = text.replaceAll(/^([^#\n].*) Nan$/gm, "$1 NaN");
-    return { contentType: this.#registry.contentType, text: corrected };
+    return { contentType: this.#registry.contentType, text: this.merge(corrected) };
   }
 }
 

@@ -4,6 +4,7 @@ import {
   boolean,
   duration,
   identifier,
+  integer,
   ipRanges,
   type SettingType,
   setting,
@@ -87,6 +88,12 @@ export const gatewayConfig = defineConfig({
   websiteDomain: identifier({
     about: "A request to BUCKET.DOMAIN is served as a static website, and not by the S3 API.",
     default: "s3-website.localhost",
+    runtime: true,
+  }),
+  workers: integer({
+    about: "Processes per gateway. Joined hosts and Helm choose it from cores and memory if unset.",
+    min: 1,
+    max: 32,
     runtime: true,
   }),
 });

@@ -32,6 +32,8 @@ export const GATEWAY_METRICS = {
 
 export const HISTORY_BYTES = gauge({ name: "s3_history_bytes", help: "History of all buckets." });
 
+export const WORKERS = gauge({ name: "s3_workers", help: "Processes that are ready to serve." });
+
 export const CERTIFICATE_EXPIRY = gauge({
   name: "s3_certificate_expiry_timestamp_seconds",
   help: "Unix time at which the certificate of the HTTPS port expires.",

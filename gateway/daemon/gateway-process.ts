@@ -2,6 +2,7 @@
  * Assembles and starts a gateway process (the counterpart of radosgw). Gateways are stateless, so
  * any number of them can start and stop at any time.
  */
+import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { ClusterClient } from "../../client/cluster-client.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
@@ -38,7 +39,6 @@ import type { HistoryStore } from "../history/retention.ts";
 import { AccessLog } from "../http/access-log.ts";
 import { Admission } from "../http/admission.ts";
 import { unwrapRelayed } from "../http/dashboard-access.ts";
-import type { RatePeers } from "../http/rate-limiter.ts";
 import { ServedEndpoint } from "../http/served-endpoint.ts";
 import { S3Server } from "../http/server.ts";
 import { updateCatalog } from "../jobs/catalog-update.ts";
@@ -66,10 +66,12 @@ import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway, createReplicationJob } from "./assemble-gateway.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
-import { addCertificateMetric, HISTORY_BYTES } from "./gateway-metrics.ts";
+import { addCertificateMetric, HISTORY_BYTES, WORKERS } from "./gateway-metrics.ts";
 import { matchLocalOsds } from "./local-osds.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
+import type { PrimaryLink } from "./primary-link.ts";
 import { watchConfig } from "./watch-config.ts";
+import { WorkerPool } from "./workers.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
@@ -94,7 +96,8 @@ export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, Se
   /** Also listens on the endpoint's floating address. */
   readonly floatingAddress?: boolean | undefined;
   readonly httpsPort?: boolean | undefined;
-  readonly ratePeers?: RatePeers | undefined;
+  /** Undefined in a shared process. `count` includes the primary, as does the central setting. */
+  readonly workers?: { fork(): ChildProcess; count(setting?: number): number } | undefined;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
   /** Runs before the S3 port opens. */
@@ -112,7 +115,7 @@ export interface RunningGateway {
 
 /** Resolves when the gateway is accepting requests. */
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
-  const { keyring, log, shutdown, fail, host, https, ratePeers } = options;
+  const { keyring, log, shutdown, fail, host, https, primary, workers } = options;
   const certificate = https && (await openCertificate(https, keyring, log));
   const zookeeper = await joinCluster("gateway", options);
   // The name prefixes every ID that this process generates, so it must be unique.
@@ -159,9 +162,10 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const label = `gateway on ${host}`;
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   addCertificateMetric(metrics, certificate);
-  const accessLog = await openAccessLog(options, { config, metrics });
+  const { accessLog, onAccessLine } = await openAccessLog(options, { config, metrics });
   const observe = addAdmissionMetrics(metrics);
-  const admission = new Admission({ clock: realClock, users, observe, ratePeers });
+  const pool = new WorkerPool({ clock: realClock, log, metrics, onAccessLine });
+  const admission = new Admission({ clock: realClock, users, observe, ratePeers: primary ?? pool });
   const server = new S3Server({
     admission,
     gateway,
@@ -174,13 +178,26 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     accessLog,
     endpoint: served,
     trustedProxies: () => served.listProxies(config.values.trustedProxies),
+    handOff: workers && ((socket) => pool.handOff(socket)),
   });
+  const close = async () => void (await Promise.all([server.close(), pool.stop()]));
+  if (primary !== undefined) {
+    await server.startUnbound();
+    shutdown.register({ name: "connections", phase: "stop accepting", close });
+    primary.serve(options, server, metrics);
+    return { name, address: options.listen, metrics, httpAddress: undefined, server, gateway };
+  }
+  if (workers !== undefined) {
+    const run = () => pool.resize(workers.count(config.values.workers) - 1, workers.fork);
+    jobs.push({ ...WORKERS_JOB, runsOnEveryGateway: true, run });
+    metrics.add({ WORKERS }).WORKERS.read((set) => set(pool.readyCount + Number(server.isReady)));
+  }
   if (options.httpsPort) jobs.push(portCheck(server, host));
   const jobRunner = startGatewayJobs({ client: zookeeper, log, label, name, metadata, fail }, jobs);
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   await options.prepare?.(gateway);
   const address = await server.listen();
-  shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
+  shutdown.register({ name: "S3 port", phase: "stop accepting", close });
   const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady });
   const [url] = options.publicUrls;
@@ -248,6 +265,7 @@ function respondToSurveys(shutdown: Shutdown, options: SurveyResponderOptions): 
   return responder.enrolled();
 }
 
+const WORKERS_JOB = { name: "workers", intervalMs: 1_000, deletesData: false };
 const GC_JOB = { deletesData: true, failureCode: "GC_FAILED" } as const;
 const LIFECYCLE_JOB = { deletesData: true, failureCode: "LIFECYCLE_FAILED" } as const;
 const USAGE_JOB = { deletesData: false, failureCode: "USAGE_UPDATE_FAILED" } as const;
@@ -411,16 +429,19 @@ interface AccessLogOptions {
   readonly accessLog?: boolean | undefined;
   /** Defaults to standard output. */
   readonly accessLogFile?: string | undefined;
+  /** Set in a worker process, which only serves the connections that its primary passes to it. */
+  readonly primary?: PrimaryLink | undefined;
   readonly log: Log;
   readonly shutdown: Shutdown;
 }
 
 async function openAccessLog(
-  { accessLog: isForced, accessLogFile: path, log, shutdown }: AccessLogOptions,
+  { accessLog: isForced, accessLogFile: path, primary, log, shutdown }: AccessLogOptions,
   { config, metrics }: { config: GatewayConfig; metrics: Metrics },
-): Promise<AccessLog> {
+) {
   const maxBytes = () => config.values.accessLogSizeMax;
-  const destination = path === undefined ? standardOutput : fileDestination(path, maxBytes);
+  const output = primary?.standardOutput ?? standardOutput;
+  const destination = path === undefined ? output : fileDestination(path, maxBytes);
   if (isForced && path !== undefined) {
     await destination(new Uint8Array()).catch((cause: Error) => {
       const message = `cannot write the access log: ${cause.message}; check --access-log-file`;
@@ -431,9 +452,7 @@ async function openAccessLog(
   const onDropped = (lineCount: number): void => dropped.add(lineCount);
   const writer = new LogWriter({ destination, clock: realClock, log, onDropped });
   shutdown.register({ name: "access log", phase: "drain", close: () => writer.close() });
-  return new AccessLog(
-    realClock,
-    (line) => writer.append(line),
-    () => config.values.accessLog,
-  );
+  const onAccessLine = (line: string) => writer.append(line);
+  const accessLog = new AccessLog(realClock, onAccessLine, () => config.values.accessLog);
+  return { accessLog, onAccessLine };
 }

@@ -1,89 +1,189 @@
 /**
- * Runs several gateway processes on one port, using node:cluster. The primary process only
- * distributes connections and restarts workers that exit.
+ * Spreads a gateway's connections over several processes.
+ *
+ * The primary is a complete gateway. Only it listens, registers and runs jobs, so the cluster sees
+ * one daemon. It takes turns with its workers in serving the connections that it accepts.
+ * node:cluster would hide those connections from it, and needs a process that serves none.
  */
-import cluster, { type Worker } from "node:cluster";
+import type { ChildProcess } from "node:child_process";
+import type { Socket } from "node:net";
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
+import { MetricTotals } from "../../cluster/runtime/metric-totals.ts";
+import type { Metrics } from "../../cluster/runtime/metrics.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { SHUTDOWN_TIMEOUT_MS } from "../../cluster/runtime/shutdown.ts";
 import type { RatePeers, RateUsage } from "../http/rate-limiter.ts";
-import type { RunGatewayOptions } from "./gateway-process.ts";
+import type { PrimaryMessage, Query, WorkerMessage } from "./primary-link.ts";
 
-type ProcessHooks = Pick<RunGatewayOptions, "log" | "shutdown" | "fail">;
+/** Shorter than the agent's probe timeout, so that a hung worker moves no floating address. */
+export const QUERY_TIMEOUT_MS = 1_000;
+/** Counting heartbeats instead of time spares the workers of a host that was paused. */
+export const MAX_MISSED_HEARTBEATS = 30;
+const STOP_TIMEOUT_MS = SHUTDOWN_TIMEOUT_MS - 1_000;
 
-const RESTART_DELAY_MS = 1_000;
-
-interface ReadyMessage {
-  readonly line: string;
+interface WorkerPoolOptions {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly metrics: Metrics;
+  readonly onAccessLine: (line: string) => void;
 }
 
-interface UsageMessage {
-  readonly usage: RateUsage;
-}
+export class WorkerPool implements RatePeers {
+  readonly #options: WorkerPoolOptions;
+  readonly #workers = new Set<Worker>();
+  readonly #totals = new MetricTotals();
+  #onUsage: ((usage: RateUsage) => void) | undefined;
+  #turn = 0;
+  #isStopped = false;
 
-const SHUTDOWN_MESSAGE = "end";
-
-/** The primary process relays each worker's use of the rate limits to the other workers. */
-export const OTHER_WORKERS: RatePeers = {
-  publish: (usage) => cluster.worker?.send({ usage }, () => {}),
-  subscribe: (listener) =>
-    process.on("message", ({ usage }: Partial<UsageMessage>) => usage && listener(usage)),
-};
-
-/** Called in a worker. Reports readiness to the primary process and shuts down on its request. */
-export function reportReady(line: string, { shutdown, fail }: ProcessHooks): void {
-  process.on("message", (message) => {
-    if (message !== SHUTDOWN_MESSAGE) return;
-    // The worker may also have received Ctrl-C directly; close() is idempotent.
-    shutdown.close().then(() => process.exit(0), fail);
-  });
-  process.send?.({ line } satisfies ReadyMessage);
-}
-
-/** Called in the primary process. Resolves with the workers' ready lines once all are listening. */
-export async function startWorkers(
-  count: number,
-  { log, shutdown, fail }: ProcessHooks,
-): Promise<readonly string[]> {
-  const running = new Set<Worker>();
-  let isStopping = false;
-  const start = (): Promise<string> =>
-    new Promise((resolve) => {
-      const worker = cluster.fork();
-      running.add(worker);
-      let isReady = false;
-      worker.on("message", (message: ReadyMessage | UsageMessage) => {
-        if ("usage" in message) {
-          for (const other of running) if (other !== worker) other.send(message, () => {});
-          return;
-        }
-        isReady = true;
-        resolve(message.line);
-      });
-      worker.on("error", (error) => {
-        // A worker that was never spawned emits no exit event. Other errors are failed sends.
-        if (worker.process.pid === undefined) fail(error);
-        else log.warn("cannot send a message to a worker", { error });
-      });
-      worker.on("exit", (code, signal) => {
-        running.delete(worker);
-        if (isStopping) return;
-        const reason = signal ?? `exit code ${code}`;
-        if (!isReady) fail(new Error(`a worker exited during startup: ${reason}`));
-        log.error(`a worker exited (${reason}); restarting it`);
-        setTimeout(() => {
-          if (!isStopping) void start();
-        }, RESTART_DELAY_MS);
-      });
+  constructor(options: WorkerPoolOptions) {
+    this.#options = options;
+    options.metrics.beforeScrape(async () => {
+      await Promise.all(Array.from(this.#workers, (worker) => worker.query("metrics")));
     });
-  shutdown.register({
-    name: "workers",
-    phase: "stop accepting",
-    close: async () => {
-      isStopping = true;
-      const exits = [...running].map(
-        (worker) => new Promise((resolve) => worker.once("exit", resolve)),
-      );
-      for (const worker of running) worker.send(SHUTDOWN_MESSAGE);
-      await Promise.all(exits);
-    },
-  });
-  return await Promise.all(Array.from({ length: count }, start));
+    options.metrics.merge = (text) => this.#totals.addTo(text, [...this.#workers]);
+  }
+
+  /** The number of workers that were ready at their latest heartbeat. */
+  get readyCount(): number {
+    return [...this.#workers].filter(({ isReady }) => isReady).length;
+  }
+
+  /** Starts or drains workers, one at a time. Throws if one exits before it responds. */
+  async resize(count: number, fork: () => ChildProcess): Promise<void> {
+    for (const worker of [...this.#workers].slice(count)) await worker.stop();
+    for (let size = this.#workers.size; size < count && !this.#isStopped; size++) {
+      const worker: Worker = new Worker(fork(), this.#options, (message) => {
+        if (message.type === "metrics") this.#totals.update(worker, message.text);
+        if (message.type === "log") message.lines.forEach(this.#options.onAccessLine);
+        if (message.type === "usage") this.publish(message.usage, worker);
+      });
+      this.#workers.add(worker);
+      void worker.exited.then(() => this.#workers.delete(worker));
+      const reason = await Promise.race([worker.started.released, worker.exited]);
+      if (reason === undefined || this.#isStopped) continue;
+      const advice = "see the gateway's log, or restart the gateway if Kelp was upgraded";
+      throw new ClusterError("REMOTE_FAILED", `cannot start a worker (${reason}); ${advice}`);
+    }
+  }
+
+  /** Passes an unread socket to a worker (invariant G54). Returns false on the primary's turn. */
+  async handOff(socket: Socket): Promise<boolean> {
+    for (;;) {
+      const worker = [...this.#workers][this.#turn++ % (this.#workers.size + 1)];
+      if (worker === undefined) return false;
+      if (worker.isReady && (await worker.offer(socket))) return true;
+    }
+  }
+
+  publish(usage: RateUsage, source?: Worker): void {
+    if (source !== undefined) this.#onUsage?.(usage);
+    // A stalled worker would charge the whole backlog at once when it resumes.
+    for (const worker of this.#workers)
+      if (worker !== source && worker.isReady) worker.send({ type: "usage", usage });
+  }
+
+  subscribe(listener: (usage: RateUsage) => void): void {
+    this.#onUsage = listener;
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all(Array.from(this.#workers, (worker) => worker.stop()));
+  }
+}
+
+class Worker {
+  readonly started = new Latch();
+  /** Resolves with the reason. */
+  readonly exited: Promise<string>;
+  isReady = false;
+  readonly #child: ChildProcess;
+  readonly #options: WorkerPoolOptions;
+  readonly #queries = new Map<Query, { response: Latch; done: Promise<void> }>();
+  /** The primary keeps these open, so that its listeners still track and drain all clients. */
+  readonly #sockets = new Map<number, Socket>();
+  #nextSocketId = 0;
+  #missedHeartbeats = 0;
+  #heartbeat: Timer | undefined;
+  #isStopping = false;
+
+  constructor(child: ChildProcess, options: WorkerPoolOptions, relay: (_: WorkerMessage) => void) {
+    this.#child = child;
+    this.#options = options;
+    child.on("message", relay).on("message", (message: WorkerMessage) => this.#receive(message));
+    this.exited = new Promise((resolve) => {
+      child.on("exit", (code, signal) => resolve(signal ?? `exit code ${code}`));
+      child.on("error", ({ message }) => resolve(message));
+    });
+    void this.exited.then((reason) => {
+      if (!this.#isStopping) options.log.error(`worker ${child.pid} exited with ${reason}`);
+      this.#isStopping = true;
+      this.#heartbeat?.cancel();
+      for (const socket of this.#sockets.values()) socket.destroy();
+    });
+    this.#sendHeartbeat();
+  }
+
+  /** A failed send needs no handling, because the worker exits when its channel closes. */
+  send(message: PrimaryMessage, socket?: Socket): void {
+    if (this.#child.connected) this.#child.send(message, socket, { keepOpen: true }, () => {});
+  }
+
+  /** Resolves on a response or timeout. Callers share one query, even if it has timed out. */
+  query(type: Query): Promise<void> {
+    const pending = this.#queries.get(type);
+    if (pending !== undefined) return pending.done;
+    const response = new Latch();
+    const done = withDeadline(response.released, QUERY_TIMEOUT_MS, this.#options.clock).then(() => {
+      if (!response.isReleased) this.isReady = false;
+    });
+    this.#queries.set(type, { response, done });
+    this.send({ type });
+    return done;
+  }
+
+  /** Passes the socket if the worker confirms that it is ready, and returns whether it did. */
+  async offer(socket: Socket): Promise<boolean> {
+    await this.query("status");
+    if (!this.isReady || this.#isStopping) return false;
+    const id = this.#nextSocketId++;
+    this.#sockets.set(id, socket);
+    // With `server` set, closing the listener would no longer wait for the primary's connections.
+    this.send({ type: "connection", id }, Object.assign(socket, { server: null }));
+    return true;
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    if (this.started.isReleased) this.send({ type: "stop" });
+    else this.#child.kill("SIGTERM");
+    const timer = this.#options.clock.after(STOP_TIMEOUT_MS, () => this.#child.kill("SIGKILL"));
+    await this.exited.finally(() => timer.cancel());
+  }
+
+  #receive(message: WorkerMessage): void {
+    this.#missedHeartbeats = 0;
+    this.started.release();
+    if (message.type === "status") this.isReady = message.isReady;
+    if (message.type === "status" || message.type === "metrics") {
+      this.#queries.get(message.type)?.response.release();
+      this.#queries.delete(message.type);
+    } else if (message.type === "closed") {
+      this.#sockets.get(message.id)?.destroy();
+      this.#sockets.delete(message.id);
+    }
+  }
+
+  #sendHeartbeat(): void {
+    if (this.#missedHeartbeats++ === MAX_MISSED_HEARTBEATS) {
+      this.#options.log.error(`worker ${this.#child.pid} is not responding; killing it`);
+      this.#child.kill("SIGKILL");
+    }
+    void this.query("status");
+    this.#heartbeat = this.#options.clock.after(QUERY_TIMEOUT_MS, () => this.#sendHeartbeat());
+  }
 }

@@ -1,5 +1,6 @@
 /** Binding the S3 port, and converting Node's requests for signature verification. */
 import type { IncomingMessage } from "node:http";
+import type { Server, Socket } from "node:net";
 import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -25,6 +26,18 @@ export async function listenAt(app: Listenable, address: string): Promise<string
   const bound = app.server.address();
   assert(bound !== null && typeof bound === "object", "the server must be bound to a TCP address");
   return formatAddress(bound.address, bound.port);
+}
+
+/** Runs the server's current "connection" listeners only for the sockets that `handOff` declines. */
+export function offerConnections(server: Server, handOff: (socket: Socket) => Promise<boolean>) {
+  const listeners = server.listeners("connection");
+  // Data that this process had read would be lost. node:http does not pass this option on.
+  Object.assign(server, { pauseOnConnect: true });
+  server.removeAllListeners("connection").on("connection", async (socket) => {
+    if (await handOff(socket.on("error", () => {}))) return;
+    for (const listener of listeners) listener.call(server, socket);
+    socket.resume();
+  });
 }
 
 /** Matches the scheme and host of an absolute-form target. The Host header repeats them. */

@@ -33,7 +33,7 @@ import { type Admission, RequestTicket } from "./admission.ts";
 import { RELAYED_HEADER } from "./dashboard-access.ts";
 import { abortConnection, acceptHttps } from "./https.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
-import { listenAt, toHttpRequest } from "./listen.ts";
+import { listenAt, offerConnections, toHttpRequest } from "./listen.ts";
 import { errorXml, respond } from "./respond.ts";
 import type { ServedEndpoint } from "./served-endpoint.ts";
 import { isStreamed } from "./streamed-body.ts";
@@ -90,6 +90,8 @@ export interface S3ServerOptions {
   readonly accessLog?: AccessLog;
   readonly trustedProxies?: () => readonly IpRange[] | undefined;
   readonly timeouts?: Partial<Timeouts>;
+  /** Offers each accepted socket to another process, and resolves with whether one took it. */
+  readonly handOff?: ((socket: Socket) => Promise<boolean>) | undefined;
 }
 
 interface ServedRequest extends IncomingRequest {
@@ -111,6 +113,8 @@ export class S3Server {
   /** The latest streamed response of each connection. */
   readonly #streamedResponses = new WeakMap<Socket, ServerResponse>();
   readonly #abortHandshakes: () => void;
+  readonly #adopted = new Set<Promise<unknown>>();
+  #isClosing = false;
   #closeFloating: (() => Promise<void>) | undefined;
 
   constructor(options: S3ServerOptions) {
@@ -144,6 +148,7 @@ export class S3Server {
     const https = { certificate, endpoint, handshakeMs: headersMs, log: gateway.log };
     this.#abortHandshakes = acceptHttps(this.#app.server, https);
     this.#app.server.on("connection", (socket) => options.admission.track(socket));
+    if (options.handOff) offerConnections(this.#app.server, options.handOff);
     // Handle requests in the first hook, before Fastify validates method, type or length.
     // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
     this.#app.addHook("onRequest", ({ raw, originalUrl }, reply) => {
@@ -178,6 +183,25 @@ export class S3Server {
     return this.#app.server;
   }
 
+  get isReady(): boolean {
+    return !this.#isClosing && this.#options.gateway.health.isReady();
+  }
+
+  /** Replaces `listen` in a worker. Node enforces header timeouts only after this event. */
+  async startUnbound(): Promise<void> {
+    await this.#app.ready();
+    this.#app.server.emit("listening");
+  }
+
+  /** Serves a connection that another process has accepted, and resolves when it has closed. */
+  async adopt(socket: Socket): Promise<void> {
+    const closed = new Promise((resolve) => socket.once("close", resolve));
+    this.#adopted.add(closed);
+    socket.allowHalfOpen = true;
+    this.#app.server.emit("connection", socket);
+    await closed.then(() => this.#adopted.delete(closed));
+  }
+
   /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
   async listen(): Promise<string> {
     const { listen, certificate, floatingIp, httpsPort, gateway } = this.#options;
@@ -186,7 +210,8 @@ export class S3Server {
     const needsLookup = certificate !== undefined && host === "localhost";
     const address = needsLookup ? formatAddress((await lookup(host)).address, port) : listen;
     const bound = await listenAt(this.#app, address);
-    const options = { log: gateway.log, allowHalfOpen: true, noDelay: true };
+    const pauseOnConnect = this.#options.handOff !== undefined;
+    const options = { log: gateway.log, allowHalfOpen: true, noDelay: true, pauseOnConnect };
     const main = { ...options, skipsClientRecord: httpsPort === true };
     this.#closeFloating = listenOnFloatingIp(this.#app.server, floatingIp, main);
     for (const ip of httpsPort ? [{ current: host }, floatingIp] : [])
@@ -196,7 +221,8 @@ export class S3Server {
 
   /** Waits for requests in flight to finish. */
   async close(): Promise<void> {
-    const extra = this.httpsPorts.map((port) => port.close());
+    this.#isClosing = true;
+    const extra = [...this.httpsPorts.map((port) => port.close()), ...this.#adopted];
     const closing = Promise.all([this.#app.close(), this.#closeFloating?.(), ...extra]);
     // Connections that become idle during shutdown would otherwise stay open for keep-alive.
     const timer = setInterval(() => {

@@ -58,7 +58,8 @@ describe.runIf(KELP_LONG && !checkNamespaceSupport())("as root", { timeout: TIME
     });
 
     test("an upgrade refreshes the units and leaves the daemons on the old release", async () => {
-      const listDaemons = () => shell("pgrep -f '^/usr/.*main.js (osd|monitor|gateway) run'");
+      const listDaemons = () =>
+        shell("pgrep -af '^/usr/.*main.js (osd|monitor|gateway) run' | grep -v -e --worker-of");
       const pids = await listDaemons();
       await shell("sed -i /^ProtectClock/d /etc/systemd/system/kelp.service");
       await install("1.0.1");

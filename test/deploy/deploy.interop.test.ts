@@ -140,6 +140,10 @@ function describeChart(directory: string): void {
     await expect(release.helm("template", values)).rejects.toThrow(message);
   });
 
+  test("gateways choose their number of workers", async () => {
+    expect(await release.helm("template", "mode=full")).toContain("- --auto-workers");
+  });
+
   test.each(["NodePort", "LoadBalancer"])("an NFS %s keeps source addresses", async (type) => {
     const values = `nfs.enabled=true nfs.groups.default.type=${type}`;
     expect(await release.helm("template", values)).toContain("externalTrafficPolicy: Local");

@@ -12,6 +12,7 @@ import {
   HISTORY_BYTES,
   NOTIFICATIONS,
   REPLICATION_METRICS,
+  WORKERS,
 } from "../../gateway/daemon/gateway-metrics.ts";
 import { DROPPED_LINES } from "../../gateway/daemon/gateway-process.ts";
 import { SERVER_METRICS } from "../../monitor/daemon/server-metrics.ts";
@@ -43,7 +44,7 @@ ${renderTable(Object.values(OSD_METRICS))}
 
 ## Gateways
 
-${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.values(REPLICATION_METRICS), HISTORY_BYTES, CERTIFICATE_EXPIRY, DROPPED_LINES])}
+${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.values(REPLICATION_METRICS), HISTORY_BYTES, WORKERS, CERTIFICATE_EXPIRY, DROPPED_LINES])}
 
 ## Block servers
 

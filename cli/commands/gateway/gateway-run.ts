@@ -1,20 +1,23 @@
 /** `kelp gateway run`. */
 
-import cluster from "node:cluster";
+import { fork } from "node:child_process";
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { countGatewayProcesses } from "../../../agent/layout/gateway-size.ts";
+import { findLayoutOfKey, openKeyring } from "../../../agent/layout/keyring.ts";
 import {
   type CertificateChoice,
   toCertificateHosts,
 } from "../../../cluster/auth/https-certificate.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
+import { advertiseBuild } from "../../../cluster/map/build.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
+import { locateEntryPoint } from "../../../cluster/runtime/installation.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
-import { OTHER_WORKERS, reportReady, startWorkers } from "../../../gateway/daemon/workers.ts";
+import { PrimaryLink } from "../../../gateway/daemon/primary-link.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
 import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
@@ -80,7 +83,9 @@ function declareRun(gateway: Command) {
       ),
     )
     .option("--region <name>", "S3 region name", "us-east-1")
-    .option("--workers <count>", "number of worker processes sharing the port", parseCount, 1)
+    .option("--workers <count>", "number of processes, overriding the workers setting", parseCount)
+    .option("--auto-workers", "choose the default number of processes from cores and memory")
+    .addOption(new Option("--worker-of <build>", "serve a primary of this build").hideHelp())
     .addOption(
       new Option("--lifecycle-day <duration>", "length of a day in lifecycle rules, for testing")
         .argParser(parseDuration)
@@ -109,15 +114,25 @@ function listHostNames({ listen, domain, publicUrl }: Flags, shortName: string):
   ]);
 }
 
+function planWorkers({ workers, autoWorkers }: Flags, keyFile: string) {
+  // A joined host needs no option, because its agent may be of an older build.
+  const layout = findLayoutOfKey(keyFile);
+  const defaultCount = autoWorkers || layout?.member ? countGatewayProcesses(layout) : 1;
+  const args = [...process.argv.slice(2), "--worker-of", advertiseBuild()];
+  return {
+    count: (setting?: number) => workers ?? setting ?? defaultCount,
+    fork: () => fork(locateEntryPoint("cli/main.js"), args),
+  };
+}
+
 async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Promise<void> {
-  const { listen, admin, http, domain, publicUrl, region, workers, lifecycleDay } = flags;
+  const { listen, admin, http, domain, publicUrl, region, workerOf, lifecycleDay } = flags;
   const { sessionTimeout, logLevel } = flags;
-  if (workers > 1 && http !== undefined) {
-    const message =
-      "--http cannot be used with --workers because metrics are per process; run " +
-      "several gateways instead";
-    throw usageError(message);
-  }
+  // The cluster enables features by the build that the primary has registered (invariant G56).
+  if (workerOf !== undefined && workerOf !== advertiseBuild())
+    throw usageError("cannot start a worker: another build was installed; restart the gateway");
+  const primary = workerOf === undefined ? undefined : new PrimaryLink();
+  const mayFork = !primary && runDaemon === runInForeground;
   const https: CertificateChoice | undefined =
     readCertificatePaths(flags) ?? (flags.tls && "cluster");
   const host = hostname().split(".")[0] ?? "";
@@ -130,11 +145,6 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
   const keystone = keystoneConfig ? await readKeystoneConfig(keystoneConfig) : undefined;
   const daemon = { name: "gateway", label: "the gateway", level: logLevel };
   await runDaemon(daemon, async (foreground, announce) => {
-    if (workers > 1 && !cluster.isWorker) {
-      const lines = await startWorkers(workers, foreground);
-      announce(lines.join(""));
-      return;
-    }
     tuneGarbageCollector();
     const { name, address, metrics, httpAddress } = await runGateway({
       ...foreground,
@@ -150,7 +160,8 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
       accessLogFile: flags.accessLogFile,
       domains: domain.map((each) => each.toLowerCase()),
       publicUrls: publicUrl,
-      ratePeers: cluster.isWorker ? OTHER_WORKERS : undefined,
+      primary,
+      workers: mayFork ? planWorkers(flags, location.keyFile) : undefined,
       keystone,
       region,
       dayMs: lifecycleDay,
@@ -160,6 +171,7 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
     });
     // Process metrics are global, so an embedded gateway does not collect them.
     if (http !== undefined || admin !== undefined) metrics.addProcessMetrics();
+    if (primary !== undefined) return;
     const adminOptions = { ...foreground, ...location, keyring, https, metrics, logLevel };
     const adminUrl =
       admin && (await openAdminPort({ ...adminOptions, name: `gateway.${name}`, listen: admin }));
@@ -168,8 +180,6 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
       ...(httpAddress === undefined ? [] : [`, metrics at http://${httpAddress}`]),
     ];
     const scheme = https === undefined ? "http" : "https";
-    const line = `gateway.${name}: listening on ${scheme}://${address}${others.join("")}\n`;
-    if (cluster.isWorker) reportReady(line, foreground);
-    else announce(line);
+    announce(`gateway.${name}: listening on ${scheme}://${address}${others.join("")}\n`);
   });
 }

@@ -101,6 +101,7 @@ gateway:
   extraArgs: []
   extraSecret: ""
   antiAffinity: preferred
+  # A pod runs a process for each core and 512Mi of its limits, or of a quarter of its Node.
   resources: { requests: { cpu: 250m, memory: 256Mi } }
   nodeSelector: {}
   tolerations: []

@@ -32,7 +32,7 @@ async function run(script: string): Promise<string> {
   return (await promisify(execFile)("nsenter", args, { env })).stdout.trim();
 }
 
-const pidOf = (role: string) => run(`pgrep -u kelp-${role} -f 'main.js ${role} run'`);
+const pidOf = (role: string) => run(`pgrep -ou kelp-${role} -f 'main.js ${role} run'`);
 
 const bindDashboardPort = (address = ADDRESS) =>
   run(`setpriv --reuid kelp-gateway python3 -c 'import socket
@@ -339,6 +339,15 @@ describe.skipIf(checkNamespaceSupport())("an endpoint on port 443", { timeout: T
       expect(JSON.parse(await kelp("env --json")).AWS_ENDPOINT_URL).toBe(`https://${name}`);
       await kelp("s3 public s3://photos");
       expect(await get(`https://photos.${name}/a`)).toBe("hello");
+    });
+
+    test("a sandboxed worker serves both ports of the floating address", async () => {
+      await kelp("config set gateway workers 2");
+      for (const port of [443, 9000]) {
+        const processes = new Set<string>();
+        const identify = `curl -ksI https://${FLOATING_IP}:${port}/photos/a | grep x-amz-id-2`;
+        await expect.poll(async () => processes.add(await run(identify)).size, WAIT).toBe(2);
+      }
     });
 
     test("gives up the capability when a proxy takes over", async () => {

@@ -73,6 +73,7 @@ import { TEST_SERVER_MUTANTS } from "./catalog/test-servers.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
 import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
+import { WORKER_MUTANTS } from "./catalog/workers.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -106,6 +107,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HISTORY_SPACE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,
+  ...WORKER_MUTANTS,
   ...CONTROLLER_MUTANTS,
   ...CREDENTIAL_MUTANTS,
   ...CSI_MUTANTS,

@@ -25,6 +25,7 @@ test.each([
   [`gateway run ${CLUSTER} --lifecycle-day long`, /"long" is not a duration/],
   [`gateway run ${CLUSTER} --public-url s3.test`, /invalid public URL "s3.test"/],
   [`gateway run ${CLUSTER} --workers some`, /--workers/],
+  [`gateway run ${CLUSTER} --worker-of 0.0.1`, /another build/],
 ])("kelp %s is a usage error", async (command, problem) => {
   expect(await kelp(command)).toMatchObject({ exitCode: 2, err: expect.stringMatching(problem) });
 });

@@ -4,7 +4,7 @@ import { randomBytes, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { copyFileSync, existsSync, readFileSync, rmSync } from "node:fs";
 import type { IncomingMessage } from "node:http";
-import { Agent, request } from "node:https";
+import { Agent, get as getHttps, request } from "node:https";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
@@ -149,6 +149,12 @@ test("gateway workers reload the operator's certificate", { timeout: TIMEOUT_MS 
   await gateway.until("it listens", () => gateway.stdout.endsWith("\n"), { timeoutMs: TIMEOUT_MS });
   const url = new URL(gateway.stdout.trim().split(" ").at(-1) ?? "");
   await expectObject(openS3(url.origin));
+  const processes = new Set<unknown>();
+  const countProcesses = async () => {
+    const [response] = await once(getHttps(url, { ca, agent: false }), "response");
+    return processes.add(response.resume().headers["x-amz-id-2"]).size;
+  };
+  await expect.poll(countProcesses, { timeout: TIMEOUT_MS }).toBe(2);
   const readFingerprint = async () => {
     const socket = connectTls({ host: url.hostname, port: Number(url.port), ca });
     await once(socket, "secureConnect");

@@ -1,3 +1,5 @@
+import { once } from "node:events";
+import { get } from "node:http";
 import { expect, onTestFinished, test } from "vitest";
 import { startS3Cluster } from "../../../../bench/load/s3-cluster.ts";
 import { expectStatus, S3Connection } from "../../../../bench/s3-load/connection.ts";
@@ -5,21 +7,22 @@ import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { TestCluster } from "../../../harness/cluster/test-cluster.ts";
 
-test("workers share one port and exit with the primary process", async () => {
+test("workers share one port and one access log, and exit with the primary process", async () => {
   const cluster = await TestCluster.start({ osds: 1 });
   try {
     await cluster.createGatewayPools({ size: 1 });
-    const gateway = cluster.spawn(["gateway", "run", "--listen", "127.0.0.1:0", "--workers", "2"]);
-    const lines = [
-      await gateway.waitForLine(/listening on/),
-      await gateway.waitForLine(/listening on/, 1),
-    ];
-    const addresses = lines.map((line) => assertDefined(/http:\S+/.exec(line)?.[0], "an address"));
-    expect(new Set(lines).size).toBe(2);
-    expect(new Set(addresses).size).toBe(1);
-    for (const address of addresses) {
-      const { status } = await fetch(`${address}/bucket`, { headers: { connection: "close" } });
-      expect(status).toBe(404);
+    const options = ["--listen", "127.0.0.1:0", "--workers", "2", "--access-log"];
+    const gateway = cluster.spawn(["gateway", "run", ...options]);
+    const url = assertDefined(
+      /http:\S+/.exec(await gateway.waitForLine(/listening on/))?.[0],
+      "a URL",
+    );
+    const processes = new Set<unknown>();
+    while (processes.size < 2) {
+      const [response] = await once(get(`${url}/bucket`, { agent: false }), "response");
+      expect(response.resume().statusCode).toBe(404);
+      processes.add(response.headers["x-amz-id-2"]);
+      await gateway.waitForLine(new RegExp(response.headers["x-amz-request-id"]));
     }
     await gateway.kill("SIGTERM");
     expect(gateway.exitCode).toBe(0);

@@ -1,0 +1,49 @@
+/** Chooses the number of a gateway's processes from what the host's other daemons leave. */
+import { readFileSync } from "node:fs";
+import { availableParallelism, totalmem } from "node:os";
+import { daemonsOf, type Layout } from "./layout.ts";
+
+/** Each process has a monitor session and a connection to every OSD. */
+const MAX_PROCESSES = 8;
+/** Covers a busy OSD or gateway process. */
+const PROCESS_BYTES = 512 << 20;
+/** The part of a host that a gateway takes if it has neither a layout nor a cgroup limit. */
+const DEFAULT_SHARE = 0.25;
+
+export function countGatewayProcesses(
+  layout: Layout | undefined,
+  host = { cores: availableParallelism(), bytes: totalmem() },
+  limits = readCgroupLimits(),
+): number {
+  const share = (limit: number) => (layout || limit < Infinity ? 1 : DEFAULT_SHARE);
+  let cores = Math.min(host.cores * share(limits.cores), limits.cores);
+  let bytes = Math.min(host.bytes * share(limits.bytes), limits.bytes);
+  if (layout !== undefined) {
+    // Each OSD keeps half a core, the other daemons one, and the page cache half the spare memory.
+    cores -= 1 + daemonsOf(layout, "osd").length / 2;
+    bytes = (bytes - layout.daemons.length * PROCESS_BYTES) / 2;
+  }
+  return Math.max(1, Math.floor(Math.min(cores, bytes / PROCESS_BYTES, MAX_PROCESSES)));
+}
+
+/** Returns the lowest limits of this cgroup and its ancestors, or of a cgroup v1 container. */
+export function readCgroupLimits(read = readIfPresent): { cores: number; bytes: number } {
+  const names = (/^0::(.*)/m.exec(read("/proc/self/cgroup"))?.[1] ?? "").split("/");
+  const groups = names.map((_, depth) => `/sys/fs/cgroup${names.slice(0, depth + 1).join("/")}`);
+  const quotas = groups.map((group) => read(`${group}/cpu.max`).split(" "));
+  quotas.push(["quota", "period"].map((name) => read(`/sys/fs/cgroup/cpu/cpu.cfs_${name}_us`)));
+  const sizes = groups.map((group) => read(`${group}/memory.max`));
+  sizes.push(read("/sys/fs/cgroup/memory/memory.limit_in_bytes"));
+  // The kernel writes "max", -1 or almost 2^63 if there is no limit.
+  const lowest = (all: number[]) => Math.min(...all.filter((each) => each > 0 && each < 2 ** 62));
+  const cores = lowest(quotas.map(([quota, period]) => Number(quota) / Number(period)));
+  return { cores, bytes: lowest(sizes.map(Number)) };
+}
+
+function readIfPresent(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}

@@ -1,0 +1,54 @@
+/** A worker's end of the channel to its primary (see workers.ts). Both run the same build. */
+import type { Socket } from "node:net";
+import type { ServiceOptions } from "../../cluster/coordination/service-daemon.ts";
+import type { Metrics } from "../../cluster/runtime/metrics.ts";
+import type { RatePeers, RateUsage } from "../http/rate-limiter.ts";
+import type { S3Server } from "../http/server.ts";
+import type { Destination } from "./log-writer.ts";
+
+export type Query = "status" | "metrics";
+
+export type PrimaryMessage =
+  | { readonly type: Query | "stop" }
+  | { readonly type: "connection"; readonly id: number }
+  | { readonly type: "usage"; readonly usage: RateUsage };
+
+export type WorkerMessage =
+  | { readonly type: "status"; readonly isReady: boolean }
+  | { readonly type: "metrics"; readonly text: string }
+  | { readonly type: "closed"; readonly id: number }
+  | { readonly type: "log"; readonly lines: readonly string[] }
+  | { readonly type: "usage"; readonly usage: RateUsage };
+
+const send = (message: WorkerMessage) => new Promise((sent) => process.send?.(message, sent));
+
+export class PrimaryLink implements RatePeers {
+  #onUsage: ((usage: RateUsage) => void) | undefined;
+
+  /** Only the primary writes to standard output, because long writes to a pipe can interleave. */
+  readonly standardOutput: Destination = async (bytes) => {
+    await send({ type: "log", lines: Buffer.from(bytes).toString().split("\n").slice(0, -1) });
+    return bytes.byteLength;
+  };
+
+  publish(usage: RateUsage): void {
+    void send({ type: "usage", usage });
+  }
+
+  subscribe(listener: (usage: RateUsage) => void): void {
+    this.#onUsage = listener;
+  }
+
+  serve({ shutdown, fail }: ServiceOptions, server: S3Server, metrics: Metrics): void {
+    process.on("message", async (message: PrimaryMessage, socket) => {
+      const { type } = message;
+      if (type === "status") await send({ type, isReady: server.isReady });
+      else if (type === "metrics") await send({ type, text: (await metrics.expose()).text });
+      else if (type === "usage") this.#onUsage?.(message.usage);
+      else if (type === "connection") {
+        await server.adopt(socket as Socket);
+        await send({ type: "closed", id: message.id });
+      } else await shutdown.close().then(() => process.exit(0), fail);
+    });
+  }
+}
