@@ -118,36 +118,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const { keyring, log, shutdown, fail, host, https, primary, workers } = options;
   const certificate = https && (await openCertificate(https, keyring, log));
   const zookeeper = await joinCluster("gateway", options);
-  // The name prefixes every ID that this process generates, so it must be unique.
-  const name = toHex(randomBytes(8));
-  const machine = { ...DEFAULT_MACHINE, network: options.network ?? DEFAULT_MACHINE.network };
-  const endpoint = { machine, name: peerName(`gateway.${name}`), keyring, log, fail };
-  const client = new ClusterClient({
-    client: zookeeper,
-    clock: realClock,
-    log,
-    attach: createDeferredMessenger({ ...endpoint, registry: clientRegistry }).attach,
-    isLocalOsd: matchLocalOsds(options.crushHost ?? host),
-    onFailure: fail,
-  });
-  shutdown.register({ name: "cluster client", phase: "drain", close: () => client.close() });
-  let count = 0;
-  // IDs have a fixed length, because the index finds the parts of an upload by ID prefix.
-  const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
-  const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
-  const isDataPoolOptional = config.values.storageClasses?.has(STANDARD) === true;
-  const controller = openController(options, endpoint, zookeeper);
-  const pools = await openPools({ zookeeper, client, controller, newId, isDataPoolOptional });
-  const users = await openUsers(options, zookeeper);
-  const metrics = new Metrics();
-  const served = await watchEndpoint(options, zookeeper);
-  const dashboard = watchDashboards(options, zookeeper, served);
-  const roots = {
-    marker: createRootMarker(zookeeper, pools.index),
-    reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
-  };
-  const cluster = { client, controller, pools, roots, issuers: openIssuers(zookeeper, log) };
-  const parts = { ...cluster, name, users, config, metrics, dashboard, newId };
+  const parts = await openParts(options, zookeeper);
+  const { name, client, controller, pools, roots, users, config, metrics, served } = parts;
   const { gateway, stripes, readers, storage, ownJobs } = assembleGateway(options, parts, served);
   const index = { client, pool: pools.index, stripes, ...roots };
   const jobs = [
@@ -205,6 +177,40 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const direct = https ? address : replaceWildcard(address);
   announceService("gateway", options, zookeeper, { name, address: direct, publicUrl, httpAddress });
   return { name, address, metrics, httpAddress, server, gateway };
+}
+
+async function openParts(options: RunGatewayOptions, zookeeper: ZooKeeperClient) {
+  const { keyring, log, shutdown, fail, host } = options;
+  // The name prefixes every ID that this process generates, so it must be unique.
+  const name = toHex(randomBytes(8));
+  const machine = { ...DEFAULT_MACHINE, network: options.network ?? DEFAULT_MACHINE.network };
+  const endpoint = { machine, name: peerName(`gateway.${name}`), keyring, log, fail };
+  const client = new ClusterClient({
+    client: zookeeper,
+    clock: realClock,
+    log,
+    attach: createDeferredMessenger({ ...endpoint, registry: clientRegistry }).attach,
+    isLocalOsd: matchLocalOsds(options.crushHost ?? host),
+    onFailure: fail,
+  });
+  shutdown.register({ name: "cluster client", phase: "drain", close: () => client.close() });
+  let count = 0;
+  // IDs have a fixed length, because the index finds the parts of an upload by ID prefix.
+  const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
+  const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
+  const isDataPoolOptional = config.values.storageClasses?.has(STANDARD) === true;
+  const controller = openController(options, endpoint, zookeeper);
+  const pools = await openPools({ zookeeper, client, controller, newId, isDataPoolOptional });
+  const users = await openUsers(options, zookeeper);
+  const metrics = new Metrics();
+  const served = await watchEndpoint(options, zookeeper);
+  const dashboard = watchDashboards(options, zookeeper, served);
+  const roots = {
+    marker: createRootMarker(zookeeper, pools.index),
+    reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
+  };
+  const cluster = { client, controller, pools, roots, issuers: openIssuers(zookeeper, log) };
+  return { ...cluster, name, users, config, metrics, served, dashboard, newId };
 }
 
 /** The admin API cannot resolve the host name of a container, but can reach its only address. */
@@ -440,10 +446,10 @@ async function openAccessLog(
   { config, metrics }: { config: GatewayConfig; metrics: Metrics },
 ) {
   const maxBytes = () => config.values.accessLogSizeMax;
-  const output = primary?.standardOutput ?? standardOutput;
-  const destination = path === undefined ? output : fileDestination(path, maxBytes);
-  if (isForced && path !== undefined) {
-    await destination(new Uint8Array()).catch((cause: Error) => {
+  const file = path === undefined ? undefined : fileDestination(path, maxBytes);
+  const destination = primary?.accessLog ?? file ?? standardOutput;
+  if (isForced && file !== undefined && primary === undefined) {
+    await file(new Uint8Array()).catch((cause: Error) => {
       const message = `cannot write the access log: ${cause.message}; check --access-log-file`;
       throw configError(message, cause);
     });

@@ -3,7 +3,7 @@
  * dropped and counted, so that it can neither delay requests nor exhaust memory (invariant G11).
  */
 import { constants, write } from "node:fs";
-import { lstat, mkdir, open, rename, rm } from "node:fs/promises";
+import { lstat, open, rename } from "node:fs/promises";
 import { promisify } from "node:util";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -15,7 +15,6 @@ const BATCH_INTERVAL_MS = 100;
 const RETRY_INTERVAL_MS = 10;
 const CLOSE_TIMEOUT_MS = 1_000;
 const WARNING_INTERVAL_MS = 60_000;
-const LOCK_TIMEOUT_MS = 10_000;
 const NEWLINE = 0x0a;
 const FILE_MODE = 0o640;
 const { O_APPEND, O_CREAT, O_NONBLOCK, O_WRONLY } = constants;
@@ -30,7 +29,7 @@ export type Destination = (bytes: Uint8Array) => Promise<number>;
 export function fileDestination(path: string, maxBytes: () => number): Destination {
   const isFull = async () => ((await lstat(path).catch(() => undefined))?.size ?? 0) >= maxBytes();
   return async (bytes) => {
-    if (await isFull()) await rotate(path, isFull);
+    if (await isFull()) await rename(path, `${path}.old`);
     // Without O_NONBLOCK, opening a FIFO that has no reader would block a thread forever.
     const file = await open(path, O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK, FILE_MODE);
     try {
@@ -39,16 +38,6 @@ export function fileDestination(path: string, maxBytes: () => number): Destinati
       await file.close();
     }
   };
-}
-
-/** Workers share the file. Without the lock, a second rename would replace the rotated lines. */
-async function rotate(path: string, isFull: () => Promise<boolean>): Promise<void> {
-  const lock = `${path}.lock`;
-  if ((await mkdir(lock, { recursive: true })) === undefined) {
-    const held = await lstat(lock).catch(() => undefined);
-    if (held === undefined || Math.abs(Date.now() - held.mtimeMs) < LOCK_TIMEOUT_MS) return;
-  } else if (await isFull()) await rename(path, `${path}.old`);
-  await rm(lock, { recursive: true, force: true });
 }
 
 /** Bypasses `process.stdout`, which writes to files and terminals synchronously. */

@@ -25,8 +25,8 @@ const send = (message: WorkerMessage) => new Promise((sent) => process.send?.(me
 export class PrimaryLink implements RatePeers {
   #onUsage: ((usage: RateUsage) => void) | undefined;
 
-  /** Only the primary writes to standard output, because long writes to a pipe can interleave. */
-  readonly standardOutput: Destination = async (bytes) => {
+  /** Only the primary writes the log, so lines cannot interleave and rotation needs no lock. */
+  readonly accessLog: Destination = async (bytes) => {
     await send({ type: "log", lines: Buffer.from(bytes).toString().split("\n").slice(0, -1) });
     return bytes.byteLength;
   };
