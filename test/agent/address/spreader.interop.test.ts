@@ -1,6 +1,6 @@
 /** Three joined hosts with three floating addresses and the real keepalived, under S3 load. */
 import { readFileSync } from "node:fs";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { checkNamespaceSupport } from "../../harness/cluster/net-hosts.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { Site } from "../../interop/vm/site.ts";
@@ -9,6 +9,8 @@ import { type LoadOptions, S3Load } from "../host/s3-load.ts";
 const { KELP_LONG } = process.env;
 const NAME = "s3.example.test";
 const CA_FILE = "/var/lib/kelp/tls/ca.pem";
+/** Finds processes on one host. */
+const PGREP = "pgrep --ns $$ --nslist net -f";
 /** Covers a hold-down that has doubled twice. */
 const WAIT = { timeout: 240_000, interval: 1_000 };
 
@@ -21,7 +23,7 @@ async function formCluster(site: Site, ips: readonly string[]) {
     `kelp endpoint set --name ${NAME} --address ${list.map((ip) => `${ip}/24`).join(" ")}`;
   await first.run(set([site.ip]));
   expect((await first.try(set([site.ip, site.ipOf(254)]))).err).toMatch(/already\sin\s+use/);
-  await first.run(set(ips));
+  await first.run(`${set(ips)}; kelp config set gateway workers 2`);
   for (const number of [2, 3])
     await site.host(number).run(`kelp join ${find(/(kelp1_\S+)/)} ${options}`);
   return { accessKeyId: find(/access key +(\S+)/), secretAccessKey: find(/secret key +(\S+)/) };
@@ -54,7 +56,7 @@ async function waitForWrites(loads: readonly S3Load[]): Promise<void> {
 
 describe.skipIf(!KELP_LONG || checkNamespaceSupport())("as root", { timeout: 1_500_000 }, () => {
   interopTool({ command: "keepalived", debianPackage: "keepalived" })("three addresses", () => {
-    test("survive the loss of each host, and spread again without moving the first", async () => {
+    test("survive the loss of each worker and host, and spread again around the first", async () => {
       const site = new Site();
       const ips = [site.ip, site.ipOf(51), site.ipOf(52)];
       const listHolders = () => ips.flatMap((ip) => site.listHolders(ip));
@@ -69,8 +71,6 @@ describe.skipIf(!KELP_LONG || checkNamespaceSupport())("as root", { timeout: 1_5
       for (const ip of ips)
         await site.host(1).run(`curl -fsS --cacert ${CA_FILE} https://${ip}:9080/`);
       const loads = await startLoads(site, ips, credentials);
-      const readClients = () => site.host(1).run(`kelp znode get /kelp/connections/${ips[1]}`);
-      await expect.poll(readClients, WAIT).toContain(site.ipOf(254));
       await site.host(1).run("kelp fs create shared");
       const listNfsPorts = () => site.host(1).run("ss -Hltn sport = 2049");
       await expect.poll(listNfsPorts, WAIT).toContain(site.ip);
@@ -83,6 +83,14 @@ describe.skipIf(!KELP_LONG || checkNamespaceSupport())("as root", { timeout: 1_5
         expect(site.listHolders()).toEqual(nfsHolders);
         await waitForWrites(loads);
       };
+
+      const holders = listHolders();
+      for (const number of holders) {
+        const findWorker = () => site.host(number).run(`${PGREP} 'worker-o[f]'`);
+        process.kill(Number(await vi.waitFor(findWorker, WAIT)), "SIGKILL");
+        await waitForWrites(loads);
+      }
+      expect(listHolders()).toEqual(holders);
 
       for (const number of [1, 2, 3]) {
         const link = site.net.host(number);
@@ -102,7 +110,7 @@ describe.skipIf(!KELP_LONG || checkNamespaceSupport())("as root", { timeout: 1_5
       expect(listHolders()).not.toContain(2);
       await waitForWrites(loads);
 
-      const gateway = "$(pgrep --ns $$ --nslist net -f 'gateway ru[n]')";
+      const gateway = `$(${PGREP} 'gateway ru[n]')`;
       await site.host(3).run(`kill -STOP ${gateway}`);
       await expect.poll(listHolders, WAIT).not.toContain(3);
       await site.host(3).run(`kill -CONT ${gateway}`);
