@@ -88,8 +88,8 @@ const PRODUCT_ENTRY_POINTS = [
 const OTHER_ENTRY_POINTS = [
   "bench/backup/generated.ts",
   "bench/budget/preload.ts",
-  "bench/fairness/attacker.ts",
   "bench/disk/self-check.ts",
+  "bench/fairness/attacker.ts",
   "bench/floor/main.ts",
   "bench/load/baseline-store.ts",
   "bench/load/main.ts",

@@ -9,6 +9,8 @@ import { selectCluster } from "./cluster-kinds.ts";
 import { Site } from "./site.ts";
 
 const REPLICAS = 3;
+/** The token of `kelp bootstrap` admits only the hosts that complete the monitors' ensemble. */
+const MONITORS = 3;
 const WAIT = { timeoutMs: 180_000, intervalMs: 2_000 };
 
 export interface JoinedKelp {
@@ -34,7 +36,10 @@ export function startJoinedKelp(script: string): Promise<JoinedKelp> {
       return hostOf(index).json(`mkdir -p ${disks[index]}; kelp ${args} ${flags}`);
     };
     const { token, ...info } = await setUp(0, `bootstrap ${options.join(" ")}`);
-    for (let index = 1; index < hostCount; index++) await setUp(index, `join ${token}`);
+    for (let index = 1; index < hostCount; index++) {
+      const invitation = index < MONITORS ? { token } : await hostOf(0).json("kelp host add");
+      await setUp(index, `join ${invitation.token}`);
+    }
     await waitUntilHealthy(hostOf(0));
     model?.requireActivity();
     return { site, first: hostOf(0), info };
