@@ -9,6 +9,8 @@
  *   from 0.7    cleaning runs as throttled background work
  *   from 0.8    cleaning runs at full speed, and writers are paced by its progress
  *   at 1        writers may write only as many bytes as the cleaner frees
+ *
+ * While space is plentiful, the limit is higher, and at most two bytes are copied to free one.
  */
 
 import type { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
@@ -17,8 +19,13 @@ import { MAX_PARTITION_BYTES } from "./disk-space.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 
 const MIB = 1 << 20;
-/** The limit is this share of the live data, unless the disk has less room. */
-const GARBAGE_PER_LIVE_BYTE = 0.35;
+/**
+ * The limit is this share of the live data, unless the disk has less room. The higher value keeps
+ * the units that are skipped while space is plentiful from causing pressure.
+ */
+const GARBAGE_PER_LIVE_BYTE = { normal: 0.35, plentiful: 0.75 } as const;
+/** Only this share of the room for garbage counts as plentiful. */
+const PLENTIFUL_ROOM_SHARE = 0.5;
 const MIN_GARBAGE_LIMIT_BYTES = 512 * MIB;
 const CLEANING_PRESSURE = 0.7;
 const PACING_PRESSURE = 0.8;
@@ -28,9 +35,9 @@ const MAX_PRICE = 1.25;
 export const BURST_BYTES = 16 * MIB;
 
 /** The lowest share of garbage at which a unit is cleaned. */
-const MIN_SHARE = { busy: 0.9, normal: 0.12, urgent: 0.02 } as const;
+const MIN_SHARE = { busy: 0.9, plentiful: 1 / 3, normal: 0.12, urgent: 0.02 } as const;
 /** The smallest gain that repays the syncs of a cleaning, as a share of the largest partition. */
-const MIN_GAIN = { busy: 1 / 4, normal: 1 / 64, urgent: 1 / 256 } as const;
+const MIN_GAIN = { busy: 1 / 4, plentiful: 1 / 64, normal: 1 / 64, urgent: 1 / 256 } as const;
 type Mode = keyof typeof MIN_SHARE;
 
 export interface CleanerSpace {
@@ -77,12 +84,20 @@ export class Cleaner {
     }
   }
 
-  #measurePressure({ maxGarbageBytes }: ReclaimOptions): number {
-    const { garbageBytes, liveBytes } = this.#store.units;
-    const limit = Math.min(
-      Math.max(GARBAGE_PER_LIVE_BYTE * liveBytes, MIN_GARBAGE_LIMIT_BYTES),
-      (this.#spareBytes + garbageBytes) / 2,
+  /** Returns the most garbage that the disk has room for. */
+  #measureRoom({ maxGarbageBytes }: ReclaimOptions): number {
+    return Math.min(
+      (this.#spareBytes + this.#store.units.garbageBytes) / 2,
       Math.max(0, maxGarbageBytes?.() ?? Number.POSITIVE_INFINITY),
+    );
+  }
+
+  #measurePressure(options: ReclaimOptions): number {
+    const { garbageBytes, liveBytes } = this.#store.units;
+    const room = this.#measureRoom(options);
+    const limit = Math.max(
+      Math.min(Math.max(GARBAGE_PER_LIVE_BYTE.normal * liveBytes, MIN_GARBAGE_LIMIT_BYTES), room),
+      Math.min(GARBAGE_PER_LIVE_BYTE.plentiful * liveBytes, PLENTIFUL_ROOM_SHARE * room),
     );
     return garbageBytes && garbageBytes / limit;
   }
@@ -90,7 +105,9 @@ export class Cleaner {
   #chooseMode(options: ReclaimOptions): Mode {
     if (options.isUrgent()) return "urgent";
     const isDue = options.isIdle() || this.#measurePressure(options) >= CLEANING_PRESSURE;
-    return isDue ? "normal" : "busy";
+    if (!isDue) return "busy";
+    const toleratedBytes = CLEANING_PRESSURE * PLENTIFUL_ROOM_SHARE * this.#measureRoom(options);
+    return this.#store.units.garbageBytes < toleratedBytes ? "plentiful" : "normal";
   }
 
   #select(mode: Mode, maxLiveBytes: number): Candidate | undefined {

@@ -46,7 +46,7 @@ function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
 
 test.each([
   ["busy", [95]],
-  ["idle", [95, 50, 13]],
+  ["idle", [95, 50]],
   ["urgent", [95, 50, 13, 5]],
 ])("when %s, cleans units with %j percent of garbage", async (mode, expected) => {
   const { state, run } = createCleaner([1, 50, 5, 95, 13]);
@@ -56,13 +56,25 @@ test.each([
 });
 
 test.each([
-  [1_000_000, 0.24],
+  [1_000_000, 0.52],
+  [4_000, 0.24],
   [1_000, 0.1],
 ])("under load with %d MiB free, leaves %d bytes of garbage per live byte", async (free, ratio) => {
   const { units, run } = createCleaner(Array(100).fill(50), free * MIB);
   await run();
   expect(units.garbageBytes / units.liveBytes).toBeCloseTo(ratio, 2);
 });
+
+test.each(["idle", "busy"])(
+  "when %s, copies three bytes to free one only if space is short",
+  async (mode) => {
+    const { state, run } = createCleaner(Array(100).fill(25));
+    await run(mode);
+    expect(state.cleaned).toEqual([]);
+    await run(mode, 12_000 * MIB);
+    expect(state.cleaned.length).toBeGreaterThan(20);
+  },
+);
 
 test("under load, keeps garbage from making the disk nearly full", async () => {
   const { units, run } = createCleaner(Array(100).fill(20));
