@@ -15,10 +15,13 @@ export interface IndexEntry extends BlockHandle {
   readonly key: Uint8Array;
 }
 
-/** Writes the trailer of an uncompressed block that is already in place. Returns its end. */
-export function finishBlock(table: Buffer, { offset, size }: BlockHandle): number {
+/**
+ * Writes the trailer of an uncompressed block that is already in place. Returns its end. With
+ * `previousCrc`, the range is only the rest of a block whose earlier bytes have that CRC.
+ */
+export function finishBlock(table: Buffer, { offset, size }: BlockHandle, previousCrc = 0): number {
   const end = table.writeUInt8(0, offset + size);
-  return table.writeUInt32LE(maskCrc(crc32c(table.subarray(offset, end))), end);
+  return table.writeUInt32LE(maskCrc(crc32c(table.subarray(offset, end), previousCrc)), end);
 }
 
 /**

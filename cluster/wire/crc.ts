@@ -58,6 +58,6 @@ export const CRC32C_POLYNOMIAL = 0x82f63b78;
 /** CRC-32C (Castagnoli), used in LevelDB's blocks and log records and in Ceph's maps. */
 export const CRC32C = new Crc(32, BigInt(CRC32C_POLYNOMIAL));
 
-export function crc32c(bytes: Uint8Array): number {
-  return Number(CRC32C.compute(bytes));
+export function crc32c(bytes: Uint8Array, previous = 0): number {
+  return Number(CRC32C.compute(bytes, BigInt(previous)));
 }

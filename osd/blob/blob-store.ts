@@ -16,6 +16,18 @@
 export interface NumberedBlob {
   readonly number: number;
   readonly bytes: Uint8Array;
+  /** The CRC-32C of `bytes`, if the caller already has it. */
+  readonly crc?: number | undefined;
+}
+
+/** The bytes of a blob in [start, end). It may extend beyond the blob. */
+export interface BlobSlice {
+  readonly start: number;
+  readonly end: number;
+}
+
+export function sliceBlob(bytes: Uint8Array | undefined, slice: BlobSlice | undefined) {
+  return slice === undefined ? bytes : bytes?.subarray(slice.start, slice.end);
 }
 
 /** Blob numbers in [first, end). Empty if `end <= first`. */
@@ -26,7 +38,7 @@ export interface BlobRange {
 
 export interface BlobStore {
   /** Returns undefined if the blob does not exist. The caller owns the returned bytes. */
-  read(number: number): Promise<Uint8Array | undefined>;
+  read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined>;
   /**
    * Resolves when all the blobs are durable. Their bytes must not change until then. Calls may
    * overlap, and journal replay may write a blob again with the same bytes.

@@ -28,6 +28,7 @@ import {
 } from "../../cluster/kv/level-table.ts";
 import { readVarint } from "../../cluster/kv/snappy.ts";
 import type { Vfs } from "../../cluster/kv/vfs.ts";
+import { CRC32C } from "../../cluster/wire/crc.ts";
 import type { NumberedBlob } from "./blob-store.ts";
 import { BLOB_KEY_SIZE, decodeBlobKey } from "./kv-blob-store.ts";
 import { tableName } from "./partition-files.ts";
@@ -71,7 +72,7 @@ export class BulkTable {
   encode(blobs: readonly NumberedBlob[], start: number, buffer: Buffer) {
     const entries: BlobEntry[] = [];
     let at = 0;
-    for (const { number, bytes } of blobs) {
+    for (const { number, bytes, crc } of blobs) {
       const length = bytes.byteLength;
       // The length is a varint, padded to a fixed size.
       buffer.set(
@@ -82,7 +83,7 @@ export class BulkTable {
       buffer.set(bytes, at + BLOB_AT);
       buffer.set(RESTART_ARRAY, at + BLOB_AT + length);
       entries.push({ number, table: TABLE_NUMBER, offset: start + at + BLOB_AT, length });
-      at = finishBlock(buffer, blockOf({ offset: at + BLOB_AT, length }));
+      at = finishBlobBlock(buffer, { offset: at + BLOB_AT, length }, crc);
     }
     return { entries, bytes: buffer.subarray(0, alignToPage(at)).fill(0, at) };
   }
@@ -203,6 +204,14 @@ export class BulkTable {
 }
 
 type ByteRange = Pick<BlobEntry, "offset" | "length">;
+
+/** Like `finishBlock`, but does not hash the blob again if its CRC is known. */
+function finishBlobBlock(table: Buffer, blob: ByteRange, blobCrc: number | undefined): number {
+  if (blobCrc === undefined) return finishBlock(table, blockOf(blob));
+  const headerCrc = CRC32C.compute(table.subarray(blob.offset - BLOB_AT, blob.offset));
+  const rest = { offset: blob.offset + blob.length, size: RESTART_ARRAY.byteLength };
+  return finishBlock(table, rest, Number(CRC32C.combine(headerCrc, BigInt(blobCrc), blob.length)));
+}
 
 function blockOf({ offset, length }: ByteRange): BlockHandle {
   return { offset: offset - BLOB_AT, size: length + BLOCK_OVERHEAD - TRAILER_SIZE };

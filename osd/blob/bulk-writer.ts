@@ -3,7 +3,7 @@ import { dirname, join } from "node:path";
 import { assert } from "../../cluster/base/assert.ts";
 import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { O_DSYNC, O_WRONLY, type Vfs, type VfsFile } from "../../cluster/kv/vfs.ts";
-import type { NumberedBlob } from "./blob-store.ts";
+import type { BlobSlice, NumberedBlob } from "./blob-store.ts";
 import { BLOCK_OVERHEAD, BulkTable } from "./bulk-table.ts";
 import { allocateAligned, openDirect, writeDirect } from "./direct-io.ts";
 import { type FileReader, fileError } from "./file-reader.ts";
@@ -60,9 +60,9 @@ export class BulkWriter extends PartitionWriter {
     return new BulkWriter(table, reader, file, await openDirect(table.path, WRITE_FLAGS, vfs));
   }
 
-  async read(number: number): Promise<Uint8Array | undefined> {
+  async read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined> {
     const entry = this.#entries.get(number);
-    return entry && (await this.#reader.read(this.#table.path, entry.offset, entry.length));
+    return entry && (await this.#reader.readBlob(this.#table.path, entry, slice));
   }
 
   async finish(): Promise<PartitionContents> {

@@ -5,6 +5,7 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
+import type { BlobSlice } from "./blob-store.ts";
 
 /** Maximum number of files that one reader keeps open between reads. */
 export const MAX_OPEN_FILES = 256;
@@ -65,6 +66,13 @@ export class FileReader {
     }
     const problem = `is truncated: cannot read ${length} bytes at offset ${offset}`;
     throw new ClusterError("STORE_CORRUPT", `${path} ${problem}`);
+  }
+
+  /** Reads the blob at this position of the file, or a slice of it. */
+  readBlob(path: string, blob: { offset: number; length: number }, slice?: BlobSlice) {
+    const end = Math.min(slice?.end ?? blob.length, blob.length);
+    const start = Math.min(slice?.start ?? 0, end);
+    return this.read(path, blob.offset + start, end - start);
   }
 
   /** Closes the files whose paths start with `prefix`. Reads in flight are not affected. */

@@ -4,7 +4,13 @@
  */
 import { readU53BE, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import {
+  type BlobRange,
+  type BlobSlice,
+  type BlobStore,
+  type NumberedBlob,
+  sliceBlob,
+} from "./blob-store.ts";
 
 export const BLOB_KEY_SIZE = 8;
 const DURABLE = { durable: true };
@@ -17,8 +23,9 @@ export class KvBlobStore implements BlobStore {
     this.#store = store;
   }
 
-  read(number: number): Promise<Uint8Array | undefined> {
-    return this.#store.get(blobKey(number));
+  read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined> {
+    const reading = this.#store.get(blobKey(number));
+    return slice === undefined ? reading : reading.then((bytes) => sliceBlob(bytes, slice));
   }
 
   write(blobs: readonly NumberedBlob[]): Promise<void> {

@@ -1,7 +1,7 @@
 /** Writers of a partition that is not sealed yet. See also bulk-writer.ts. */
 import { assert } from "../../cluster/base/assert.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
-import type { NumberedBlob } from "./blob-store.ts";
+import { type BlobSlice, type NumberedBlob, sliceBlob } from "./blob-store.ts";
 import { blobKey, putBlob } from "./kv-blob-store.ts";
 import {
   closeDatabase,
@@ -40,7 +40,7 @@ export abstract class PartitionWriter implements Usage {
     this.garbageBytes += length;
   }
 
-  abstract read(number: number): Promise<Uint8Array | undefined>;
+  abstract read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined>;
   /** Leaves a closed database with all blobs in synced tables, or returns undefined. */
   abstract finish(): Promise<PartitionContents | undefined>;
   abstract close(): Promise<void>;
@@ -63,9 +63,10 @@ export class LegacyWriter extends PartitionWriter {
     return new LegacyWriter(database);
   }
 
-  read(number: number): Promise<Uint8Array | undefined> {
+  async read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined> {
     const group = this.#readTracker.begin();
-    return this.#database.get(blobKey(number)).finally(() => this.#readTracker.end(group));
+    const reading = this.#database.get(blobKey(number));
+    return sliceBlob(await reading.finally(() => this.#readTracker.end(group)), slice);
   }
 
   protected store(blobs: readonly NumberedBlob[], durable: boolean): Promise<void> {

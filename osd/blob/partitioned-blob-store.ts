@@ -14,7 +14,7 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { isSystemError } from "../../cluster/base/operation-error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
-import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import type { BlobRange, BlobSlice, BlobStore, NumberedBlob } from "./blob-store.ts";
 import { BulkWriter } from "./bulk-writer.ts";
 import { asReadError, FileReader, fileError } from "./file-reader.ts";
 import {
@@ -102,15 +102,15 @@ export class PartitionedBlobStore implements BlobStore {
     return store;
   }
 
-  async read(number: number): Promise<Uint8Array | undefined> {
+  async read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined> {
     this.#requireOpen();
     const open = this.#open.find(({ writer }) => writer.lengths.has(number));
     if (open?.writer.isReadable === false) await this.#rotation;
     const group = this.#readTracker.begin();
     try {
-      if (open?.writer.isReadable) return await open.writer.read(number);
+      if (open?.writer.isReadable) return await open.writer.read(number, slice);
       const blob = await this.#locate(number);
-      return blob && isLive(blob.entry) ? await this.#readSealed(blob) : undefined;
+      return blob && isLive(blob.entry) ? await this.#readSealed(blob, slice) : undefined;
     } finally {
       this.#readTracker.end(group);
     }
@@ -217,10 +217,10 @@ export class PartitionedBlobStore implements BlobStore {
     return undefined;
   }
 
-  #readSealed({ source, entry }: SealedBlob): Promise<Uint8Array> {
+  #readSealed({ source, entry }: SealedBlob, slice?: BlobSlice): Promise<Uint8Array> {
     this.#requireOpen();
     const path = `${this.#pathOf(source)}/${tableName(entry.table)}`;
-    return this.files.read(path, entry.offset, entry.length);
+    return this.files.readBlob(path, entry, slice);
   }
 
   /** Lists all entries of a sealed partition, and restores any that the index has lost. */

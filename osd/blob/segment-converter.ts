@@ -5,7 +5,13 @@
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
-import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import {
+  type BlobRange,
+  type BlobSlice,
+  type BlobStore,
+  type NumberedBlob,
+  sliceBlob,
+} from "./blob-store.ts";
 import { asReadError } from "./file-reader.ts";
 import type { PartitionedBlobStore } from "./partitioned-blob-store.ts";
 import type { SegmentIndex } from "./segment-index.ts";
@@ -38,15 +44,15 @@ export class SegmentConverter implements BlobStore {
     target.receivesOldBlobs = true;
   }
 
-  async read(number: number): Promise<Uint8Array | undefined> {
-    if (this.#isConverted) return await this.#partitions.read(number);
+  async read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined> {
+    if (this.#isConverted) return await this.#partitions.read(number, slice);
     const bytes = await this.#readSegment(number).catch(async (error: unknown) => {
       // A failure may only mean that the blob has just moved, and its segment is gone.
       const moved = await this.#partitions.read(number);
       if (moved === undefined && !this.#isConverted) throw error;
       return moved;
     });
-    return bytes ?? (await this.#partitions.read(number));
+    return sliceBlob(bytes, slice) ?? (await this.#partitions.read(number, slice));
   }
 
   async write(blobs: readonly NumberedBlob[]): Promise<void> {

@@ -25,6 +25,7 @@ import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
 import { OPERATION_COST_BYTES } from "../scheduler/scheduler.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
+import { selectPartChecksumPools } from "../store/part-checksums.ts";
 import { BackfillSpace } from "./backfill-space.ts";
 import { ControllerRequests } from "./controller-requests.ts";
 import { DiskSampler } from "./disk-sampler.ts";
@@ -227,6 +228,7 @@ export class Osd {
     this.#leaseNeededAtMs = this.#options.clock.nowMs();
     if (map.features.has("bulk-load"))
       this.#upgrade ??= this.#options.store.upgradeFormat?.().catch(this.#options.fail);
+    this.#options.store.partChecksumPools = selectPartChecksumPools(map);
     this.#peers.updateRoutes(map);
     this.#clusterClock.setMap(map);
     // Advance the PGs before waking the requests that wait for this map.

@@ -15,11 +15,13 @@ import {
   type ExtentSlice,
   findRegions,
   gatherRegions,
+  memorySlice,
   type PartialExtentWrite,
   type Region,
   setExtentBytes,
 } from "./object-data.ts";
 import type { ReadMode } from "./object-store.ts";
+import { alignToParts, MAX_PARTIAL_READ_BYTES, verifyParts } from "./part-checksums.ts";
 
 /** Size of one blob store write. Further writes queue up while one is being synced. */
 const BATCH_BYTES = 1 << 20;
@@ -69,6 +71,8 @@ export class ExtentStore {
     mode?: ReadMode,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
     const regions = findRegions(extentMap, offset, end);
+    if (mode !== "stored" && end - offset <= MAX_PARTIAL_READ_BYTES && regions.some(hasStoredParts))
+      return (await this.#readPartially(regions, offset, end)) ?? "corrupt";
     const isBlock = (region: Region, at: number): region is BlockRegion =>
       region.offset === region.source?.offset &&
       region.offset === offset + at * CHECKSUM_BLOCK_SIZE;
@@ -95,7 +99,7 @@ export class ExtentStore {
     for (const { pendingRead } of extents) if (pendingRead !== undefined) await pendingRead;
     for (const extent of extents) {
       if (!hasBytes(extent)) continue;
-      batch.push(extent);
+      batch.push({ number: extent.number, bytes: extent.bytes, crc: extent.partCrcs?.at(-1) });
       bytes += extent.bytes.byteLength;
       if (bytes >= BATCH_BYTES) flush();
     }
@@ -126,6 +130,33 @@ export class ExtentStore {
   #writeBatch(batch: readonly NumberedBlob[], bytes: number): Promise<void> {
     const write = () => this.#blobs.write(batch);
     return this.#pacer?.admit(bytes)?.then(write) ?? write();
+  }
+
+  /** Like `readRegions`, but fetches only the parts of each extent that overlap [offset, end). */
+  async #readPartially(regions: readonly Region[], offset: number, end: number) {
+    const sources = [...new Set(regions.map(({ source }) => source))];
+    const loaded = await Promise.all(sources.map((each) => each && this.#load(each, offset, end)));
+    const inMemory = regions.map((region) => ({
+      ...region,
+      source: loaded[sources.indexOf(region.source)],
+    }));
+    return gatherRegions(inMemory, ({ bytes }) => bytes);
+  }
+
+  /** Returns a slice with verified bytes. Its extent has no bytes if the stored one is corrupt. */
+  async #load(source: ExtentSlice, offset: number, end: number): Promise<ExtentSlice> {
+    const { extent } = source;
+    if (hasStoredParts({ source })) {
+      const until = Math.min(end - source.offset, source.length);
+      const slice = alignToParts(Math.max(0, offset - source.offset), until);
+      const bytes = await this.#blobs.read(extent.number, slice).catch(asMissing);
+      const isComplete = bytes !== undefined && slice.start + bytes.byteLength >= until;
+      if (isComplete && verifyParts(extent.partCrcs ?? [], slice, bytes))
+        return memorySlice(source.offset + slice.start, bytes);
+    }
+    // After a mismatch, the checksum of the whole extent decides (invariant R20).
+    const whole = await this.read(extent);
+    return whole === undefined ? source : memorySlice(source.offset, whole);
   }
 
   /** Makes the frame encoder send a whole extent with its stored checksum (invariant R18). */
@@ -167,6 +198,12 @@ async function readRegions(
   }
   const found = await Promise.all(reads);
   return gatherRegions(regions, (extent) => found[indexes.get(extent) as number]);
+}
+
+/** Whether the region's extent has part checksums, and must be read from the blob store. */
+function hasStoredParts({ source }: Pick<Region, "source">): boolean {
+  const extent = source?.extent;
+  return extent?.partCrcs !== undefined && !extent.bytes && !extent.pendingRead;
 }
 
 function hasBytes(extent: Extent): extent is Extent & NumberedBlob {

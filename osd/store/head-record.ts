@@ -18,7 +18,7 @@ import {
   u53,
   u64,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../cluster/wire/versioned.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
 import {
   type Chunk,
@@ -30,6 +30,7 @@ import {
   type ObjectData,
 } from "./object-data.ts";
 import type { ObjectHead } from "./object-store.ts";
+import { PART_BYTES } from "./part-checksums.ts";
 
 /** Omap ID of an object without omap entries. */
 export const NO_OMAP = 0;
@@ -42,22 +43,31 @@ export interface StoredHead extends ObjectHead {
   readonly data: ObjectData;
 }
 
-const extentMapEntry = record({ offset: u32, extent: u53, length: u32, checksum: u64 });
-type ExtentMapEntry = TypeOf<typeof extentMapEntry>;
+const extentFields = { offset: u32, extent: u53, length: u32, checksum: u64 };
+const extentMapEntry = record(extentFields);
+const entryWithParts = record({
+  ...extentFields,
+  partCrcs: optional(list(u32, { max: EXTENT_BYTES / PART_BYTES })),
+});
+type ExtentMapEntry = TypeOf<typeof entryWithParts>;
 const EMPTY_EXTENT_MAP: readonly ExtentMapEntry[] = [];
 
-export const headRecord = versioned(
-  3,
-  record({
-    version: objectVersion,
-    size: u53,
-    omap: u53,
-    omapBytes: u53,
-    attributes: map(str, bytes, { max: MAX_ATTRIBUTES }),
-    /** The entries of each chunk are listed oldest first. */
-    extentMap: list(extentMapEntry, { max: MAX_EXTENTS }),
-    inline: optional(bytes),
-  }),
+const headFields = {
+  version: objectVersion,
+  size: u53,
+  omap: u53,
+  omapBytes: u53,
+  attributes: map(str, bytes, { max: MAX_ATTRIBUTES }),
+  /** The entries of each chunk are listed oldest first. */
+  extentMap: list(extentMapEntry, { max: MAX_EXTENTS }),
+  inline: optional(bytes),
+};
+
+/** Version 4 needs the feature `local-reads`. */
+export const headRecord = extended(
+  versioned(3, record(headFields)),
+  record({ ...headFields, extentMap: list(entryWithParts, { max: MAX_EXTENTS }) }),
+  ({ extentMap }) => extentMap.some(({ partCrcs }) => partCrcs !== undefined),
 );
 
 /** Encoded heads are short-lived, so they share one large buffer. */
@@ -76,7 +86,8 @@ function toExtentMapEntries(extentMap: readonly Chunk[]): ExtentMapEntry[] {
   const entries: ExtentMapEntry[] = [];
   for (const chunk of extentMap) {
     for (const { offset, length, extent } of chunk) {
-      entries.push({ offset, extent: extent.number, length, checksum: extent.checksum });
+      const { number, checksum, partCrcs } = extent;
+      entries.push({ offset, extent: number, length, checksum, partCrcs });
     }
   }
   return entries;
@@ -88,9 +99,10 @@ export function decodeHead(record: Uint8Array): StoredHead {
   if (inline !== undefined) return { ...head, data: { inline } };
   const chunkCount = Math.ceil(head.size / EXTENT_BYTES);
   const extentMap = new Array<Chunk>(chunkCount).fill(HOLE);
-  for (const { offset, extent, length, checksum } of entries) {
+  for (const { offset, extent, length, checksum, partCrcs } of entries) {
     const index = chunkIndexOf(offset);
     const slice = { offset, length, extent: createExtent(extent, checksum) };
+    slice.extent.partCrcs = partCrcs;
     extentMap[index] = (extentMap[index] ?? HOLE).concat(slice);
   }
   return { ...head, data: { extentMap } };

@@ -13,7 +13,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { poolId } from "../../cluster/base/ids.ts";
+import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openGuardedStore } from "../../cluster/kv/guarded-store.ts";
@@ -129,6 +129,7 @@ export class KvObjectStore implements ObjectStore {
   readonly fileRepairCount: number;
   readonly probeDisk: ObjectStore["probeDisk"];
   readonly upgradeFormat: ObjectStore["upgradeFormat"];
+  partChecksumPools: ReadonlySet<PoolId> = new Set();
   readonly #name: string;
   readonly #meta: ChecksummedStore;
   readonly #extents: ExtentStore;
@@ -507,6 +508,7 @@ export class KvObjectStore implements ObjectStore {
       allocator: this.#allocator,
       pending: this.#omaps.pending,
       values: this.#values,
+      partChecksumPools: this.partChecksumPools,
     });
   }
 }

@@ -14,6 +14,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { cachedXxh64 } from "../../cluster/wire/checksum.ts";
 import type { ObjectChange } from "../types/object-change.ts";
+import { computePartCrcs } from "./part-checksums.ts";
 
 export const EXTENT_BYTES = 256 << 10;
 /**
@@ -36,6 +37,8 @@ export interface Extent {
   readonly number: number;
   /** xxh64 of the extent's bytes. Not valid while `pendingRead` is set. */
   checksum: bigint;
+  /** See part-checksums.ts. Empty if they will be computed once the extent has its bytes. */
+  partCrcs: readonly number[] | undefined;
   /** Held until the extent is written. Small extents are also cached here after a read. */
   bytes: Uint8Array | undefined;
   /** Set while the read half of a read-modify-write is in flight. */
@@ -43,7 +46,7 @@ export interface Extent {
 }
 
 export function createExtent(number: number, checksum: bigint, bytes?: Uint8Array): Extent {
-  return { number, checksum, bytes, pendingRead: undefined };
+  return { number, checksum, partCrcs: undefined, bytes, pendingRead: undefined };
 }
 
 /** A range of an object's data. */
@@ -154,6 +157,11 @@ export function gatherRegions(
 export function setExtentBytes(extent: Extent, bytes: Uint8Array): void {
   extent.bytes = bytes;
   extent.checksum = cachedXxh64(bytes);
+  extent.partCrcs &&= computePartCrcs(bytes);
+}
+
+export function addPartChecksums(extent: Extent): void {
+  extent.partCrcs = extent.bytes === undefined ? [] : computePartCrcs(extent.bytes);
 }
 
 export function chunkIndexOf(offset: number): number {
@@ -315,8 +323,8 @@ function listFreed(before: readonly Chunk[], after: readonly Chunk[]): number[] 
   return numbers;
 }
 
-/** Wraps bytes as a pseudo-extent that is never stored, to serve as the input of a merge. */
-function memorySlice(offset: number, bytes: Uint8Array): ExtentSlice {
+/** Wraps bytes as a pseudo-extent that is never stored, as the source of a merge or a read. */
+export function memorySlice(offset: number, bytes: Uint8Array): ExtentSlice {
   return { offset, length: bytes.byteLength, extent: createExtent(0, 0n, bytes) };
 }
 

@@ -80,6 +80,8 @@ export class ObjectCache<T extends Cached<T>> {
 const OBJECT_BYTES = 700;
 const ATTRIBUTE_BYTES = 200;
 const EXTENT_MAP_ENTRY_BYTES = 150;
+/** Estimated memory use of the part checksums of an extent. */
+const PART_CRCS_BYTES = 180;
 /** Estimated memory overhead of the array that holds the extents of a chunk. */
 const CHUNK_BYTES = 50;
 
@@ -209,8 +211,10 @@ function copyIfSlice(bytes: Uint8Array): Uint8Array {
 function extentMapBytes(extentMap: readonly Chunk[]): number {
   let bytes = extentMap.length * CHUNK_BYTES;
   for (const chunk of extentMap) {
-    for (const { extent } of chunk)
+    for (const { extent } of chunk) {
       bytes += EXTENT_MAP_ENTRY_BYTES + (extent.bytes?.byteLength ?? 0);
+      if (extent.partCrcs !== undefined) bytes += PART_CRCS_BYTES;
+    }
   }
   return bytes;
 }

@@ -4,6 +4,7 @@
  * accumulates the writes that will persist it.
  */
 import { assert } from "../../cluster/base/assert.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { decodeMark, encodeMark, MARKS_BY_XATTR } from "../../cluster/message/object-mark.ts";
 import { MAX_OPERATION_BYTES } from "../../cluster/message/osd-op.ts";
@@ -13,6 +14,7 @@ import { encodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
 import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
 import { callerKey, isObjectKey, markKey, numberedKey, omapKey } from "./meta-keys.ts";
 import {
+  addPartChecksums,
   changeData,
   type Extent,
   listExtents,
@@ -52,6 +54,7 @@ export class TransactionContext {
   readonly #allocator: IdAllocator;
   readonly #pending: Map<number, PendingOmap>;
   readonly #values: OmapValues;
+  readonly #partChecksumPools: ReadonlySet<PoolId> | undefined;
   readonly #valueExtents: Extent[] = [];
   readonly #firstExtent: number;
   readonly #objects: StoredObject[] = [];
@@ -72,12 +75,14 @@ export class TransactionContext {
     /** Unapplied changes by omap ID. */
     readonly pending: Map<number, PendingOmap>;
     readonly values: OmapValues;
+    readonly partChecksumPools?: ReadonlySet<PoolId>;
   }) {
     this.sequencer = options.sequencer;
     this.#number = options.number;
     this.#allocator = options.allocator;
     this.#pending = options.pending;
     this.#values = options.values;
+    this.#partChecksumPools = options.partChecksumPools;
     this.#firstExtent = options.allocator.nextExtent;
   }
 
@@ -87,7 +92,7 @@ export class TransactionContext {
     const resetsObject = change.resetsObject || object.isBeingReplaced;
     const base = resetsObject ? undefined : object.storedHead;
     if (resetsObject) this.#freeContents(object);
-    object.storedHead = this.#applyChange(base, change, payload);
+    object.storedHead = this.#applyChange(object.key.pool, base, change, payload);
     this.#heads.set(object.recordKey, object.storedHead);
     for (const { name, value } of change.attributes) this.#indexMark(object, name, value);
     this.bytes += HEAD_BYTES + payload.byteLength;
@@ -211,6 +216,7 @@ export class TransactionContext {
   }
 
   #applyChange(
+    pool: PoolId,
     base: StoredHead | undefined,
     change: ObjectChange,
     payload: Uint8Array,
@@ -218,6 +224,7 @@ export class TransactionContext {
     const { version, size, omapBytes } = change;
     const allocateExtent = () => this.#allocator.allocateExtent();
     const changed = changeData(base?.data ?? NO_DATA, change, payload, allocateExtent);
+    if (this.#partChecksumPools?.has(pool)) changed.newExtents.forEach(addPartChecksums);
     this.extents.push(...changed.newExtents);
     this.partialExtentWrites.push(...changed.partialWrites);
     this.#freedExtents.push(...changed.freedExtents);

@@ -4,9 +4,11 @@ import { expect, test, vi } from "vitest";
 import { requirePool } from "../../cli/commands/pool/pool-list.ts";
 import { withOsds } from "../../cli/connect/controller.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
+import { sliceBlob } from "../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../osd/blob/kv-blob-store.ts";
 import { Pg } from "../../osd/pg/pg.ts";
 import { EXTENT_BYTES } from "../../osd/store/object-data.ts";
+import { PART_BYTES } from "../../osd/store/part-checksums.ts";
 import { FaultyCluster } from "../controller/health/faulty-cluster.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
 
@@ -22,12 +24,13 @@ function corruptOneCopy(): () => number {
   vi.spyOn(KvBlobStore.prototype, "read").mockImplementation(async function (
     this: KvBlobStore,
     number,
+    slice,
   ) {
     const bytes = await read.call(this, number);
     if (bytes && DATA.subarray(0, EXTENT_BYTES).equals(bytes)) victim ??= { store: this, number };
-    if (victim?.store !== this || victim.number !== number) return bytes;
+    if (victim?.store !== this || victim.number !== number) return sliceBlob(bytes, slice);
     count += 1;
-    return new Uint8Array(EXTENT_BYTES);
+    return sliceBlob(new Uint8Array(EXTENT_BYTES), slice);
   });
   return () => count;
 }
@@ -66,6 +69,15 @@ test("the OSD verifies an operation with several reads", TIMEOUT, () =>
       { type: "read", offset: 0, length: DATA.length },
     ]);
     expect(result.type === "done" && DATA.equals(result.data.subarray(1))).toBe(true);
+  }),
+);
+
+test("a small read verifies one part, and a mismatch makes the primary repair it", TIMEOUT, () =>
+  withCorruptObject("--size 3", async (client, address) => {
+    const result = await client.operate(address, [{ type: "read", offset: 0, length: 4096 }]);
+    expect(result.type === "done" && DATA.subarray(0, 4096).equals(result.data)).toBe(true);
+    const firstPart = { start: 0, end: PART_BYTES };
+    expect(KvBlobStore.prototype.read).toHaveBeenCalledWith(expect.any(Number), firstPart);
   }),
 );
 

@@ -80,6 +80,7 @@ export class Workload {
         const expected = this.#model.get(object);
         const steps = this.#isErasureCoded ? READ_ALL.slice(0, 1) : READ_ALL;
         if (this.#isErasureCoded && expected) await this.#readDirectly(object, expected);
+        else if (expected) await this.#readBlock(object, expected);
         const result = await this.#client.operate({ pool: this.#pool, object }, steps);
         if (result.type === "failed") {
           const { code } = result.failure;
@@ -115,6 +116,18 @@ export class Workload {
     for (let seed = 0; !isCorrect && seed < PG_COUNT; seed++)
       report.push(await this.#client.describePg({ pool: this.#pool, seed }).catch(messageOf));
     this.#record(isCorrect, report.join("\n"));
+  }
+
+  /** A small read is verified by part checksums. It must come before a full read repairs the object. */
+  async #readBlock(object: string, { data }: Content): Promise<void> {
+    const [offset, length] = [randomInt(this.#prng, data.length + 1), 4096];
+    const steps = [{ type: "read", offset, length }] as const;
+    const result = await this.#client.operate({ pool: this.#pool, object }, steps);
+    const block = data.subarray(offset, offset + length);
+    this.#record(
+      result.type === "done" && equalBytes(result.data, block),
+      `${object}: wrong block`,
+    );
   }
 
   /** Names are reused here, but one damaged OSD cannot supply all fragments of an old version. */

@@ -465,7 +465,7 @@ export function writeFull(
   );
 }
 
-function commitChange(
+export function commitChange(
   store: ObjectStore,
   object: OpenObject,
   change: ObjectChange,

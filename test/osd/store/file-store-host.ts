@@ -1,4 +1,5 @@
 /** The on-disk store on a simulated disk, for tests that need no full simulation. */
+import { poolId } from "../../../cluster/base/ids.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import {
@@ -29,6 +30,7 @@ export class FileStoreHost extends DiskFixture {
 
   async startOpen(): Promise<KvObjectStore> {
     const store = await openLevelObjectStore(await this.#startProcess());
+    store.partChecksumPools = new Set([poolId(1)]);
     this.#isNew = false;
     return store;
   }

@@ -86,6 +86,9 @@ const anyChunk: fc.Arbitrary<Chunk> = fc.array(
     extent: fc.record({
       number: fc.maxSafeNat(),
       checksum: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
+      partCrcs: fc.option(fc.array(fc.nat({ max: 2 ** 32 - 1 }), { maxLength: 8 }), {
+        nil: undefined,
+      }),
       bytes: fc.constant(undefined),
       pendingRead: fc.constant(undefined),
     }),

@@ -1,6 +1,7 @@
 /** An object store whose databases and journal share one simulated disk and crash together. */
 
 import { concatBytes } from "../../../cluster/base/bytes.ts";
+import { poolId } from "../../../cluster/base/ids.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
@@ -42,6 +43,7 @@ export class SimStoreHost extends DiskFixture {
       space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
       cacheBytes: this.#options.cacheBytes ?? 32 << 20,
     });
+    store.partChecksumPools = new Set([poolId(1)]);
     const close = store.close.bind(store);
     // The disk must be closed before it can be opened again.
     store.close = () => close().then(() => disk.close());

@@ -1,4 +1,4 @@
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ReplicaReads } from "../../../osd/daemon/replica-reads.ts";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { gatewayAccess } from "./access.ts";
@@ -8,9 +8,10 @@ const SCALE = IS_LONG_RUN ? 10 : 1;
 
 describe("gateway simulations", () => {
   test("the gateway scenario passes its first seeds", async () => {
-    const { mock } = vi.spyOn(ReplicaReads.prototype, "read");
+    const read = vi.spyOn(ReplicaReads.prototype, "read");
+    onTestFinished(() => read.mockRestore());
     const summaries = await runSeeds(gateway, seedsUpTo(3 * SCALE));
-    const localReads = mock.settledResults.filter(({ value }) => Array.isArray(value));
+    const localReads = read.mock.settledResults.filter(({ value }) => Array.isArray(value));
     expect(localReads.length).toBeGreaterThan(SCALE);
     expect(sumCounter(summaries, "write")).toBeGreaterThan(100 * SCALE);
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(4 * SCALE);

@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const local = "test/client/local-reader.test.ts";
+const parts = "test/osd/store/part-checksums.test.ts";
 
 export const READ_MUTANTS: readonly Mutant[] = [
   {
@@ -58,5 +59,37 @@ export const READ_MUTANTS: readonly Mutant[] = [
     find: "!this.#requests.isStalled(osd)",
     replace: "osd >= 0",
     killedBy: { test: local, title: "a hung OSD" },
+  },
+  {
+    name: "reads/part-unverified",
+    invariant: "R20: a partial read is verified.",
+    file: "osd/store/extent-store.ts",
+    find: "isComplete && verifyParts(extent.partCrcs ?? [], slice, bytes)",
+    replace: "isComplete && (verifyParts([], slice, bytes) || true)",
+    killedBy: { test: parts, title: "fails its own reads" },
+  },
+  {
+    name: "reads/scrub-reads-parts",
+    invariant: "R20: a deep scrub verifies whole extents.",
+    file: "osd/store/extent-store.ts",
+    find: 'mode !== "stored" && ',
+    replace: "",
+    killedBy: { test: parts, title: "fails its own reads" },
+  },
+  {
+    name: "reads/parts-before-feature",
+    invariant: "R20: part checksums are written only with the feature.",
+    file: "osd/store/part-checksums.ts",
+    find: 'features.has("local-reads")',
+    replace: "features.size >= 0",
+    killedBy: { test: parts, title: "need the feature" },
+  },
+  {
+    name: "reads/table-crc-omits-header",
+    invariant: "R17: a block's CRC is valid for LevelDB.",
+    file: "osd/blob/bulk-table.ts",
+    find: "blob.offset - BLOB_AT, blob.offset",
+    replace: "blob.offset, blob.offset",
+    killedBy: { test: parts, title: "truncated extents are read in parts" },
   },
 ];
