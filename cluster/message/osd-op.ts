@@ -159,6 +159,8 @@ export const PG_COMMANDS = [
 ] as const;
 export type PgCommand = (typeof PG_COMMANDS)[number];
 
+const directRead = { pg: pgIdCodec, epoch: epochCodec, object: str, offset: u53, length: u53 };
+
 export const CLIENT_MESSAGES = {
   /** An object operation. The response is `operationResult`, `failed`, `retarget` or `backoff`. */
   operate: {
@@ -204,25 +206,12 @@ export const CLIENT_MESSAGES = {
   waitForPg: { id: 0x0408, body: messageBody({ pg: pgIdCodec, epoch: epochCodec }) },
 
   /** Reads a range of whichever fragment an OSD has. The response is `fragment` or `failed`. */
-  readFragment: {
-    id: 0x0409,
-    body: messageBody({ pg: pgIdCodec, epoch: epochCodec, object: str, offset: u53, length: u53 }),
-  },
+  readFragment: { id: 0x0409, body: messageBody(directRead) },
   /**
    * Reads a range of a replica that has `size` bytes (feature `local-reads`). The response is
    * `operationResult` with only a payload, or `retarget` if the client must ask the primary.
    */
-  readReplica: {
-    id: 0x040a,
-    body: messageBody({
-      pg: pgIdCodec,
-      epoch: epochCodec,
-      object: str,
-      offset: u53,
-      length: u53,
-      size: u53,
-    }),
-  },
+  readReplica: { id: 0x040a, body: messageBody({ ...directRead, size: u53 }) },
 
   /** The object may exist even if nothing is found. Only its primary can tell (invariant E2). */
   fragment: {

@@ -91,8 +91,6 @@ const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
 
 export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, ServiceOptions {
   readonly listen: string;
-  /** The host name that the OSDs on this machine report. Defaults to `host`. */
-  readonly crushHost?: string | undefined;
   /** Also listens on the endpoint's floating address. */
   readonly floatingAddress?: boolean | undefined;
   readonly httpsPort?: boolean | undefined;
@@ -190,7 +188,7 @@ async function openParts(options: RunGatewayOptions, zookeeper: ZooKeeperClient)
     clock: realClock,
     log,
     attach: createDeferredMessenger({ ...endpoint, registry: clientRegistry }).attach,
-    isLocalOsd: matchLocalOsds(options.crushHost ?? host),
+    isLocalOsd: matchLocalOsds(host),
     onFailure: fail,
   });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => client.close() });

@@ -4,7 +4,8 @@ import type { OsdFilter } from "../../client/local-reader.ts";
 import { isLoopbackHost } from "../../cluster/net/tcp.ts";
 
 /** Containers on one host have different addresses, and match by their CRUSH host instead. */
-export function matchLocalOsds(crushHost: string): OsdFilter {
+export function matchLocalOsds(hostName: string, env = process.env): OsdFilter {
+  const { KELP_CRUSH_HOST: crushHost = hostName } = env;
   const interfaces = Object.values(networkInterfaces()).flat();
   const ownIps = new Set(interfaces.map((each) => each?.address));
   return ({ host, address }) => {

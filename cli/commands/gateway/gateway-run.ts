@@ -77,11 +77,6 @@ function declareRun(gateway: Command) {
         "JSON file that enables Keystone tokens for Swift",
       ).env("KELP_KEYSTONE_CONFIG"),
     )
-    .addOption(
-      new Option("--crush-host <name>", "in a container, the host of the local OSDs").env(
-        "KELP_CRUSH_HOST",
-      ),
-    )
     .option("--region <name>", "S3 region name", "us-east-1")
     .option("--workers <count>", "number of processes, overriding the workers setting", parseCount)
     .option("--auto-workers", "choose the default number of processes from cores and memory")
@@ -151,7 +146,6 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
       coordinator: location.coordinator,
       floatingAddress: flags.floatingAddress,
       httpsPort: flags.httpsPort,
-      crushHost: flags.crushHost,
       keyring,
       listen,
       https,

@@ -8,5 +8,6 @@ test.each([
   ["h1", "[::1]:6800", true],
   ["h1", "malformed", false],
 ])("an OSD of %s at %s is local to node-a: %s", (host, address, isLocal) => {
-  expect(matchLocalOsds("node-a")({ host, address })).toBe(isLocal);
+  expect(matchLocalOsds("pod", { KELP_CRUSH_HOST: "node-a" })({ host, address })).toBe(isLocal);
+  expect(matchLocalOsds("node-a", {})({ host, address })).toBe(isLocal);
 });
