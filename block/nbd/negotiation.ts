@@ -4,7 +4,7 @@ import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal, type Principal } from "../../cluster/base/principal.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { describePeer, type TlsPolicy } from "../../cluster/net/tls.ts";
-import { limitTlsWrites } from "../../cluster/net/tls-writes.ts";
+import { limitTlsWrites, SMALL_TLS_WRITE_SIZE } from "../../cluster/net/tls-writes.ts";
 import type { ExportInfo, Exports, OpenExport } from "./exports.ts";
 import {
   ALLOCATION_CONTEXT,
@@ -141,7 +141,7 @@ export class Negotiation {
     const socket = await this.#waitFor<TLSSocket>((done) =>
       this.#channel.startTls(acknowledgement, identity, done),
     );
-    limitTlsWrites(socket);
+    limitTlsWrites(socket, SMALL_TLS_WRITE_SIZE);
     const session = tls.admit(describePeer(socket));
     if (typeof session === "string") return await this.#refuseCertificate(session);
     const { principal } = session;

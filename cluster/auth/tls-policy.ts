@@ -1,5 +1,6 @@
 /** Which connections use TLS, and which certificates a process accepts (invariants S1 and S3). */
 import type { X509Certificate } from "node:crypto";
+import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
 import { ClusterError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";
 import { describePrincipal, type Principal } from "../base/principal.ts";
@@ -103,6 +104,11 @@ export class ClusterTlsPolicy implements TlsPolicy {
       if (reason !== undefined) close(reason);
     }
   }
+}
+
+/** Connections between messengers, which move to a Unix socket within a host. */
+export class MessengerTlsPolicy extends ClusterTlsPolicy {
+  readonly protocols = LOCAL_SOCKET_PROTOCOLS;
 }
 
 /**

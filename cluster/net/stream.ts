@@ -13,7 +13,7 @@ export interface ByteStream {
   readonly queuedBytes: number;
   /** Call once. Earlier events are delivered after it returns, never synchronously. */
   start(handler: StreamHandler): void;
-  /** Trades some throughput for less memory, if the stream uses TLS. Call it at most once. */
+  /** Trades some throughput for less memory, if the stream uses TLS. */
   limitTlsWrites?(): void;
   /** Always accepts the chunks; watch `queuedBytes`. They may change only if `onSent` is called. */
   write(chunks: readonly Uint8Array[], onSent?: () => void): void;

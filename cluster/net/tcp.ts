@@ -11,13 +11,13 @@ import {
   createServer,
   isIP,
   type LookupFunction,
-  type OnReadOpts,
   type Server,
-  Socket,
+  type Socket,
 } from "node:net";
-import type { TLSSocket } from "node:tls";
+import { TLSSocket } from "node:tls";
 import { ClusterError, configError, isClusterError } from "../base/error.ts";
-import { uninitializedBytes } from "../wire/writer.ts";
+import { acceptLocalSocket, dialLocalSocket, isLocalSession } from "./local-socket.ts";
+import { attachReader, SocketReader } from "./socket-reader.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
 import {
   acceptTls,
@@ -29,15 +29,8 @@ import {
   type TlsPolicy,
   type TlsSession,
 } from "./tls.ts";
-import { limitTlsWrites } from "./tls-writes.ts";
+import { limitTlsWrites, SMALL_TLS_WRITE_SIZE } from "./tls-writes.ts";
 
-/**
- * All sockets read into this buffer, and each read is copied out before the next. It is large
- * enough that a frame with a 64 KiB object usually arrives in one piece.
- */
-const READ_BUFFER = uninitializedBytes(256 << 10);
-/** Used after a large frame. The next is probably large too, and its start would be copied twice. */
-const SHORT_READ_BUFFER = READ_BUFFER.subarray(0, 2 << 10);
 /** Time that a refused peer has to read the reason. */
 const REFUSAL_LINGER_MS = 1_000;
 /** With Node's default of 511, a burst of connections makes other clients retry their SYNs. */
@@ -62,25 +55,46 @@ export const tcpNetwork: StreamNetwork = {
 
   async connect(address, signal, policy) {
     const { host, port } = parseAddress(address);
-    const reader = new SocketReader();
     if (policy === undefined || (policy.allowsPlaintext(host) && !policy.prefersTls?.())) {
+      const reader = new SocketReader();
       const socket = connect({ host, port, lookup, noDelay: true, onread: reader });
       socket.pause(); // Resumed by `start`.
       await waitUntilOpen(socket, "connect", { address, signal });
       return TcpStream.dialed(socket, reader);
     }
-    const identity = await policy.identity().catch((cause: unknown) => {
-      throw isClusterError(cause) ? connectError(address, cause.message, cause) : cause;
-    });
-    const socket = connectTls({ host, port, lookup, onread: reader }, identity, policy);
-    await waitUntilOpen(socket, "secureConnect", { address, signal, hint: policy.hint });
-    const stream = TcpStream.dialed(socket, reader);
-    const refusal = stream.admit(socket, policy);
-    if (refusal === undefined) return stream;
-    socket.destroy();
-    throw connectError(address, `rejected the server: ${refusal}`);
+    return await dialTls(address, signal, policy, policy.protocols);
   },
 };
+
+async function dialTls(
+  address: string,
+  signal: AbortSignal,
+  policy: TlsPolicy,
+  protocols?: string[],
+): Promise<TcpStream> {
+  const identity = await policy.identity().catch((cause: unknown) => {
+    throw isClusterError(cause) ? connectError(address, cause.message, cause) : cause;
+  });
+  const reader = new SocketReader();
+  const target = { lookup, onread: reader, ALPNProtocols: protocols, ...parseAddress(address) };
+  const secure = connectTls(target, identity, policy);
+  await waitUntilOpen(secure, "secureConnect", { address, signal, hint: policy.hint });
+  const session = policy.admit(describePeer(secure));
+  if (typeof session === "string") {
+    secure.destroy();
+    throw connectError(address, `rejected the server: ${session}`);
+  }
+  const remoteAddress = remoteAddressOf(secure);
+  const socket = isLocalSession(secure) ? await dialLocalSocket(secure, reader, signal) : secure;
+  if (socket === undefined) return await dialTls(address, signal, policy);
+  const stream = TcpStream.dialed(socket, reader, remoteAddress);
+  stream.admit(socket, session, policy);
+  return stream;
+}
+
+function remoteAddressOf({ remoteAddress = "unknown", remotePort = 0 }: Socket): string {
+  return formatAddress(remoteAddress, remotePort);
+}
 
 /** Rejects with CANNOT_LISTEN. */
 export function listenOn(server: Server, address: string): Promise<Listener> {
@@ -176,45 +190,6 @@ function toListener(server: Server): Listener {
   };
 }
 
-/**
- * The `onread` option of a socket. It reads the rest of a large frame directly into the frame's
- * buffer. Without it, every chunk is a new 64 KiB buffer that has to be copied, and allocation is
- * two thirds of the cost of receiving 4 MiB.
- */
-class SocketReader {
-  handler: Pick<StreamHandler, "data" | "receiveBuffer"> | undefined;
-  #sharedBuffer = READ_BUFFER;
-
-  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? this.#sharedBuffer;
-
-  readonly callback = (count: number, bytes: Uint8Array): boolean => {
-    const chunk = bytes.subarray(0, count);
-    const isShared = bytes.buffer === READ_BUFFER.buffer;
-    this.#sharedBuffer = !isShared && count === bytes.length ? SHORT_READ_BUFFER : READ_BUFFER;
-    this.handler?.data(isShared ? copyOf(chunk) : chunk);
-    return true;
-  };
-}
-
-/** Unlike `slice`, does not zero the new buffer first. */
-function copyOf(bytes: Uint8Array): Uint8Array {
-  const copy = uninitializedBytes(bytes.length);
-  copy.set(bytes);
-  return copy;
-}
-
-/**
- * Returns a paused socket that replaces an accepted one. `createServer` has no `onread` option, so
- * this moves the connection's handle to a new socket, as Node's child_process module does.
- */
-export function attachReader(accepted: Socket, reader: OnReadOpts): Socket {
-  const internals = accepted as Socket & { _handle: unknown };
-  const options = { handle: internals._handle, onread: reader, allowHalfOpen: false };
-  internals._handle = null;
-  accepted.destroy();
-  return new Socket(options).pause();
-}
-
 class TcpStream implements ByteStream {
   readonly remoteAddress: string;
   tls: TlsSession | undefined;
@@ -226,15 +201,15 @@ class TcpStream implements ByteStream {
   #isPaused = false;
   #closeReason: string | undefined;
 
-  private constructor(socket: Socket, reader: SocketReader) {
+  private constructor(socket: Socket, reader: SocketReader, remoteAddress = remoteAddressOf(socket)) {
     this.#socket = socket;
     this.#reader = reader;
-    this.remoteAddress = formatAddress(socket.remoteAddress ?? "unknown", socket.remotePort ?? 0);
+    this.remoteAddress = remoteAddress;
     socket.on("error", this.#onError);
   }
 
-  static dialed(socket: Socket, reader: SocketReader): TcpStream {
-    const stream = new TcpStream(socket, reader);
+  static dialed(socket: Socket, reader: SocketReader, remoteAddress?: string): TcpStream {
+    const stream = new TcpStream(socket, reader, remoteAddress);
     reader.handler = { data: (chunk) => stream.#onFirstResponse(chunk) };
     return stream;
   }
@@ -255,14 +230,12 @@ class TcpStream implements ByteStream {
     const socket = this.#socket;
     this.#handler = handler;
     this.#reader.handler ??= handler;
-    socket.on("drain", () => handler.drain());
+    socket.on("drain", this.#onDrain);
     if (socket.closed) {
       queueMicrotask(() => handler.close(this.#closeReason ?? "the connection was already closed"));
       return;
     }
-    socket.once("close", () =>
-      handler.close(this.#closeReason ?? "the peer closed the connection"),
-    );
+    socket.once("close", this.#onClose);
     socket.resume();
   }
 
@@ -281,7 +254,7 @@ class TcpStream implements ByteStream {
   }
 
   limitTlsWrites(): void {
-    if (this.tls !== undefined) limitTlsWrites(this.#socket);
+    if (this.#socket instanceof TLSSocket) limitTlsWrites(this.#socket, SMALL_TLS_WRITE_SIZE);
   }
 
   pause(): void {
@@ -303,19 +276,21 @@ class TcpStream implements ByteStream {
     this.#socket.destroy();
   }
 
-  /** Switches to a socket that has finished its handshake. Returns the reason if it is refused. */
-  admit(socket: TLSSocket, policy: TlsPolicy): string | undefined {
+  /** Switches to a socket whose peer the policy has admitted. */
+  admit(socket: Socket, session: TlsSession, policy: TlsPolicy): void {
     this.#socket = socket;
-    const session = policy.admit(describePeer(socket));
-    if (typeof session === "string") return session;
     this.tls = session;
     socket.pause();
     if (session.principal !== undefined) {
       const stopWatching = policy.watch(session.principal, (reason) => this.#close(reason));
       socket.once("close", stopWatching);
     }
-    return undefined;
   }
+
+  readonly #onDrain = (): void => this.#handler?.drain();
+
+  readonly #onClose = (): void =>
+    this.#handler?.close(this.#closeReason ?? "the peer closed the connection");
 
   readonly #onError = (error: Error & { reason?: string }): void => {
     this.#closeReason ??= error.reason ?? error.message;
@@ -339,7 +314,7 @@ class TcpStream implements ByteStream {
       policy.identity().then(
         (identity) => {
           if (!socket.destroyed)
-            acceptTls(socket, identity, (secure) => this.#onSecure(secure, policy));
+            acceptTls(socket, identity, (secure) => this.#onSecure(secure, policy), policy.protocols);
         },
         (error: unknown) => {
           if (!isClusterError(error)) throw error;
@@ -355,13 +330,24 @@ class TcpStream implements ByteStream {
   }
 
   /** Closing either socket closes the other, so the listener from `start` still reports the end. */
-  #onSecure(socket: TLSSocket, policy: TlsPolicy): void {
-    socket.on("error", this.#onError).on("drain", () => this.#handler?.drain());
-    // Node supports `onread` only for the TLS sockets that it dials.
-    socket.on("data", (chunk: Uint8Array) => this.#reader.handler?.data(chunk));
-    const refusal = this.admit(socket, policy);
-    if (refusal === undefined) this.#open();
-    else this.#refuse(refusal);
+  #onSecure(secure: TLSSocket, policy: TlsPolicy): void {
+    const tcp = this.#socket;
+    this.#socket = secure.on("error", this.#onError);
+    const session = policy.admit(describePeer(secure));
+    if (typeof session === "string") return this.#refuse(session);
+    const open = (socket: Socket): void => {
+      this.admit(socket.on("drain", this.#onDrain), session, policy);
+      this.#open();
+    };
+    if (isLocalSession(secure)) {
+      acceptLocalSocket(secure, this.#reader, (local) => {
+        tcp.off("close", this.#onClose);
+        open(local.on("error", this.#onError).once("close", this.#onClose));
+      });
+    } else {
+      // Node supports `onread` only for the TLS sockets that it dials.
+      open(secure.on("data", (chunk: Uint8Array) => this.#reader.handler?.data(chunk)));
+    }
   }
 
   #open(): void {

@@ -12,6 +12,7 @@ import {
   connect,
   createSecureContext,
   createServer,
+  DEFAULT_CIPHERS,
   type SecureContext,
   type Server,
   type TLSSocket,
@@ -19,6 +20,7 @@ import {
 import type { Principal } from "../base/principal.ts";
 import { ConnectionTable } from "./connection-table.ts";
 import { readPeerCertificate } from "./peer-certificate.ts";
+import { limitTlsWrites } from "./tls-writes.ts";
 
 /** The first byte of a ClientHello. No frame and no valid ZooKeeper packet starts with it. */
 export const HANDSHAKE_RECORD = 0x16;
@@ -26,6 +28,13 @@ const REFUSAL_PREFIX = Buffer.from("Connection refused by Kelp: ");
 const MAX_REFUSAL_LENGTH = 512;
 /** A client can complete all its ClientHellos at once, and each blocks the event loop to be signed. */
 export const MAX_HANDSHAKES = 1_024;
+/** Node's suites, but with AES-128 first, which is faster and as strong as the key exchange. */
+const CIPHERS = preferCipher("TLS_AES_128_GCM_SHA256");
+
+function preferCipher(name: string): string {
+  const all = DEFAULT_CIPHERS.split(":");
+  return all.sort((a, b) => Number(b === name) - Number(a === name)).join(":");
+}
 
 /** PEM-encoded keys and certificates. Contexts are cached per object, so never modify one. */
 export interface TlsIdentity {
@@ -65,6 +74,8 @@ export interface TlsPolicy {
   identity(): Promise<TlsIdentity>;
   /** Whether a server's certificate must name the host that was dialed. */
   readonly checksHostName?: boolean;
+  /** The ALPN protocols, in order of preference. */
+  readonly protocols?: string[] | undefined;
   /** Appended to the error when a server does not complete the handshake. */
   readonly hint?: string;
   /** Returns the session, or the reason for refusing the peer. */
@@ -82,13 +93,14 @@ export function connectTls(
     readonly port: number;
     readonly lookup: LookupFunction;
     readonly onread: OnReadOpts;
+    readonly ALPNProtocols: string[] | undefined;
   },
   identity: TlsIdentity,
   { checksHostName }: TlsPolicy,
 ): TLSSocket {
   const { host } = target;
   const own = checksHostName === true ? identity : (identity.forCluster?.[0] ?? identity);
-  return connect({
+  const socket = connect({
     ...target,
     secureContext: contextOf(own),
     rejectUnauthorized: false,
@@ -97,7 +109,9 @@ export function connectTls(
       servername: own.serverName,
       checkServerIdentity: () => undefined,
     }),
-  }).setNoDelay();
+  });
+  limitTlsWrites(socket);
+  return socket.setNoDelay();
 }
 
 function contextOf(identity: TlsIdentity): SecureContext {
@@ -122,8 +136,8 @@ class TlsAcceptor {
     close: (socket) => socket.destroy(),
   });
 
-  constructor(identity: TlsIdentity) {
-    const options = { ...identity, ca: [...identity.ca] };
+  constructor(identity: TlsIdentity, protocols: string[] | undefined) {
+    const options = { ...identity, ca: [...identity.ca], ciphers: CIPHERS, ALPNProtocols: protocols };
     const requestCert = identity.ca.length > 0;
     this.#server = createServer({ ...options, requestCert, rejectUnauthorized: false });
     for (const each of identity.forCluster ?? []) {
@@ -132,6 +146,7 @@ class TlsAcceptor {
     this.#server.on("tlsClientError", (_, socket) => socket.destroy());
     this.#server.on("secureConnection", (socket) => {
       socket.disableRenegotiation();
+      limitTlsWrites(socket);
       const onSecure = this.#pending.get(connectionId(socket));
       if (onSecure === undefined) socket.destroy();
       else onSecure(socket);
@@ -161,13 +176,17 @@ class TlsAcceptor {
 
 const acceptors = new WeakMap<TlsIdentity, TlsAcceptor>();
 
-/** If the handshake fails, `socket` closes and `onSecure` is not called. */
+/**
+ * If the handshake fails, `socket` closes and `onSecure` is not called. All calls with one identity
+ * must pass the same ALPN `protocols`.
+ */
 export function acceptTls(
   socket: Socket,
   identity: TlsIdentity,
   onSecure: (socket: TLSSocket) => void,
+  protocols?: string[],
 ): void {
-  const acceptor = acceptors.get(identity) ?? new TlsAcceptor(identity);
+  const acceptor = acceptors.get(identity) ?? new TlsAcceptor(identity, protocols);
   acceptors.set(identity, acceptor);
   acceptor.accept(socket, onSecure);
 }

@@ -3,7 +3,7 @@
  * advertises the bound address. Messages that arrive early wait until the handler is attached.
  */
 import type { Keyring } from "../auth/keyring.ts";
-import { ClusterTlsPolicy } from "../auth/tls-policy.ts";
+import { MessengerTlsPolicy } from "../auth/tls-policy.ts";
 import type { PeerName } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { createPrng } from "../base/prng.ts";
@@ -48,7 +48,7 @@ export function createDeferredMessenger<Message>({
     identity: { name, clusterKey, otherKey, ...SUPPORTED_PROTOCOL },
     registry,
     clock: machine.clock,
-    network: withTls(machine.network, new ClusterTlsPolicy(keyring)),
+    network: withTls(machine.network, new MessengerTlsPolicy(keyring)),
     log,
     prng: createPrng(machine.randomBytes(8).readBigUInt64LE()),
     randomBytes: machine.randomBytes,

@@ -5,7 +5,7 @@ import { COMMAND, ERRNO, EXPORT_FLAG, OPTION, OPTION_REPLY } from "../../../bloc
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import type { Role } from "../../../cluster/base/principal.ts";
-import { MAX_TLS_WRITE_SIZE } from "../../../cluster/net/tls-writes.ts";
+import { SMALL_TLS_WRITE_SIZE } from "../../../cluster/net/tls-writes.ts";
 import { credentialText, newClusterKeyring } from "../../cluster/auth/credential-fixture.ts";
 import { CLOSED, encodeExportQuery, encodeOption } from "./nbd-client.ts";
 import { startServer } from "./server-fixture.ts";
@@ -77,11 +77,11 @@ test("encrypts a large reply in slices", async () => {
   onTestFinished(() => writev.mockRestore());
   const client = await (await startSecureServer()).signIn("alice");
   await client.open("disk", { isStructured: false });
-  await client.read(0, 4 * MAX_TLS_WRITE_SIZE);
+  await client.read(0, 4 * SMALL_TLS_WRITE_SIZE);
   const sizes = writev.mock.calls.map(([all]) =>
     all.reduce((sum, { chunk }) => sum + chunk.length, 0),
   );
-  expect(Math.max(...sizes)).toBe(MAX_TLS_WRITE_SIZE);
+  expect(Math.max(...sizes)).toBe(SMALL_TLS_WRITE_SIZE);
 });
 
 test("accepts only client certificates from the cluster's CA", async () => {
