@@ -308,6 +308,7 @@ export class Pg {
       this.primary?.scrubScheduler?.noteFaults(from, message.faults);
     if (from !== this.#mapping?.acting.primary) return;
     if (message.type === "replicate") this.replica?.replicate(message, payload);
+    if (message.type === "requestAck") this.replica?.handleAckRequest(message);
     if (message.type === "repairing") this.replica?.recordDamage(message.needsScrub);
   }
 

@@ -141,6 +141,10 @@ export class Replica {
     this.#isActive = true;
   }
 
+  handleAckRequest({ sentUpTo }: OsdMessageOf<"requestAck">): void {
+    if (this.#isActive) this.#acknowledge(sentUpTo > this.#local.log.head.number);
+  }
+
   /** Applies a batch of writes to one object as a single transaction. */
   replicate({ writes: batch, trimTo }: OsdMessageOf<"replicate">, payload: Uint8Array): void {
     if (!this.#isActive) return;
@@ -157,7 +161,7 @@ export class Replica {
     if (entry.version.number > next) {
       if (this.#hasGap) return;
       this.#hasGap = true;
-      this.#acknowledge();
+      this.#acknowledge(true);
       return;
     }
     this.#hasGap = false;
@@ -350,7 +354,7 @@ export class Replica {
     });
   }
 
-  #acknowledge(): void {
+  #acknowledge(hasGap = false): void {
     if (this.#interval.hasEnded) return;
     assert(this.#isActive, "a replica must be activated before it sends acks");
     // A trimmed write has committed, so stop reporting its object as corrupt.
@@ -364,7 +368,7 @@ export class Replica {
       ...requestHeader(this.#context),
       appliedUpTo: Math.min(loggedUpTo, ...corrupt.map((object) => object.number - 1)),
       loggedUpTo,
-      hasGap: this.#hasGap,
+      hasGap,
       corrupt,
     });
   }

@@ -24,8 +24,8 @@ import type { PgPeer } from "./pg-peer.ts";
 
 /** Maximum unacknowledged bytes per peer, so that a slow peer does not fill the connection. */
 const WINDOW_BYTES = 16 << 20;
-/** Resend unacknowledged writes after this long without progress. */
-const RESEND_MS = 1_000;
+/** Request an ack after this long without progress. */
+const ACK_TIMEOUT_MS = 1_000;
 /** Maximum estimated size of a batch of several writes. */
 const MAX_BATCH_BYTES = 256 << 10;
 /** Estimated encoded size of a write without its data, and of each omap entry or xattr in it. */
@@ -48,6 +48,7 @@ export type ReplicaAck = Pick<OsdMessageOf<"replicated">, "appliedUpTo" | "logge
 
 /**
  * Sends a PG's writes to one peer in order, with cumulative acks and go-back-N retransmission.
+ * Only a reported gap causes a resend, because a late ack usually means a saturated link or disk.
  *
  * Xattr and omap writes to one object are batched as in Nagle's algorithm: while the peer is
  * syncing earlier writes, later ones accumulate here. They would otherwise wait in the peer's
@@ -57,16 +58,21 @@ export class ReplicaStream {
   /** The peer has durably applied all writes up to this number. */
   ackedNumber: number;
   readonly #deliver: (batch: WriteBatch) => boolean;
+  readonly #requestAck: (sentUpTo: number) => boolean;
   #writes: ReplicatedWrite[] = [];
   /** Number of leading `#writes` that have been sent. */
   #sentCount = 0;
   #sentBytes = 0;
   #lastProgressAtMs = 0;
 
-  /** `deliver` returns false if the transport cannot accept the batch now. */
-  constructor(ackedNumber: number, deliver: (batch: WriteBatch) => boolean) {
+  /**
+   * `deliver` returns false if the transport cannot accept the batch now. `requestAck` returns false
+   * if the peer may be too old for that message, and the writes are then resent instead.
+   */
+  constructor(ackedNumber: number, deliver: (batch: WriteBatch) => boolean, requestAck: (sentUpTo: number) => boolean) {
     this.ackedNumber = ackedNumber;
     this.#deliver = deliver;
+    this.#requestAck = requestAck;
   }
 
   /** Queues a write. Call `flush` after the last write of an event loop turn. */
@@ -97,7 +103,7 @@ export class ReplicaStream {
     const isAllLogged = newest !== undefined && this.#writes.length === 0;
     if (isAllLogged && newest.entry.version.number > this.ackedNumber) {
       // The peer has logged the write but must repair its object first, and the only ack that
-      // follows the repair can be lost. Keep the entry queued: each resend triggers another ack.
+      // follows the repair can be lost. Keep the entry queued, so that `tick` asks for another.
       this.#writes = [{ ...newest, change: undefined, payload: EMPTY_BYTES }];
       this.#sentCount = 1;
       this.#sentBytes += estimateSize(this.#writes[0]);
@@ -107,7 +113,11 @@ export class ReplicaStream {
   }
 
   tick(nowMs: number): void {
-    if (this.#writes.length > 0 && nowMs - this.#lastProgressAtMs >= RESEND_MS) this.#rewind(nowMs);
+    const lastSent = this.#sentCount > 0 ? this.#writes[this.#sentCount - 1] : undefined;
+    if (lastSent !== undefined && nowMs - this.#lastProgressAtMs >= ACK_TIMEOUT_MS) {
+      this.#lastProgressAtMs = nowMs;
+      if (!this.#requestAck(lastSent.entry.version.number)) this.#rewind(nowMs);
+    }
     this.flush(true);
   }
 
@@ -221,7 +231,9 @@ export class Replication {
     this.#committedNumber = number;
     this.#extraLogEntries = local.countExtraEntries(host.settings.pgLogEntries);
     for (const { osd } of peers) {
-      this.#streams.set(osd, new ReplicaStream(number, (batch) => this.#deliver(osd, batch)));
+      const deliver = (batch: WriteBatch) => this.#deliver(osd, batch);
+      const requestAck = (sentUpTo: number) => this.#requestAck(osd, sentUpTo);
+      this.#streams.set(osd, new ReplicaStream(number, deliver, requestAck));
     }
     interval.onEnd(() => this.#rejectWaiters());
   }
@@ -355,12 +367,17 @@ export class Replication {
 
   #deliver(osd: OsdId, writes: WriteBatch): boolean {
     const [{ payload, trimTo }] = writes;
-    const header = requestHeader({
-      host: this.#host,
-      local: this.#local,
-      interval: this.#interval,
-    });
-    return this.#host.send(osd, { type: "replicate", ...header, writes, trimTo }, payload);
+    return this.#host.send(osd, { type: "replicate", ...this.#header, writes, trimTo }, payload);
+  }
+
+  #requestAck(osd: OsdId, sentUpTo: number): boolean {
+    if (!this.#host.map.features.has("local-reads")) return false;
+    this.#host.send(osd, { type: "requestAck", ...this.#header, sentUpTo });
+    return true;
+  }
+
+  get #header() {
+    return requestHeader({ host: this.#host, local: this.#local, interval: this.#interval });
   }
 
   /** Keeps a write from committing until its corrupt object is repaired or unfound. */

@@ -157,11 +157,16 @@ const PEER_MESSAGES = {
       appliedUpTo: u53,
       /** Entries up to this number are durably logged, but may await the repair of an object. */
       loggedUpTo: u53,
-      /** A write arrived out of sequence, so the primary must resend. */
+      /** A write was lost or arrived out of sequence, so the primary must resend. */
       hasGap: bool,
       corrupt: list(record({ object: str, hash: u32 }), { max: MAX_SCAN_OBJECTS }),
     }),
   },
+  /**
+   * Asks for an ack, which reports a gap unless the writes up to `sentUpTo` have arrived. Needs the
+   * feature "local-reads".
+   */
+  requestAck: { id: 0x0512, body: message({ ...pgHeader, sentUpTo: u53 }) },
 
   // Recovery, backfill, scrub.
   pull: {
