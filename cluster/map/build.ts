@@ -3,6 +3,8 @@
  * it already reports, as SemVer build metadata, so the advertisement needs no new encoding:
  *
  *   0.2.0+wire.4-5.pg-split.host-maintenance
+ *
+ * The names up to "safe-retries" fill that string. A number stands for as many later features.
  */
 import { SUPPORTED_PROTOCOL } from "../wire/handshake.ts";
 import { FEATURES, type Feature } from "./features.ts";
@@ -13,6 +15,9 @@ export { RELEASE };
 
 /** The controller rejects the boot of an OSD with a longer version string. */
 export const MAX_VERSION_LENGTH = 255;
+
+const NAMED_FEATURES = FEATURES.slice(0, FEATURES.indexOf("safe-retries") + 1);
+const COUNTED_FEATURES = FEATURES.slice(NAMED_FEATURES.length);
 
 /** The only wire version of the builds that advertise nothing. */
 const UNADVERTISED_WIRE_VERSION = 4;
@@ -28,7 +33,8 @@ export interface Build {
 /** Returns the version string of this build. */
 export function advertiseBuild(release = RELEASE): string {
   const { minVersion, maxVersion } = SUPPORTED_PROTOCOL;
-  return `${release}+${["wire", `${minVersion}-${maxVersion}`, ...FEATURES].join(".")}`;
+  const features = [...NAMED_FEATURES, COUNTED_FEATURES.length].join(".");
+  return `${release}+wire.${minVersion}-${maxVersion}.${features}`;
 }
 
 /** A version string without a valid advertisement stands for a build without features. */
@@ -39,8 +45,12 @@ export function parseBuild(version: string): Build {
     release,
     minWireVersion: Number(min ?? UNADVERTISED_WIRE_VERSION),
     maxWireVersion: Number(max ?? UNADVERTISED_WIRE_VERSION),
-    features: features?.split(".") ?? [],
+    features: features?.split(".").flatMap(expandFeatures) ?? [],
   };
+}
+
+function expandFeatures(field: string): string[] {
+  return /^\d+$/.test(field) ? COUNTED_FEATURES.slice(0, Number(field)) : [field];
 }
 
 export interface DaemonBuild {

@@ -17,7 +17,7 @@ export const BASELINE = [
   "file-systems",
 ] as const;
 
-/** The features that this build supports. Names are stored on disk and must never change. */
+/** The features that this build supports. Only append: names are stored, and builds count them. */
 export const FEATURES = [
   ...BASELINE,
   "safeguards",

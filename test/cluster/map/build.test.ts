@@ -22,6 +22,12 @@ test("the advertisement describes this build and fits in a boot request", () => 
   expect(advertiseBuild(release).length).toBeLessThanOrEqual(MAX_VERSION_LENGTH);
 });
 
+test("a number stands for the features after the named ones, as far as this build knows them", () => {
+  const parse = (count: number) => parseBuild(`1+wire.4-5.history.${count}`).features;
+  expect([parse(0), parse(1)]).toEqual([["history"], ["history", "local-reads"]]);
+  expect(parse(999).at(-1)).toBe(FEATURES.at(-1));
+});
+
 test("OSD builds are listed by ID, whatever the order of their creation", () => {
   const map = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [] });
   const builds = listOsdBuilds({ ...map, osds: new Map([...map.osds].reverse()) });
