@@ -247,11 +247,6 @@ export class ClusterClient {
     return this.map !== undefined && erasureProfileOf(this.map, pool) !== undefined;
   }
 
-  /** Whether the object's primary is on this host. The placement of each PG is cached. */
-  hasLocalPrimary({ pool, object }: ObjectAddress): boolean {
-    return this.#local?.locate(pool, object)?.hasLocalPrimary === true;
-  }
-
   /**
    * Reads an object whose writes have been acknowledged, whose bytes are never overwritten, and whose
    * name is never reused. The read may bypass the primary, so it can succeed after a deletion. It

@@ -21,8 +21,7 @@ export type OsdFilter = (osd: Pick<OsdInfo, "host" | "address">) => boolean;
 
 interface PgLocality {
   readonly pg: PgId;
-  readonly hasLocalPrimary: boolean;
-  /** A member of the acting set on this host that is not marked as slow. */
+  /** A replica on this host that is not marked as slow. Undefined if the primary is on this host. */
   readonly member: OsdId | undefined;
 }
 
@@ -46,7 +45,7 @@ export class LocalReader {
   }
 
   /** Returns undefined if the pool is unknown. */
-  locate(poolId: PoolId, object: string): PgLocality | undefined {
+  #locate(poolId: PoolId, object: string): PgLocality | undefined {
     const map = this.#map;
     const pool = map && placementOf(map).map.pools.get(poolId);
     if (map === undefined || pool === undefined) return undefined;
@@ -62,8 +61,8 @@ export class LocalReader {
     const map = this.#map;
     if (!map?.features.has("local-reads") || map.flags.has("pause")) return undefined;
     const { pool, object, deadlineMs, signal } = query;
-    const locality = this.locate(pool, object);
-    if (locality?.member === undefined || locality.hasLocalPrimary) return undefined;
+    const locality = this.#locate(pool, object);
+    if (locality?.member === undefined) return undefined;
     const { pg, member: osd } = locality;
     const message = { type: "readReplica", pg, epoch: map.epoch, object, ...range } as const;
     const request = { osd, message, startedAtMs: this.#clock.nowMs(), deadlineMs };
@@ -99,7 +98,7 @@ export class LocalReader {
       const info = map.osds.get(osd);
       return info?.up === true && this.#isLocalOsd(info);
     });
-    const hasLocalPrimary = local.some((osd) => osd === acting.primary);
-    return { pg, hasLocalPrimary, member: local.find((osd) => !map.slowOsds.has(osd)) };
+    if (local.some((osd) => osd === acting.primary)) return { pg, member: undefined };
+    return { pg, member: local.find((osd) => !map.slowOsds.has(osd)) };
   }
 }

@@ -167,7 +167,7 @@ export class BackupWriter {
     const { id, base, checkLock, scrubCycle } = this.#options;
     const causes = (await this.#options.listPinCauses?.(fields)) ?? [];
     const pins = updatePins(base, history, causes, fields.backup);
-    // A backup that loses its pin stays for now, because `selectKept` has not judged its age.
+    // A backup that loses its pin stays until the next run, because `selectKept` has not judged its age.
     const earlier = addPinned(fields.earlier, history, [...(base?.pins ?? []), ...(pins ?? [])]);
     const notes = this.#buildNotes(earlier);
     const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle ? 1 : 0);

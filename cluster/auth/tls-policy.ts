@@ -1,9 +1,9 @@
 /** Which connections use TLS, and which certificates a process accepts (invariants S1 and S3). */
 import type { X509Certificate } from "node:crypto";
-import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
 import { ClusterError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";
 import { describePrincipal, type Principal } from "../base/principal.ts";
+import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
 import { isLoopbackHost } from "../net/tcp.ts";
 import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../net/tls.ts";
 import { expiryOf, keyIdOf, readPrincipal } from "./certificate.ts";

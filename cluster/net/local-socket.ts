@@ -14,7 +14,7 @@ import { readFileSync, readlinkSync } from "node:fs";
 import { connect, createServer, type Socket } from "node:net";
 import { addAbortSignal } from "node:stream";
 import type { TLSSocket } from "node:tls";
-import { attachReader, SocketReader } from "./socket-reader.ts";
+import { attachReader, type SocketReader } from "./socket-reader.ts";
 
 const LISTENING = Buffer.from("listening");
 const MOVED = Buffer.from("moved");
@@ -61,6 +61,7 @@ export function dialLocalSocket(secure: TLSSocket, reader: SocketReader, signal:
   reader.handler = {
     data: (chunk) => {
       if (local === undefined && LISTENING.equals(chunk)) {
+        // It must stay paused, or this handler could take its data for the confirmation.
         local = connect({ path, onread: reader }).on("error", close).pause();
         local.write(token);
       } else {
@@ -89,7 +90,10 @@ export function acceptLocalSocket(
   let isMoved = false;
   const verify = (socket: Socket, chunk: Uint8Array): void => {
     const isProven = chunk.byteLength === TOKEN_SIZE && timingSafeEqual(chunk, token);
-    if (!isProven || !secure.writable) return fail(new Error("wrong token on the Unix socket"));
+    if (!isProven || !secure.writable) {
+fail(new Error("wrong token on the Unix socket"));
+return;
+}
     isMoved = true;
     onMoved(socket);
     secure.end(MOVED).destroySoon();

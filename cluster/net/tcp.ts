@@ -201,7 +201,11 @@ class TcpStream implements ByteStream {
   #isPaused = false;
   #closeReason: string | undefined;
 
-  private constructor(socket: Socket, reader: SocketReader, remoteAddress = remoteAddressOf(socket)) {
+  private constructor(
+    socket: Socket,
+    reader: SocketReader,
+    remoteAddress = remoteAddressOf(socket),
+  ) {
     this.#socket = socket;
     this.#reader = reader;
     this.remoteAddress = remoteAddress;
@@ -314,7 +318,12 @@ class TcpStream implements ByteStream {
       policy.identity().then(
         (identity) => {
           if (!socket.destroyed)
-            acceptTls(socket, identity, (secure) => this.#onSecure(secure, policy), policy.protocols);
+            acceptTls(
+              socket,
+              identity,
+              (secure) => this.#onSecure(secure, policy),
+              policy.protocols,
+            );
         },
         (error: unknown) => {
           if (!isClusterError(error)) throw error;
@@ -334,7 +343,10 @@ class TcpStream implements ByteStream {
     const tcp = this.#socket;
     this.#socket = secure.on("error", this.#onError);
     const session = policy.admit(describePeer(secure));
-    if (typeof session === "string") return this.#refuse(session);
+    if (typeof session === "string") {
+this.#refuse(session);
+return;
+}
     const open = (socket: Socket): void => {
       this.admit(socket.on("drain", this.#onDrain), session, policy);
       this.#open();

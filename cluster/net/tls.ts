@@ -137,7 +137,12 @@ class TlsAcceptor {
   });
 
   constructor(identity: TlsIdentity, protocols: string[] | undefined) {
-    const options = { ...identity, ca: [...identity.ca], ciphers: CIPHERS, ALPNProtocols: protocols };
+    const options = {
+      ...identity,
+      ca: [...identity.ca],
+      ciphers: CIPHERS,
+      ALPNProtocols: protocols,
+    };
     const requestCert = identity.ca.length > 0;
     this.#server = createServer({ ...options, requestCert, rejectUnauthorized: false });
     for (const each of identity.forCluster ?? []) {

@@ -49,7 +49,7 @@ export function tuneGarbageCollector(target = DEFAULT_HEAP_TARGET): void {
 }
 
 /**
- * Node 20 has no mid-tier compiler, and would spend a third of an idle daemon's CPU time on
+ * Node 20 has no mid-tier compiler, and would spend a quarter of an idle daemon's CPU time on
  * optimizing its heartbeats. This raises V8's threshold from 3 to 30 unless the daemon is busy.
  */
 export function deferIdleOptimization(since = performance.eventLoopUtilization()): void {
@@ -74,7 +74,9 @@ class GcTuner {
    * from the old percentage. If that limit is far too high, force a collection to recompute it.
    */
   adapt(): void {
-    const percent = growingPercent(getHeapStatistics().used_heap_size, this.#target);
+    const { used_heap_size: usedBytes, external_memory: bufferBytes } = getHeapStatistics();
+    limitBuffers((bufferBytes * this.#percent) / 100, this.#target);
+    const percent = growingPercent(usedBytes, this.#target);
     const isExcessive = overshootsTarget(this.#percent, percent);
     this.#setPercent(percent);
     if (isExcessive) collect();
@@ -84,6 +86,17 @@ class GcTuner {
     this.#percent = percent;
     setFlagsFromString(`--heap-growing-percent=${percent}`);
   }
+}
+
+/**
+ * V8 starts a full collection whenever buffers have grown by 64 MiB, which takes a third of an OSD's
+ * CPU time during large writes. Node 24 can count them towards the heap limit instead. The percentage
+ * then also applies to live buffers, so a daemon that holds many of them returns to V8's rule.
+ */
+function limitBuffers(growthBytes: number, { heapBytes }: HeapTarget): void {
+  if (!process.version.startsWith("v24.")) return;
+  const prefix = growthBytes <= heapBytes ? "" : "no-";
+  setFlagsFromString(`--${prefix}external-memory-accounted-in-global-limit`);
 }
 
 /** Returns the value for V8's --heap-growing-percent, given the live heap size. */

@@ -52,9 +52,8 @@ test("reads a local copy only if it has the full size", async () => {
 });
 
 test.each([true, false])("sends nothing if every OSD is local: %s", async (isLocal) => {
-  const { cluster, read, request, reader } = await start(() => isLocal);
+  const { read, request } = await start(() => isLocal);
   expect([await read(), request.mock.calls]).toEqual(["primary", []]);
-  expect(reader.locate(cluster.pg.pool, "new")?.hasLocalPrimary).toBe(isLocal);
 });
 
 test.each<[string, Partial<OsdMap>]>([

@@ -15,7 +15,7 @@ const { minVersion, maxVersion } = SUPPORTED_PROTOCOL;
 
 type Patch = readonly [find: string, replacement: string];
 
-export const FEATURE_PATCH: Patch = ["const FEATURES = [", `const FEATURES = ["${NEXT_FEATURE}", `];
+export const FEATURE_PATCH: Patch = ["const ALL_FEATURES = ", `FEATURES.push("${NEXT_FEATURE}");\nconst ALL_FEATURES = `];
 
 const PATCHES: readonly Patch[] = [
   FEATURE_PATCH,

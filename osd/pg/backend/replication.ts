@@ -69,7 +69,11 @@ export class ReplicaStream {
    * `deliver` returns false if the transport cannot accept the batch now. `requestAck` returns false
    * if the peer may be too old for that message, and the writes are then resent instead.
    */
-  constructor(ackedNumber: number, deliver: (batch: WriteBatch) => boolean, requestAck: (sentUpTo: number) => boolean) {
+  constructor(
+    ackedNumber: number,
+    deliver: (batch: WriteBatch) => boolean,
+    requestAck: (sentUpTo: number) => boolean,
+  ) {
     this.ackedNumber = ackedNumber;
     this.#deliver = deliver;
     this.#requestAck = requestAck;

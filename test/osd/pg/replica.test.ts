@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../osd/pg/message/peer-messages.ts";
 import { APPEND, PgCluster, type ThreeOsds } from "./pg-cluster.ts";
@@ -127,6 +128,26 @@ describe("a replica", () => {
     expect(await omapKeysOn(cluster, second)).toBe("abcd");
     cluster.shouldDrop = () => false;
     await cluster.waitFor(Promise.all([first, later]));
+  });
+
+  test.each([
+    ["replicated", 1],
+    ["replicate", 2],
+  ])("after losing the last %s message, is sent the write %i times", async (lost, count) => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    cluster.publish((map) => ({ ...map, features: ALL_FEATURES }));
+    await cluster.put("a", "one");
+    const [, second] = cluster.acting as ThreeOsds;
+    const types: string[] = [];
+    cluster.shouldDrop = ({ type }, from, to) => {
+      if (from !== `osd.${second}` && to !== second) return false;
+      const isLost = type === lost && !types.includes(lost);
+      types.push(type);
+      return isLost;
+    };
+    await cluster.waitFor(cluster.operate("a", APPEND, { data: "two" }));
+    expect(await cluster.dataOn(second, "a")).toBe("onetwo");
+    expect(types.filter((type) => type === "replicate")).toHaveLength(count);
   });
 
   test("applies every write in order despite lost messages", async () => {

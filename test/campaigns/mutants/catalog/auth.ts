@@ -159,4 +159,28 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: COMMANDS, title: "admins that existed when it was taken" },
   },
+  {
+    name: "auth/unix-socket-accepts-any-token",
+    invariant: "S24: only the TLS peer can use its Unix socket.",
+    file: "cluster/net/local-socket.ts",
+    find: "timingSafeEqual(chunk, token)",
+    replace: "timingSafeEqual(token, token)",
+    killedBy: { test: "test/cluster/net/local-socket.test.ts", title: "token of another session" },
+  },
+  {
+    name: "auth/unix-socket-name-released-early",
+    invariant: "S24: the name stays bound while the token is valid.",
+    file: "cluster/net/local-socket.ts",
+    find: "    local = socket;",
+    replace: "    local = socket;\n    server.close();",
+    killedBy: { test: "test/cluster/net/local-socket.test.ts", title: "keeps its name bound" },
+  },
+  {
+    name: "auth/unix-socket-unconfirmed",
+    invariant: "S24: a client uses a Unix socket only after a confirmation over TLS.",
+    file: "cluster/net/local-socket.ts",
+    find: "local.write(token);",
+    replace: "local.write(token);\n        isMoved = true;",
+    killedBy: { test: "test/cluster/net/local-socket.test.ts", title: "has taken the name" },
+  },
 ];

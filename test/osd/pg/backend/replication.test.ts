@@ -193,7 +193,7 @@ function ack(appliedUpTo: number, hasGap = false, loggedUpTo = appliedUpTo): Rep
 }
 
 /** Creates a stream with three queued writes of `size` bytes. `sent` lists what it has sent. */
-function streamWithWrites(size: number) {
+function streamWithWrites(size: number, requestAck = (_: number) => false) {
   const sent: number[] = [];
   const stream = new ReplicaStream(
     0,
@@ -202,6 +202,7 @@ function streamWithWrites(size: number) {
         entry: { version },
       },
     ]) => sent.push(version.number) > 0,
+    requestAck,
   );
   for (const number of [1, 2, 3]) stream.push(replicatedWrite(number, size), 0);
   stream.flush();
@@ -225,7 +226,14 @@ describe("ReplicaStream", () => {
     expect([sent, stream.ackedNumber]).toEqual([[1, 2, 3], 0]);
   });
 
-  test("resends from the last ack after a gap or a timeout", () => {
+  test("requests an ack once a second instead of resending", () => {
+    const requested: number[] = [];
+    const { stream, sent } = streamWithWrites(6 * MIB, (number) => requested.push(number) > 0);
+    for (const nowMs of [999, 1_000, 1_999, 2_000]) stream.tick(nowMs);
+    expect({ sent, requested }).toEqual({ sent: [1, 2], requested: [2, 2] });
+  });
+
+  test("resends from the last ack after a gap, or after a timeout to an older build", () => {
     const { stream, sent } = streamWithWrites(0);
     stream.handleAck(ack(1, true), 10);
     expect(sent.splice(0)).toEqual([1, 2, 3, 2, 3]);
@@ -245,6 +253,7 @@ describe("ReplicaStream", () => {
           entry: { version },
         },
       ]) => isOpen && sent.push(version.number) > 0,
+      () => true,
     );
     stream.push(replicatedWrite(1), 0);
     stream.flush();
@@ -263,7 +272,7 @@ describe("batching", () => {
     [batches, count] = [[], 0];
     const deliver = (batch: readonly ReplicatedWrite[]) =>
       batches.push(batch.map((write) => write.entry.version.number)) > 0;
-    stream = new ReplicaStream(0, deliver);
+    stream = new ReplicaStream(0, deliver, () => true);
   });
 
   interface Overrides {
@@ -351,6 +360,7 @@ test("a replica receives all writes in order despite loss, duplication and reord
             entry: { version },
           },
         ]) => inFlight.push(version.number) > 0,
+        (sentUpTo) => acks.push({ number: applied, hasGap: sentUpTo > applied }) > 0,
       );
       let [pushed, applied, nowMs] = [0, 0, 0];
       /** Models a replica: it accepts only the next write and acks its position. */
