@@ -12,8 +12,8 @@ const DEFAULT_SHARE = 0.25;
 
 export function countGatewayProcesses(
   layout: Layout | undefined,
+  limits: { cores: number; bytes: number },
   host = { cores: availableParallelism(), bytes: totalmem() },
-  limits = readCgroupLimits(),
 ): number {
   const share = (limit: number) => (layout || limit < Infinity ? 1 : DEFAULT_SHARE);
   let cores = Math.min(host.cores * share(limits.cores), limits.cores);

@@ -141,7 +141,7 @@ function describeChart(directory: string): void {
   });
 
   test("gateways choose their number of workers", async () => {
-    expect(await release.helm("template", "mode=full")).toContain("- --auto-workers");
+    expect(await release.helm("template", "mode=full")).toContain("KELP_GATEWAY_MEMORY");
   });
 
   test.each(["NodePort", "LoadBalancer"])("an NFS %s keeps source addresses", async (type) => {

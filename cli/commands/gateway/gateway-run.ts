@@ -4,7 +4,7 @@ import { fork } from "node:child_process";
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
-import { countGatewayProcesses } from "../../../agent/layout/gateway-size.ts";
+import { countGatewayProcesses, readCgroupLimits } from "../../../agent/layout/gateway-size.ts";
 import { findLayoutOfKey, openKeyring } from "../../../agent/layout/keyring.ts";
 import {
   type CertificateChoice,
@@ -21,7 +21,7 @@ import { PrimaryLink } from "../../../gateway/daemon/primary-link.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
 import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
-import { parseCount, parseDuration } from "../../args/parsers.ts";
+import { parseCount, parseDuration, parseSize } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type DaemonRunner, runInForeground } from "../../connect/foreground.ts";
@@ -79,7 +79,11 @@ function declareRun(gateway: Command) {
     )
     .option("--region <name>", "S3 region name", "us-east-1")
     .option("--workers <count>", "number of processes, overriding the workers setting", parseCount)
-    .option("--auto-workers", "choose the default number of processes from cores and memory")
+    .addOption(
+      new Option("--memory <size>", "run as many processes as fit this memory and the cores")
+        .argParser(parseSize)
+        .env("KELP_GATEWAY_MEMORY"),
+    )
     .addOption(new Option("--worker-of <build>", "serve a primary of this build").hideHelp())
     .addOption(
       new Option("--lifecycle-day <duration>", "length of a day in lifecycle rules, for testing")
@@ -109,10 +113,13 @@ function listHostNames({ listen, domain, publicUrl }: Flags, shortName: string):
   ]);
 }
 
-function planWorkers({ workers, autoWorkers }: Flags, keyFile: string) {
+function planWorkers({ workers, memory }: Flags, keyFile: string) {
   // A joined host needs no option, because its agent may be of an older build.
   const layout = findLayoutOfKey(keyFile);
-  const defaultCount = autoWorkers || layout?.member ? countGatewayProcesses(layout) : 1;
+  const { cores, bytes } = readCgroupLimits();
+  const limits = { cores, bytes: Math.min(bytes, memory ?? Infinity) };
+  const host = memory === undefined && layout?.member ? layout : undefined;
+  const defaultCount = memory || host ? countGatewayProcesses(host, limits) : 1;
   const args = [...process.argv.slice(2), "--worker-of", advertiseBuild()];
   return {
     count: (setting?: number) => workers ?? setting ?? defaultCount,

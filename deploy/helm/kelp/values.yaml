@@ -101,8 +101,8 @@ gateway:
   extraArgs: []
   extraSecret: ""
   antiAffinity: preferred
-  # A pod runs a process for each core and 512Mi of its limits, or of a quarter of its Node.
-  resources: { requests: { cpu: 250m, memory: 256Mi } }
+  # A pod runs a process for each 512Mi that it requests, if its Node has the cores.
+  resources: { requests: { cpu: 250m, memory: 1Gi } }
   nodeSelector: {}
   tolerations: []
 

@@ -22,7 +22,7 @@ test.each([
   const others = { monitors: 1, gateways: 1, nbd: true, nfs: true };
   const layout = osds === undefined ? undefined : newLayout("one", { ...others, osds });
   const host = { cores, bytes: gib * GIB };
-  expect(countGatewayProcesses(layout, host, { ...UNLIMITED, ...limits })).toBe(expected);
+  expect(countGatewayProcesses(layout, { ...UNLIMITED, ...limits }, host)).toBe(expected);
 });
 
 test("reads the lowest limits of both cgroup versions", () => {

@@ -206,6 +206,8 @@ env:
   - name: NODE_NAME
     valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
   {{- if eq (index . 1) "gateway" }}
+  - name: KELP_GATEWAY_MEMORY
+    valueFrom: { resourceFieldRef: { resource: requests.memory } }
   - name: KELP_CRUSH_HOST
     valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
   {{- end }}

@@ -32,7 +32,6 @@ spec:
             - run
             - --listen=0.0.0.0:9000
             - --http=0.0.0.0:9100
-            - --auto-workers
             {{- range .Values.gateway.extraArgs }}
             - {{ quote . }}
             {{- end }}
