@@ -91,9 +91,9 @@ export function acceptLocalSocket(
   const verify = (socket: Socket, chunk: Uint8Array): void => {
     const isProven = chunk.byteLength === TOKEN_SIZE && timingSafeEqual(chunk, token);
     if (!isProven || !secure.writable) {
-fail(new Error("wrong token on the Unix socket"));
-return;
-}
+      fail(new Error("wrong token on the Unix socket"));
+      return;
+    }
     isMoved = true;
     onMoved(socket);
     secure.end(MOVED).destroySoon();

@@ -344,9 +344,9 @@ class TcpStream implements ByteStream {
     this.#socket = secure.on("error", this.#onError);
     const session = policy.admit(describePeer(secure));
     if (typeof session === "string") {
-this.#refuse(session);
-return;
-}
+      this.#refuse(session);
+      return;
+    }
     const open = (socket: Socket): void => {
       this.admit(socket.on("drain", this.#onDrain), session, policy);
       this.#open();

@@ -15,7 +15,10 @@ const { minVersion, maxVersion } = SUPPORTED_PROTOCOL;
 
 type Patch = readonly [find: string, replacement: string];
 
-export const FEATURE_PATCH: Patch = ["const ALL_FEATURES = ", `FEATURES.push("${NEXT_FEATURE}");\nconst ALL_FEATURES = `];
+export const FEATURE_PATCH: Patch = [
+  "const ALL_FEATURES = ",
+  `FEATURES.push("${NEXT_FEATURE}");\nconst ALL_FEATURES = `,
+];
 
 const PATCHES: readonly Patch[] = [
   FEATURE_PATCH,

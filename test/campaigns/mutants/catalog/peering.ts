@@ -238,5 +238,11 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     killedBy: { test: EXPLORER, title: "diverging logs" },
   },
   {
- name: "osd/ack-request-hides-gap", invariant: "A replica reports the loss of the last write.", file: "osd/pg/replica.ts", find: "sentUpTo > this.#local.log.head.number", replace: "sentUpTo < 0", killedBy: { test: "test/osd/pg/replica.test.ts", title: "after losing the last" } },
+    name: "osd/ack-request-hides-gap",
+    invariant: "A replica reports the loss of the last write.",
+    file: "osd/pg/replica.ts",
+    find: "sentUpTo > this.#local.log.head.number",
+    replace: "sentUpTo < 0",
+    killedBy: { test: "test/osd/pg/replica.test.ts", title: "after losing the last" },
+  },
 ];
