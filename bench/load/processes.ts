@@ -21,8 +21,10 @@ function readSeconds(pid: number, index: number): number {
   return (Number(fields[index]) + Number(fields[index + 1])) / TICKS_PER_SECOND;
 }
 
+/** A process that has exited counts towards its parent, so short-lived children may be listed. */
 export function totalCpuSeconds(pids: readonly number[]): number {
-  return pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
+  const secondsOf = (pid: number) => cpuSeconds(pid) + readSeconds(pid, CHILD_USER_TICKS);
+  return pids.reduce((sum, pid) => sum + (secondsOf(pid) || 0), 0);
 }
 
 /** Waits for background work, such as compaction, that would slow down the next measurement. */
