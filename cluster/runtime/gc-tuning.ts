@@ -11,6 +11,8 @@ import { runInNewContext } from "node:vm";
 const MAX_GROWING_PERCENT = 400;
 /** Factor by which the heap limit may exceed its target before a collection is forced. */
 const MAX_OVERSHOOT = 1.25;
+/** The most that live buffers may add to the heap limit, as a multiple of the heap target. */
+const MAX_BUFFER_GROWTH = 1.5;
 const LOAD_SAMPLE_MS = 2_000;
 const BUSY_UTILIZATION = 0.05;
 
@@ -95,7 +97,7 @@ class GcTuner {
  */
 function limitBuffers(growthBytes: number, { heapBytes }: HeapTarget): void {
   if (!process.version.startsWith("v24.")) return;
-  const prefix = growthBytes <= heapBytes ? "" : "no-";
+  const prefix = growthBytes <= MAX_BUFFER_GROWTH * heapBytes ? "" : "no-";
   setFlagsFromString(`--${prefix}external-memory-accounted-in-global-limit`);
 }
 
