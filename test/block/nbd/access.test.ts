@@ -78,8 +78,9 @@ test("encrypts a large reply in slices", async () => {
   const client = await (await startSecureServer()).signIn("alice");
   await client.open("disk", { isStructured: false });
   await client.read(0, 4 * SMALL_TLS_WRITE_SIZE);
+  // Node replaces the entries of its own lists with their buffers.
   const sizes = writev.mock.calls.map(([all]) =>
-    all.reduce((sum, { chunk }) => sum + chunk.length, 0),
+    all.reduce((sum, entry) => sum + (entry.chunk ?? entry).length, 0),
   );
   expect(Math.max(...sizes)).toBe(SMALL_TLS_WRITE_SIZE);
 });

@@ -2,7 +2,6 @@ import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../osd/pg/message/peer-messages.ts";
 import { APPEND, PgCluster, type ThreeOsds } from "./pg-cluster.ts";
@@ -111,7 +110,11 @@ describe("a replica", () => {
     await cluster.put("a", "one");
     const received: number[][] = [];
     cluster.shouldDrop = (message, _, to) => {
-      if (message.type !== "replicate" || to !== second) return message.type === "replicated";
+      // A replica that has not yet synced the first batch reports the gap like this.
+      if (message.type === "replicated" && message.hasGap)
+        Object.assign(message, { appliedUpTo: 1, loggedUpTo: 1 });
+      if (message.type === "replicated") return !message.hasGap;
+      if (message.type !== "replicate" || to !== second) return false;
       const numbers = message.writes.map(({ entry }) => entry.version.number);
       if (numbers[0] === 2) received.push(numbers);
       return numbers[0] !== 2;
@@ -135,7 +138,6 @@ describe("a replica", () => {
     ["replicate", 2],
   ])("after losing the last %s message, is sent the write %i times", async (lost, count) => {
     const cluster = await PgCluster.start({ osds: 3 });
-    cluster.publish((map) => ({ ...map, features: ALL_FEATURES }));
     await cluster.put("a", "one");
     const [, second] = cluster.acting as ThreeOsds;
     const types: string[] = [];
@@ -145,8 +147,8 @@ describe("a replica", () => {
       types.push(type);
       return isLost;
     };
-    await cluster.waitFor(cluster.operate("a", APPEND, { data: "two" }));
-    expect(await cluster.dataOn(second, "a")).toBe("onetwo");
+    await cluster.waitFor(cluster.operate("a", APPEND, { data: "!" }));
+    expect(await cluster.dataOn(second, "a")).toBe("one!");
     expect(types.filter((type) => type === "replicate")).toHaveLength(count);
   });
 
