@@ -24,7 +24,8 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
 });
 
 // Node ignores a short write to a redirected file, so a full disk could truncate it without an error.
-if (fstatSync(process.stdout.fd).isFile()) {
+// Without `bigint`, the status of a pipe stays in a buffer that makes Node's loader skip symlinks.
+if (fstatSync(process.stdout.fd, { bigint: true }).isFile()) {
   process.stdout._write = (chunk, _encoding, done) => {
     try {
       writeFileSync(process.stdout.fd, chunk);
