@@ -6,7 +6,7 @@ import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openLevelStore, storeError } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
-import { headRecord } from "../store/head-record.ts";
+import { MIN_HEAD_VERSION } from "../store/head-record.ts";
 import { callerRange, kindRange, stripCallerPrefix } from "../store/meta-keys.ts";
 import { createScratchCopy } from "../store/offline-store.ts";
 import { storeDirectory } from "./data-directory.ts";
@@ -58,7 +58,7 @@ async function isOutdated(database: KvStore): Promise<boolean> {
   if (map !== undefined && predatesBaseline(map)) return true;
   // Upgrades enabled the features but did not rewrite objects.
   for await (const [, head] of meta.iterateLenient(kindRange("o"))) {
-    if (head?.[0] !== undefined && head[0] < headRecord.version) return true;
+    if (head?.[0] !== undefined && head[0] < MIN_HEAD_VERSION) return true;
   }
   return false;
 }

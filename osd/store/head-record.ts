@@ -63,9 +63,11 @@ const headFields = {
   inline: optional(bytes),
 };
 
+export const MIN_HEAD_VERSION = 3;
+
 /** Version 4 needs the feature `local-reads`. */
 export const headRecord = extended(
-  versioned(3, record(headFields)),
+  versioned(MIN_HEAD_VERSION, record(headFields)),
   record({ ...headFields, extentMap: list(entryWithParts, { max: MAX_EXTENTS }) }),
   ({ extentMap }) => extentMap.some(({ partCrcs }) => partCrcs !== undefined),
 );
