@@ -32,6 +32,7 @@ export const FEATURES = [
   "object-forks",
   "safe-retries",
   "local-reads",
+  "large-stores",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
