@@ -24,6 +24,7 @@ export const EXTENT_STORE_OPTIONS = {
   tableBytes: 4 << 20,
 } as const;
 
+export const INDEX_DIRECTORY = "index";
 export const PARTITION_NAME = /^\d{10}-[0-9a-f]{12}(?:-mixed)?$/;
 /** Ends the name of a directory whose contents have not been committed. */
 export const STAGING_SUFFIX = ".tmp";

@@ -8,13 +8,14 @@ import type { Log } from "../../cluster/base/log.ts";
 import { exists, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { readDatabaseFiles, type TableFile } from "../../cluster/kv/level-manifest.ts";
-import type { LevelDatabase, OpenDatabase } from "../../cluster/kv/level-store.ts";
+import type { OpenDatabase } from "../../cluster/kv/level-store.ts";
 import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { BulkTable } from "./bulk-table.ts";
 import {
   closeDatabase,
   createPartitionName,
   EXTENT_STORE_OPTIONS,
+  INDEX_DIRECTORY,
   listTables,
   numberOfName,
   PARTITION_NAME,
@@ -26,7 +27,6 @@ import {
 } from "./partition-files.ts";
 import { type Partition, PartitionIndex } from "./partition-index.ts";
 
-const INDEX_DIRECTORY = "index";
 const INDEX_OPTIONS = {
   compression: false,
   // A scattered delete rewrites a whole page, and each flush can then rewrite the whole index.
@@ -54,9 +54,9 @@ export interface PartitionOptions {
   readonly beforeRepair: (problem: string) => Promise<void>;
 }
 
-export async function openIndexDatabase(options: PartitionOptions): Promise<LevelDatabase> {
+export async function openIndexDatabase(options: PartitionOptions, parent = options.directory) {
   const { vfs, openDatabase, create, verifyAll } = options;
-  const directory = join(options.directory, INDEX_DIRECTORY);
+  const directory = join(parent, INDEX_DIRECTORY);
   const beforeRepair = (problem: string) => options.beforeRepair(`index ${problem}`);
   const common = { directory, beforeRepair, ...INDEX_OPTIONS };
   if (!verifyAll) return await openDatabase({ create, ...common }).catch(adviseRepair);

@@ -25,6 +25,8 @@ const STORE_DIRECTORY = "store";
 const PARTITIONED_FORMAT = 3;
 /** Recorded once the cluster has the feature "bulk-load", before the first such table is written. */
 export const BULK_LOAD_FORMAT = 4;
+/** Recorded before the partition index first moves to a metadata device. */
+export const MOVED_INDEX_FORMAT = 5;
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
 /** Created by mkfs on a new file system. */
 export const LOST_AND_FOUND = "lost+found";
@@ -192,12 +194,13 @@ async function readIdentityFile(
 
 function parseIdentity(text: string, path: string): DataIdentity {
   const { format, cluster, uuid, osd, recoveryZxid, blobStore } = parseObject(text);
-  if (typeof format === "number" && format > BULK_LOAD_FORMAT) {
-    const message = `${path} has format ${format}, but this version supports only formats up to ${BULK_LOAD_FORMAT}; upgrade Kelp`;
+  if (typeof format === "number" && format > MOVED_INDEX_FORMAT) {
+    const message = `${path} has format ${format}, but this version supports only formats up to ${MOVED_INDEX_FORMAT}; upgrade Kelp`;
     throw new ClusterError("PROGRAM_OUTDATED", message);
   }
   const isValid =
-    [1, 2, PARTITIONED_FORMAT, BULK_LOAD_FORMAT].some((known) => known === format) &&
+    typeof format === "number" &&
+    [1, 2, PARTITIONED_FORMAT, BULK_LOAD_FORMAT, MOVED_INDEX_FORMAT].includes(format) &&
     (blobStore === undefined || blobStore === "leveldb" || blobStore === "files") &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
@@ -207,7 +210,7 @@ function parseIdentity(text: string, path: string): DataIdentity {
     const id = osd === undefined ? undefined : osdId(Number(osd));
     const recovery = recoveryZxid === undefined ? {} : { recoveryZxid: Number(recoveryZxid) };
     const identity = { cluster, uuid, osd: id, ...recovery };
-    return format === BULK_LOAD_FORMAT ? { format, ...identity } : { blobStore, ...identity };
+    return format >= BULK_LOAD_FORMAT ? { format, ...identity } : { blobStore, ...identity };
   }
   throw new ClusterError(
     "STORE_CORRUPT",

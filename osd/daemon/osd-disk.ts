@@ -20,6 +20,7 @@ import {
   BULK_LOAD_FORMAT,
   claimDirectory,
   type DataIdentity,
+  MOVED_INDEX_FORMAT,
   recordOsd,
   requireMetadataMount,
   storeDirectory,
@@ -60,8 +61,9 @@ export function directoryDisk(
         directory: storeDirectory(directory),
         memory,
         create: osd === undefined,
-        isLegacyFormat: format !== BULK_LOAD_FORMAT,
+        isLegacyFormat: format === undefined,
         beforeUpgrade: () => upgradeFormat(directory, BULK_LOAD_FORMAT),
+        beforeIndexMove: () => upgradeFormat(directory, MOVED_INDEX_FORMAT),
         log,
         onRepair: (problem) => log?.warn(`repairing the store in ${directory}: ${problem}`),
       }).catch((error: unknown) => {

@@ -45,6 +45,7 @@ import { SpaceReclaimer } from "./space-reclaimer.ts";
 import { loadStoredState, type StoredState } from "./stored-state.ts";
 
 const TICK_MS = 250;
+const INDEX_CHECK_MS = 600_000;
 const RENEW_MS = LEASE_MS / 2;
 /** Idle time after which leases are no longer renewed. The next read requests a new one. */
 const LEASE_IDLE_MS = 15_000;
@@ -93,6 +94,7 @@ export class Osd {
   readonly #reportedStats = new Map<string, { state: PgState; json: string; summary: string }>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
+  #nextIndexCheckAtMs = 0;
   #upgrade: Promise<void> | undefined;
   #isClosed = false;
   #lastTickAtMs: number;
@@ -258,6 +260,14 @@ export class Osd {
     const hasLeavingPg = [...this.pgs].some((pg) => pg.isLeaving);
     this.#reclaimer.tick(elapsedMs, { commits, isUrgent, hasLeavingPg });
     this.#failsafe.tick();
+    const mayMoveIndex = this.#upgrade && this.#maps.map.features.has("large-stores");
+    if (mayMoveIndex && nowMs >= this.#nextIndexCheckAtMs) {
+      this.#nextIndexCheckAtMs = nowMs + INDEX_CHECK_MS;
+      const { store, log } = this.#options;
+      // The upgrade also rewrites osd.json, so it must finish first.
+      const move = this.#upgrade?.then(store.relocateIndex);
+      move?.catch((error) => log.warn("cannot move the partition index", { error }));
+    }
     this.#lastTickAtMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);
     if (nowMs >= this.#nextRenewalAtMs) {

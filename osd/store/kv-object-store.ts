@@ -94,6 +94,7 @@ export interface ObjectStoreOptions {
   readonly compaction?: CompactionTarget;
   readonly fileRepairCount?: number;
   readonly probeDisk?: ObjectStore["probeDisk"];
+  readonly relocateIndex?: ObjectStore["relocateIndex"];
   readonly upgradeFormat?: ObjectStore["upgradeFormat"];
 }
 
@@ -128,6 +129,7 @@ interface RecoveredComponents {
 export class KvObjectStore implements ObjectStore {
   readonly fileRepairCount: number;
   readonly probeDisk: ObjectStore["probeDisk"];
+  readonly relocateIndex: ObjectStore["relocateIndex"];
   readonly upgradeFormat: ObjectStore["upgradeFormat"];
   partChecksumPools: ReadonlySet<PoolId> = new Set();
   readonly #name: string;
@@ -156,6 +158,7 @@ export class KvObjectStore implements ObjectStore {
     const { blobs, name = DEFAULT_NAME, cacheBytes = DEFAULT_CACHE_BYTES } = options;
     this.fileRepairCount = options.fileRepairCount ?? 0;
     this.probeDisk = options.probeDisk;
+    this.relocateIndex = options.relocateIndex;
     this.upgradeFormat = options.upgradeFormat;
     this.#name = name;
     this.#meta = meta;

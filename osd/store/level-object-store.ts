@@ -27,6 +27,7 @@ import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
 import { advanceGeneration, GENERATION_FILE, locateMetadata } from "./metadata-device.ts";
+import { MovableIndex } from "./movable-index.ts";
 import { nodePlatform, type StorePlatform } from "./store-platform.ts";
 
 /**
@@ -85,6 +86,7 @@ export interface LevelObjectStoreOptions {
   readonly isLegacyFormat: boolean;
   /** Locks out older builds. Awaited before the store leaves the legacy format. */
   readonly beforeUpgrade?: () => Promise<void>;
+  readonly beforeIndexMove?: () => Promise<void>;
 }
 
 export interface LevelStores {
@@ -98,6 +100,8 @@ export interface LevelStores {
   readonly segments: SegmentConverter | undefined;
   readonly journal: JournalFile;
   readonly databases: readonly LevelDatabase[];
+  /** Set if there is a metadata device. Otherwise the partition index is among `databases`. */
+  readonly index: MovableIndex | undefined;
   readonly fileRepairCount: number;
 }
 
@@ -128,20 +132,25 @@ async function openWith<T>(
     } catch (error) {
       await opener.close();
       // A table index that has not been verified yet may hide a record that a start needs.
-      const hasUnverifiedTables = opener.databases.some((each) => each.hasDeferredChecks);
+      const hasUnverifiedTables = listDatabases(opener).some((each) => each.hasDeferredChecks);
       if (hasUnverifiedTables && isClusterError(error, "STORE_CORRUPT")) continue;
       if (attempt === MAX_OPEN_ATTEMPTS || findTableFailure(opener) === undefined) throw error;
     }
   }
 }
 
-function findTableFailure({ databases }: Pick<LevelStores, "databases">): ClusterError | undefined {
-  return databases.find(({ tableFailure }) => tableFailure !== undefined)?.tableFailure;
+function listDatabases({ databases, index }: LevelStores | StoreOpener): readonly LevelDatabase[] {
+  return index === undefined ? databases : [...databases, index.database];
+}
+
+function findTableFailure(stores: LevelStores | StoreOpener): ClusterError | undefined {
+  return listDatabases(stores).find(({ tableFailure }) => tableFailure !== undefined)?.tableFailure;
 }
 
 /** Keeps track of the components that it has opened, to close them after a failure. */
 class StoreOpener {
   readonly databases: LevelDatabase[] = [];
+  index: MovableIndex | undefined;
   readonly #options: LevelObjectStoreOptions;
   readonly #platform: StorePlatform;
   readonly #others: { close(): Promise<void> }[] = [];
@@ -174,7 +183,7 @@ class StoreOpener {
       await openJournalFile(join(metadataDirectory, "journal"), { create, ...this.#platform }),
     );
     const segments = await this.#openSegments(extents);
-    const { databases } = this;
+    const { databases, index } = this;
     const fileRepairCount = await readRepairCount(directory, vfs);
     const blobs = segments ?? extents;
     return {
@@ -186,12 +195,13 @@ class StoreOpener {
       segments,
       journal,
       databases,
+      index,
       fileRepairCount,
     };
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#others, ...this.databases].map((each) => each.close()));
+    await Promise.all([...this.#others, ...listDatabases(this)].map((each) => each.close()));
   }
 
   /**
@@ -235,10 +245,11 @@ class StoreOpener {
     }
     // Only a completed conversion has an index, so it must not be created beside the old database.
     const isConverted = await exists(unpartitioned, vfs);
-    const index = await openIndexDatabase(
-      isConverted ? { ...options, create: false, verifyAll: false } : options,
-    );
-    this.databases.push(index);
+    const indexOptions = isConverted ? { ...options, create: false, verifyAll: false } : options;
+    if (this.#metadata.directory !== directory)
+      this.index = await MovableIndex.open(indexOptions, this.#metadata.directory);
+    const index = this.index ?? (await openIndexDatabase(indexOptions));
+    if (!(index instanceof MovableIndex)) this.databases.push(index);
     await removeDirectory(unpartitioned, vfs);
     return this.#track(await PartitionedBlobStore.open(index, options));
   }
@@ -325,7 +336,7 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
   const { vfs, identifyDisk, probeDirectory, maxPartitionBytes } = platform;
   return openWith(options, async (stores) => {
     const disk = new DiskSpace(directory, vfs);
-    const { meta, guards, journal, metadataDirectory, extents, segments } = stores;
+    const { meta, guards, journal, metadataDirectory, extents, segments, index } = stores;
     const metadataDisk =
       metadataDirectory === directory ? disk : new DiskSpace(metadataDirectory, vfs);
     const diskId = await identifyDisk(directory);
@@ -339,6 +350,7 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
         if (segments === undefined)
           await removeSegmentDirectories(directory, metadataDirectory, vfs);
       },
+      relocateIndex: index && (() => index.relocate(options.beforeIndexMove)),
       async probeDisk() {
         const devices = new Set([directory, metadataDirectory]);
         return Math.max(...(await Promise.all([...devices].map(probeDirectory))));
@@ -352,8 +364,9 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
         if (metadataDisk === disk) return { ...common, ...(await disk.measure(storeBytes)) };
         // The watchdog writes only to the journal, so it does not notice a failed data disk.
         await disk.requireOnline(GENERATION_FILE);
+        const indexBytes = index?.isMoved ? await index.tableBytes() : 0;
         const metadataBytes =
-          (await meta.tableBytes()) + (await guards.tableBytes()) + journal.size;
+          (await meta.tableBytes()) + (await guards.tableBytes()) + indexBytes + journal.size;
         const metadata = await metadataDisk.measure(metadataBytes);
         const data = await disk.measure(Math.max(0, storeBytes - metadataBytes));
         return { metadata, ...common, ...data };
@@ -370,8 +383,9 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
 }
 
 /** Returns the disk space of the databases and segment files, without the overhead of each extent. */
-export async function measureStores({ databases, extents, segments }: LevelStores) {
+export async function measureStores({ databases, index, extents, segments }: LevelStores) {
   let bytes = extents.units.liveBytes + extents.units.garbageBytes;
+  if (index !== undefined) bytes += await index.tableBytes();
   // The segment index is closed when the conversion ends.
   for (const database of databases)
     if (!database.directory.endsWith(SEGMENT_INDEX)) bytes += await database.tableBytes();

@@ -1,7 +1,7 @@
 /**
  * Keeps a store's journal and metadata databases on a second device (invariant R14).
  *
- *   STORE/metadata -> MOUNT/osd-UUID/     journal, meta/, witness/
+ *   STORE/metadata -> MOUNT/osd-UUID/     journal, meta/, witness/, index/ (movable-index.ts)
  *
  * Several OSDs can share a device. The directory is named after the store, so the link dangles if
  * the device is missing or another one is mounted. Both sides also count the store's starts in the

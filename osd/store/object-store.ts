@@ -152,6 +152,8 @@ export interface ObjectStore {
   readonly fileRepairCount: number;
   /** Switches to the format of the feature "bulk-load", which older builds cannot open. Idempotent. */
   readonly upgradeFormat?: (() => Promise<void>) | undefined;
+  /** Moves the partition index to or from a metadata device. Needs the feature "large-stores". */
+  readonly relocateIndex?: (() => Promise<void>) | undefined;
   /** The pools whose new extents get part checksums, which need the feature "local-reads". */
   partChecksumPools: ReadonlySet<PoolId>;
   /** Measures the service time of the store's slowest device, in milliseconds. Absent in memory. */

@@ -33,7 +33,7 @@ import {
 import { locateMetadata } from "./metadata-device.ts";
 import type { ObjectStore } from "./object-store.ts";
 
-const COPIED_FILES = /^(?:journal|repairs|CURRENT|LOG|MANIFEST-\d+|\d+\.log)$/;
+const COPIED_FILES = /^(?:journal|repairs|index-moved|CURRENT|LOG|MANIFEST-\d+|\d+\.log)$/;
 
 interface ScratchCopy {
   readonly directory: string;

@@ -111,7 +111,7 @@ test.each([
   ['{"format": 1, "cluster": "ours"}', "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours", "uuid": "u", "osd": -1}', "STORE_CORRUPT"],
   ['{"format": 2, "cluster": "ours", "uuid": "u", "blobStore": "tape"}', "STORE_CORRUPT"],
-  ['{"format": 5}', "PROGRAM_OUTDATED"],
+  ['{"format": 6}', "PROGRAM_OUTDATED"],
 ])("rejects the identity file %j", async (text, code) => {
   const directory = newPath();
   await mkdir(directory);

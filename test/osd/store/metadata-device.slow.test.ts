@@ -1,10 +1,12 @@
 import { cp, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { DiskSpace } from "../../../osd/store/disk-space.ts";
 import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
+import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { fsckDirectory, openStoreCopy } from "../../../osd/store/offline-store.ts";
 import {
   expectBytes,
@@ -19,15 +21,23 @@ import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
 
 const DATA = patternOf(100_000, 1);
 
-async function createOsd(mount: string | undefined) {
+/** Reports an empty device, because the disk of the temporary directories may be nearly full. */
+async function relocateIndex(store: ObjectStore): Promise<void> {
+  const usage = { totalBytes: 2 ** 40, usedBytes: 0, freeBytes: 2 ** 40, reserveBytes: 0 };
+  const spy = vi.spyOn(DiskSpace.prototype, "readUsage").mockResolvedValue(usage);
+  await store.relocateIndex?.().finally(() => spy.mockRestore());
+}
+
+async function createOsd(mount: string | undefined, { movesIndex = false } = {}) {
   const root = temporaryDirectory();
   const disk = directoryDisk(root, undefined, mount);
   const identity = await disk.claim("cluster");
   const created = await disk.open(identity);
   await writeFull(created, await created.open(keyOf("a")), DATA);
   for (let step = 0; step < 4; step++) await created.space();
-  await created.close();
   await disk.record(identity, osdId(0));
+  if (movesIndex) await relocateIndex(created);
+  await created.close();
   /** Starts the OSD, reads its object, and returns its space. */
   const restart = async (newMount?: string) => {
     const again = directoryDisk(root, undefined, newMount);
@@ -40,22 +50,52 @@ async function createOsd(mount: string | undefined) {
     }
   };
   return {
+    root,
     directory: storeDirectory(root),
     metadata: metadataPathOf(mount ?? "", identity.uuid),
     restart,
   };
 }
 
-test("restarts and offline tools find the device", async () => {
-  const { directory, metadata, restart } = await createOsd(temporaryDirectory());
-  expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
-  const before = await hashFiles(metadata);
-  for await (const finding of fsckDirectory({ directory })) expect.fail(finding.text);
-  const copy = await openStoreCopy(directory);
-  expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
-  await copy.close();
-  expect(await hashFiles(metadata)).toEqual(before);
-  await restart();
+test.each([false, true])(
+  "restarts and offline tools find the device (index moved: %s)",
+  async (movesIndex) => {
+    const { root, directory, metadata, restart } = await createOsd(temporaryDirectory(), {
+      movesIndex,
+    });
+    expect((await readdir(metadata)).includes("index")).toBe(movesIndex);
+    expect((await readdir(join(directory, "partitions"))).includes("index")).toBe(!movesIndex);
+    expect((await readIdentity(root))?.format).toBe(movesIndex ? 5 : undefined);
+    expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
+    const before = await hashFiles(metadata);
+    for await (const finding of fsckDirectory({ directory })) expect.fail(finding.text);
+    const copy = await openStoreCopy(directory);
+    expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
+    await copy.close();
+    expect(await hashFiles(metadata)).toEqual(before);
+    await restart();
+  },
+);
+
+test.each(["metadata/index", "partitions/index-moved"])(
+  "needs a repair without %s",
+  async (path) => {
+    const { directory, restart } = await createOsd(temporaryDirectory(), { movesIndex: true });
+    await rm(join(directory, path), { recursive: true });
+    await expectRejection(restart(), "STORE_CORRUPT");
+    for await (const finding of fsckDirectory({ directory, shouldRepair: true }))
+      expect(finding.isRepaired).toBe(true);
+    await restart();
+  },
+);
+
+test("corrects the index of another OSD, and counts that as a repair", async () => {
+  const create = () => createOsd(temporaryDirectory(), { movesIndex: true });
+  const [own, other] = [await create(), await create()];
+  await rm(join(own.metadata, "index"), { recursive: true });
+  await rename(join(other.metadata, "index"), join(own.metadata, "index"));
+  await own.restart();
+  expect(await readdir(own.directory)).toContain("repairs");
 });
 
 test("reports an unreadable device as a disk failure", async () => {
