@@ -195,7 +195,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       return { message: { type: "done" } };
     }
     const response =
-      message.type === "push" || message.type === "pushBatch"
+      message.type === "push" || message.type === "pushBatch" || message.type === "pushOmap"
         ? await this.#handlePush(pg, osd, message, payload)
         : await pg.handleRequest(osd, message, payload);
     // Discard the response if the interval ended while the request was handled.
@@ -208,7 +208,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   async #handlePush(
     pg: Pg,
     from: OsdId,
-    message: OsdMessageOf<"push" | "pushBatch">,
+    message: OsdMessageOf<"push" | "pushBatch" | "pushOmap">,
     payload: Uint8Array,
   ): Promise<OsdResponse> {
     const { maps, failsafe, backfillSpace } = this.#options;

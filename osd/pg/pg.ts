@@ -337,6 +337,7 @@ export class Pg {
         if (message.type === "push") return { message: await replica.push(message, payload) };
         if (message.type === "pushBatch")
           return { message: await replica.pushBatch(message, payload) };
+        if (message.type === "pushOmap") return { message: await replica.pushOmap(message) };
         if (message.type === "backfillProgress")
           return { message: await replica.advanceBackfill(message) };
         if (message.type === "history") return { message: await replica.updateHistory(message) };

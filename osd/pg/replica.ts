@@ -239,6 +239,13 @@ export class Replica {
     );
   }
 
+  pushOmap({ logPosition, sequence, chunks }: OsdMessageOf<"pushOmap">): Promise<OsdMessage> {
+    const installed = chunks.filter(({ next }) => next === undefined);
+    return this.#acceptPush(logPosition, installed, () =>
+      this.#receiver.receiveOmap(sequence, chunks),
+    );
+  }
+
   async #acceptPush(
     logPosition: number,
     objects: readonly ObjectRef[],
@@ -268,6 +275,7 @@ export class Replica {
       await this.#writer.flush();
       return { type: "done" };
     }
+    this.#receiver.dropOmap(to);
     const isUnwritten = !mayHaveLostObjects(this.#local.damage);
     const records = missing.map((object) =>
       this.#local.markMissing(object, object.need, isUnwritten),

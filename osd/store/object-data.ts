@@ -146,12 +146,25 @@ export function gatherRegions(
 ): Uint8Array[] | undefined {
   const parts: Uint8Array[] = [];
   for (const { offset, length, source } of regions) {
-    const bytes = source === undefined ? new Uint8Array(length) : bytesOf(source.extent);
+    const bytes = source === undefined ? createHole(length) : bytesOf(source.extent);
     if (bytes === undefined) return undefined;
     const from = source === undefined ? 0 : offset - source.offset;
     parts.push(bytes.subarray(from, from + length));
   }
   return parts;
+}
+
+const holes = new WeakSet<ArrayBufferLike>();
+
+function createHole(length: number): Uint8Array {
+  const zeros = new Uint8Array(length);
+  holes.add(zeros.buffer);
+  return zeros;
+}
+
+/** Whether a part of a read stands for a range that takes no space. */
+export function isHole({ buffer }: Uint8Array): boolean {
+  return holes.has(buffer);
 }
 
 export function setExtentBytes(extent: Extent, bytes: Uint8Array): void {

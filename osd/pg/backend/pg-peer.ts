@@ -16,6 +16,8 @@ export class PgPeer {
   damage: PgDamage = NO_DAMAGE;
   /** Whether the peer has refused backfill for lack of space (invariant O16). */
   isTooFull = false;
+  /** The sequence number of the last `pushOmap` request. */
+  omapPushCount = 0;
 
   constructor(osd: OsdId, lastBackfill: Position | undefined) {
     this.osd = osd;

@@ -164,15 +164,23 @@ function isBatchable({ entry, change }: ReplicatedWrite): boolean {
 }
 
 function estimateSize(write: ReplicatedWrite | undefined): number {
-  let size = WRITE_OVERHEAD + (write?.payload.length ?? 0);
-  if (write?.change === undefined) return size;
-  const { omapEntries, attributes } = write.change;
+  if (write?.change === undefined) return WRITE_OVERHEAD;
+  let size = write.payload.length + estimateChangeSize(write.change);
+  for (const result of write.entry.results) size += ITEM_OVERHEAD + resultSize(result);
+  return size;
+}
+
+/** Estimates the encoded size of a write without its payload and results. */
+export function estimateChangeSize(change: ObjectChange): number {
+  const { omapEntries, attributes, removedRanges } = change;
+  let size = WRITE_OVERHEAD;
   // The log entry repeats the keys.
   for (const { key, value } of omapEntries)
     size += ITEM_OVERHEAD + 2 * key.length + (value?.length ?? 0);
   for (const { name, value } of attributes)
     size += ITEM_OVERHEAD + name.length + (value?.length ?? 0);
-  for (const result of write.entry.results) size += ITEM_OVERHEAD + resultSize(result);
+  for (const { from, until } of removedRanges)
+    size += ITEM_OVERHEAD + from.length + (until?.length ?? 0);
   return size;
 }
 
@@ -204,6 +212,7 @@ export class Replication {
   readonly #repair: (entry: LogEntry) => Promise<void>;
   readonly #streams = new Map<OsdId, ReplicaStream>();
   readonly #waiters: Waiter[] = [];
+  readonly #watchers = new Set<(entry: LogEntry, change: ObjectChange) => void>();
   /** For each object, the number of its newest uncommitted write. */
   readonly #inFlight = new Map<string, number>();
   #localNumber: number;
@@ -284,6 +293,7 @@ export class Replication {
     if (!this.#isFlushScheduled) clock.soon(this.#flush);
     this.#isFlushScheduled = true;
     this.#inFlight.set(entry.object, number);
+    for (const watcher of this.#watchers) watcher(entry, change);
     const changes = [{ object, change, payload: bytes }];
     const onCorrupt = (): void => this.#holdUntilRepaired(entry);
     store.commit({ sequencer: this.#local.name, changes, records, onCorrupt }).then(
@@ -297,6 +307,12 @@ export class Replication {
       (error: unknown) => this.#host.fail(error),
     );
     return this.#waitForCommit(number);
+  }
+
+  /** Reports each write as it is submitted, until the returned function is called. */
+  watch(watcher: (entry: LogEntry, change: ObjectChange) => void): () => void {
+    this.#watchers.add(watcher);
+    return () => this.#watchers.delete(watcher);
   }
 
   /**

@@ -42,6 +42,7 @@ import { pgCounts, pgHistory, pgInfo, scrubTimes } from "../state/pg-info.ts";
 
 export const MAX_ENTRIES_PER_PAGE = 4_096;
 export const MAX_BATCH_WRITES = 64;
+export const MAX_OMAP_PUSH_CHUNKS = 1_024;
 export const MAX_SCAN_OBJECTS = 4_096;
 
 /** Where the next chunk of a pushed or pulled object starts. Data is sent before omap entries. */
@@ -205,6 +206,19 @@ const PEER_MESSAGES = {
       ...pgHeader,
       logPosition: u53,
       chunks: list(recoveryChunk, { max: MAX_BATCH_WRITES }),
+    }),
+  },
+  /**
+   * Carries changes to one omap that clients are still writing to (invariant O24). `sequence` counts
+   * these requests within an interval. Needs the feature "large-stores".
+   */
+  pushOmap: {
+    id: 0x053f,
+    body: message({
+      ...pgHeader,
+      logPosition: u53,
+      sequence: u53,
+      chunks: list(recoveryChunk, { max: MAX_OMAP_PUSH_CHUNKS }),
     }),
   },
   /**

@@ -8,7 +8,8 @@
  *
  * Most objects are pushed beforehand, each under its own lock, so that the comparison has only to
  * push those that clients have changed since. Objects that are already current on the target, as
- * most are after a restart, do not count towards the size of a chunk.
+ * most are after a restart, do not count towards the size of a chunk. If the comparison finds that a
+ * large omap differs, it is repeated once that has been copied without any lock (omap-copy.ts).
  *
  * The primary first compares its listing with the log and with a complete replica. Otherwise an
  * object that its disk has lost would be absent from the target too, and so from a majority
@@ -19,6 +20,7 @@
  * recording it would make it read as absent from the target.
  */
 import { assert } from "../../../cluster/base/assert.ts";
+import { hasLargeOmap, OmapCopy } from "./omap-copy.ts";
 import {
   isSameVersion,
   type ObjectVersion,
@@ -35,7 +37,7 @@ import {
 } from "../../store/position.ts";
 import { ByteThrottle } from "../../store/sequencer.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import { countChunkObjects, positionAfter } from "../backend/chunk.ts";
+import { countChunkObjects, positionAfter, rangeOfObject } from "../backend/chunk.ts";
 import { requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
@@ -89,6 +91,8 @@ export class Backfill {
   readonly #context: ActiveContext;
   /** The listings that the last chunk has left for the next. */
   #window: ScanWindow | undefined;
+  /** Kept until backfill has passed its object, so that a failed copy is not started again. */
+  #omapCopy: OmapCopy | undefined;
 
   constructor(context: ActiveContext) {
     this.#context = context;
@@ -98,7 +102,11 @@ export class Backfill {
    * Returns false if backfill must be retried later: the target is down or too full, or a local
    * object was corrupt.
    */
-  async run(peer: PgPeer, kind: BackgroundKind): Promise<boolean> {
+  run(peer: PgPeer, kind: BackgroundKind): Promise<boolean> {
+    return this.#backfillChunks(peer, kind).finally(() => this.#closeOmapCopy());
+  }
+
+  async #backfillChunks(peer: PgPeer, kind: BackgroundKind): Promise<boolean> {
     const { host, local, interval, recovery } = this.#context;
     let { epoch } = host.map;
     this.#window = undefined;
@@ -110,6 +118,11 @@ export class Backfill {
       if (recovery.isAtUnfoundLimit) {
         host.log.error(`PG ${local.name}: too many unfound objects to backfill; raise unfound-max`);
         return false;
+      }
+      const copy = this.#omapCopy;
+      if (copy?.isReading) {
+        await runInTurn(this.#context, kind, (turn) => copy.sendPages(turn));
+        continue;
       }
       const unfoundBefore = recovery.unfound.size;
       const { lastBackfill } = peer;
@@ -143,16 +156,19 @@ export class Backfill {
     const isCurrent = kept !== undefined && kept.logPosition >= local.log.tail.number;
     const window = isCurrent ? kept : await this.#scanWindow(peer, { from, until: all.until });
     if (window === undefined) return false;
-    const chunk = { from, until: this.#chooseChunkEnd(window, from) };
+    const copyEnd = this.#omapCopy && rangeOfObject(this.#omapCopy.object).until;
+    const chunk = { from, until: earlierEnd(this.#chooseChunkEnd(window, from), copyEnd) };
     const throttle = new ByteThrottle(MAX_PUSH_BYTES);
     const minPushBytes = MAX_PUSH_BYTES / MAX_PUSHES[turn.hasClients ? "busy" : "idle"];
     const transfer = { peer, window, chunk, throttle, minPushBytes };
     const listed = window.own.filter(({ position }) => isWithin(position, chunk));
     const pushed = await Promise.all(listed.map((object) => this.#pushAhead(transfer, object)));
     if (!pushed.every(Boolean)) return false;
+    await this.#omapCopy?.sendWrites();
     const to = compareEnds(chunk.until, all.until) === 0 ? undefined : chunk.until;
     const isDone = await writeBlocker.withWritesBlocked(chunk, () => this.#complete(transfer, to));
-    if (isDone && compareEnds(chunk.until, window.until) < 0) this.#window = window;
+    if (isDone && compareEnds(peer.lastBackfill, window.until) < 0) this.#window = window;
+    if (compareEnds(peer.lastBackfill, copyEnd) >= 0) this.#closeOmapCopy();
     return isDone;
   }
 
@@ -240,7 +256,7 @@ export class Backfill {
     }
   }
 
-  /** Compares a blocked chunk, and advances `lastBackfill` to `to`. */
+  /** Compares a blocked chunk, and either advances `lastBackfill` to `to` or starts an omap copy. */
   async #complete(transfer: Transfer, to: Position | undefined): Promise<boolean> {
     const { host, interval } = this.#context;
     const { peer, window, chunk } = transfer;
@@ -252,6 +268,7 @@ export class Backfill {
     ) {
       listing = await this.#listChunk(chunk, remote);
     }
+    if (this.#startOmapCopy(transfer, listing)) return true;
     const { missing } = listing;
     const removed = await this.#reconcile(transfer, listing);
     if (removed === undefined) return false;
@@ -262,6 +279,24 @@ export class Backfill {
     assert(peer.lastBackfill === lastBackfill, "a target must be backfilled one chunk at a time");
     peer.lastBackfill = to;
     return true;
+  }
+
+  /** Returns false if the first large omap that the target lacks, if any, already has its copy. */
+  #startOmapCopy({ peer, window }: Transfer, { own }: ChunkListing): boolean {
+    const { host, local } = this.#context;
+    const isNeeded = ({ name, version }: ScannedObject): boolean =>
+      !isVoteFor(window.remote.get(name)?.version, version) && !local.missing.has(name);
+    const large = own.find((listed) => hasLargeOmap(listed) && isNeeded(listed));
+    if (large === undefined || !host.map.features.has("large-stores")) return false;
+    if (large.name === this.#omapCopy?.object.object) return false;
+    this.#closeOmapCopy();
+    this.#omapCopy = new OmapCopy(this.#context, peer, large);
+    return true;
+  }
+
+  #closeOmapCopy(): void {
+    this.#omapCopy?.close();
+    this.#omapCopy = undefined;
   }
 
   async #listChunk(chunk: PositionRange, remote: readonly ScannedObject[]): Promise<ChunkListing> {
@@ -346,6 +381,8 @@ export class Backfill {
   async #pushObject(peer: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
     const { host, backend, recovery } = this.#context;
     if (recovery.isAtUnfoundLimit || !hasBackfillSpace(host, peer)) return false;
+    const copy = this.#omapCopy;
+    if (copy?.object.object === object.object && (await copy.finish())) return true;
     if (await backend.backfill(peer, object, version)) return true;
     if (!peer.isTooFull) await recovery.recover(object);
     return false;

@@ -3,6 +3,7 @@
  * share the next request, which the peer stores as one transaction. A lone push never waits.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { sizeOf } from "../../../cluster/base/bytes.ts";
 import { type PgContext, requestHeader } from "../backend/pg-context.ts";
 import { MAX_BATCH_WRITES } from "../message/peer-messages.ts";
 import { isWholeObject, type OutgoingChunk } from "./push-builder.ts";
@@ -40,7 +41,8 @@ export class PushBatcher {
     const push = { chunk, parts, logPosition: local.log.head.number };
     const { size, omapEntries, attributes } = chunk.change;
     const isSmall = isWholeObject(chunk) && size <= MAX_OBJECT_BYTES && omapEntries.length === 0;
-    if (!isSmall || !host.map.features.has("rebalancing")) return this.#sendAlone(push);
+    const isSparse = sizeOf(parts) < size;
+    if (!isSmall || isSparse || !host.map.features.has("rebalancing")) return this.#sendAlone(push);
     return new Promise((resolve) => {
       this.#queue.push({ ...push, resolve });
       this.#queuedBytes += size;

@@ -9,6 +9,7 @@
  * The primary must block writes to the object during the transfer.
  */
 import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
+import { isHole } from "../../store/object-data.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { ObjectHead, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
@@ -16,6 +17,8 @@ import type { RecoveryChunk, RecoveryCursor } from "../message/peer-messages.ts"
 
 /** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
 const MAX_CHUNK_DATA_BYTES = 4 << 20;
+/** Smaller holes are sent as zeros, because older builds accept only 256 writes in a chunk. */
+const MIN_HOLE_BYTES = 32 << 10;
 const MAX_CHUNK_OMAP_ENTRIES = 1_000;
 const MAX_CHUNK_OMAP_BYTES = 1 << 20;
 
@@ -73,9 +76,13 @@ export async function buildRecoveryChunk(
       ? await buildDataChunk(store, object, head, cursor.offset)
       : await buildOmapChunk(store, object, head, cursor.omapKey);
   } catch (error) {
-    if (isClusterError(error, "STORE_CORRUPT")) return "corrupt";
-    throw error;
+    return asCorrupt(error);
   }
+}
+
+export function asCorrupt(error: unknown): "corrupt" {
+  if (isClusterError(error, "STORE_CORRUPT")) return "corrupt";
+  throw error;
 }
 
 async function buildDataChunk(
@@ -85,14 +92,15 @@ async function buildDataChunk(
   offset: number,
 ): Promise<OutgoingChunk | "corrupt"> {
   const length = Math.min(MAX_CHUNK_DATA_BYTES, head.size - offset);
-  const data = await store.readParts(object, offset, length);
-  if (data === "corrupt") return "corrupt";
+  const parts = await store.readParts(object, offset, length);
+  if (parts === "corrupt") return "corrupt";
+  const { data, writes } = omitHoles(parts, offset);
   const end = offset + length;
   const change: ObjectChange = {
     ...baseChange(head, offset === 0),
     keepBytes: offset,
     size: end,
-    writes: [{ offset, length }],
+    writes,
   };
   // The last data chunk also carries the first omap page, so most objects need no further chunk.
   if (end < head.size) return toRecoveryChunk(object, change, { offset: end }, data);
@@ -101,19 +109,37 @@ async function buildDataChunk(
   return toRecoveryChunk(object, { ...change, omapEntries: omapChange.omapEntries }, next, data);
 }
 
-async function buildOmapChunk(
+/** Keeps a sparse object sparse on the receiver. */
+function omitHoles(parts: readonly Uint8Array[], start: number) {
+  const data: Uint8Array[] = [];
+  const writes: { offset: number; length: number }[] = [];
+  let end = start;
+  for (const part of parts) {
+    const offset = end;
+    end += part.length;
+    if (part.length >= MIN_HOLE_BYTES && isHole(part)) continue;
+    data.push(part);
+    const last = writes.at(-1);
+    if (last !== undefined && last.offset + last.length === offset) last.length += part.length;
+    else writes.push({ offset, length: part.length });
+  }
+  return { data, writes };
+}
+
+export async function buildOmapChunk(
   store: ObjectStore,
   object: OpenObject,
   head: ObjectHead,
   from: Uint8Array | undefined,
+  maxBytes = MAX_CHUNK_OMAP_BYTES,
 ): Promise<OutgoingChunk> {
   const omapEntries = await store.getRange(object, {
     from: from ?? EMPTY_BYTES,
     limit: MAX_CHUNK_OMAP_ENTRIES,
-    maxBytes: MAX_CHUNK_OMAP_BYTES,
+    maxBytes,
   });
   const isLast =
-    omapEntries.length < MAX_CHUNK_OMAP_ENTRIES && entryBytes(omapEntries) <= MAX_CHUNK_OMAP_BYTES;
+    omapEntries.length < MAX_CHUNK_OMAP_ENTRIES && entryBytes(omapEntries) <= maxBytes;
   const lastKey = omapEntries.at(-1)?.key;
   const next = isLast || lastKey === undefined ? undefined : successorOf(lastKey);
   const change: ObjectChange = {
@@ -141,7 +167,7 @@ async function buildPartialChunk(
   return { chunk: { ...chunk, isPartial: true }, parts };
 }
 
-function baseChange(head: ObjectHead, resetsObject: boolean): ObjectChange {
+export function baseChange(head: ObjectHead, resetsObject: boolean): ObjectChange {
   const attributes = Array.from(head.attributes, ([name, value]) => ({ name, value }));
   const { version, omapBytes } = head;
   return { ...EMPTY_CHANGE, version, resetsObject, attributes, omapBytes };

@@ -6,8 +6,10 @@
  * object (invariant O7).
  */
 import type { Write } from "../../../cluster/kv/store.ts";
+import { compareEnds, positionOf } from "../../store/position.ts";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
-import type { Change, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
+import type { Change, ObjectKey, ObjectStore, OpenObject, Position } from "../../store/object-store.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
 import type { OsdMessageOf, RecoveryChunk } from "../message/peer-messages.ts";
 import type { LocalPg } from "../state/local-pg.ts";
@@ -31,6 +33,9 @@ export class PushReceiver {
   readonly #local: LocalPg;
   readonly #writer: PgWriter;
   readonly #incoming = new Map<string, IncomingObject>();
+  /** The temporary object of the unlocked omap copy (omap-copy.ts). */
+  #omap: OpenObject | undefined;
+  #lastOmapPush = { sequence: 0, result: Promise.resolve<PushResult>("unexpected") };
 
   constructor(store: ObjectStore, local: LocalPg, writer: PgWriter) {
     this.#store = store;
@@ -67,15 +72,53 @@ export class PushReceiver {
     if (this.#incoming.get(name) !== incoming) return "unexpected";
     if (next !== undefined) return "more";
     this.#incoming.delete(name);
+    return await this.#install(incoming.temporary, change.version);
+  }
+
+  /** Applies the requests of an omap copy once each, and only in order (invariant O24). */
+  async receiveOmap(sequence: number, chunks: readonly RecoveryChunk[]): Promise<PushResult> {
+    const last = this.#lastOmapPush;
+    if (sequence <= last.sequence) return sequence === last.sequence ? last.result : "unexpected";
+    if (sequence > last.sequence + 1) this.dropOmap();
+    this.#lastOmapPush = { sequence, result: this.#applyOmapChunks(chunks) };
+    return await this.#lastOmapPush.result;
+  }
+
+  /** Discards an unfinished omap copy, unless its object is at or beyond `until`. */
+  dropOmap(until?: Position): void {
+    if (this.#omap === undefined || compareEnds(positionOf(this.#omap.key), until) >= 0) return;
+    this.#omap.close();
+    this.#omap = undefined;
+  }
+
+  async #applyOmapChunks(chunks: readonly RecoveryChunk[]): Promise<PushResult> {
+    const [first] = chunks;
+    if (first?.change.resetsObject) {
+      this.dropOmap();
+      const { pool } = this.#local.pg;
+      this.#omap = this.#store.openTemporary({ pool, hash: first.hash, name: first.object });
+    }
+    const object = this.#omap;
+    const isValid = ({ object: name, change }: RecoveryChunk): boolean =>
+      name === object?.key.name && change.exists && change.size + change.writes.length === 0;
+    if (first === undefined || object === undefined || !chunks.every(isValid)) return "unexpected";
+    await this.#commit(...chunks.map(({ change }) => ({ object, change, payload: EMPTY_BYTES })));
+    if (this.#omap !== object) return "unexpected";
+    if (first.next !== undefined) return "more";
+    this.#omap = undefined;
+    return await this.#install(object, first.change.version);
+  }
+
+  async #install(temporary: OpenObject, version: ObjectVersion): Promise<PushResult> {
     await this.#writer.apply(
-      [key],
+      [temporary.key],
       ([to]) => ({
-        moves: [{ from: incoming.temporary, to: to as OpenObject }],
-        records: this.#clearMissing(name, change.version),
+        moves: [{ from: temporary, to: to as OpenObject }],
+        records: this.#clearMissing(temporary.key.name, version),
       }),
       IGNORE_CORRUPTION,
     );
-    incoming.temporary.close();
+    temporary.close();
     return "complete";
   }
 
@@ -106,6 +149,7 @@ export class PushReceiver {
 
   /** Discards all incomplete objects. */
   clear(): void {
+    this.dropOmap();
     for (const name of [...this.#incoming.keys()]) this.#drop(name);
   }
 
@@ -142,8 +186,8 @@ export class PushReceiver {
     return missing && meetsNeed(version, missing.need) ? this.#local.clearMissing(name) : [];
   }
 
-  #commit(change: Change): Promise<void> {
-    return this.#store.commit({ sequencer: `${this.#local.name} incoming`, changes: [change] });
+  #commit(...changes: Change[]): Promise<void> {
+    return this.#store.commit({ sequencer: `${this.#local.name} incoming`, changes });
   }
 
   #drop(name: string): void {

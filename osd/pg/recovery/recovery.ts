@@ -43,7 +43,7 @@ export interface ActiveContext extends RecoveryContext {
 /** Delay before retrying a failed push or pull. */
 export const RETRY_MS = 100;
 /** A PG starts to recover objects for this long, and then lets another PG have a turn. */
-const TURN_MS = 200;
+export const TURN_MS = 200;
 
 export class Recovery {
   /** Missing objects for which no readable copy was found. */

@@ -1,4 +1,5 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
+import { OMAP_COPY_MUTANTS } from "./catalog/omap-copy.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -102,6 +103,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RETRY_MUTANTS,
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,
+  ...OMAP_COPY_MUTANTS,
   ...READ_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...HISTORY_SPACE_MUTANTS,

@@ -108,7 +108,7 @@ export class DurabilityChecker {
       replica().requireActivation(request);
     } else if (request.type === "push" && response.type === "pushed") {
       if (response.result === "complete") replica().requirePush(request);
-    } else if (request.type === "pushBatch" && response.type === "pushed") {
+    } else if ("chunks" in request && response.type === "pushed") {
       if (response.result === "complete")
         for (const chunk of request.chunks) replica().requirePush({ ...request, chunk });
     } else if (request.type === "backfillProgress" && response.type === "done") {
