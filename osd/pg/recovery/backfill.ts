@@ -20,7 +20,6 @@
  * recording it would make it read as absent from the target.
  */
 import { assert } from "../../../cluster/base/assert.ts";
-import { hasLargeOmap, OmapCopy } from "./omap-copy.ts";
 import {
   isSameVersion,
   type ObjectVersion,
@@ -43,6 +42,7 @@ import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import type { ScannedObject } from "../message/peer-messages.ts";
 import type { MissingObject } from "../state/missing-set.ts";
+import { hasLargeOmap, OmapCopy } from "./omap-copy.ts";
 import type { ActiveContext } from "./recovery.ts";
 import { isVoteFor, readStoredVersion } from "./version-vote.ts";
 

@@ -2,8 +2,9 @@
  * Sends a primary's pushes to one peer. Small objects that become ready while a request is in flight
  * share the next request, which the peer stores as one transaction. A lone push never waits.
  */
-import type { OsdId } from "../../../cluster/base/ids.ts";
+
 import { sizeOf } from "../../../cluster/base/bytes.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import { type PgContext, requestHeader } from "../backend/pg-context.ts";
 import { MAX_BATCH_WRITES } from "../message/peer-messages.ts";
 import { isWholeObject, type OutgoingChunk } from "./push-builder.ts";

@@ -9,8 +9,8 @@
  * The primary must block writes to the object during the transfer.
  */
 import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
-import { isHole } from "../../store/object-data.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import { isHole } from "../../store/object-data.ts";
 import type { ObjectHead, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
 import type { RecoveryChunk, RecoveryCursor } from "../message/peer-messages.ts";
@@ -138,8 +138,7 @@ export async function buildOmapChunk(
     limit: MAX_CHUNK_OMAP_ENTRIES,
     maxBytes,
   });
-  const isLast =
-    omapEntries.length < MAX_CHUNK_OMAP_ENTRIES && entryBytes(omapEntries) <= maxBytes;
+  const isLast = omapEntries.length < MAX_CHUNK_OMAP_ENTRIES && entryBytes(omapEntries) <= maxBytes;
   const lastKey = omapEntries.at(-1)?.key;
   const next = isLast || lastKey === undefined ? undefined : successorOf(lastKey);
   const change: ObjectChange = {

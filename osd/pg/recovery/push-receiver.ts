@@ -5,11 +5,18 @@
  * a temporary object and then swapped in, so that neither a reader nor a crash can expose half an
  * object (invariant O7).
  */
-import type { Write } from "../../../cluster/kv/store.ts";
-import { compareEnds, positionOf } from "../../store/position.ts";
+
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
-import type { Change, ObjectKey, ObjectStore, OpenObject, Position } from "../../store/object-store.ts";
+import type {
+  Change,
+  ObjectKey,
+  ObjectStore,
+  OpenObject,
+  Position,
+} from "../../store/object-store.ts";
+import { compareEnds, positionOf } from "../../store/position.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
 import type { OsdMessageOf, RecoveryChunk } from "../message/peer-messages.ts";
 import type { LocalPg } from "../state/local-pg.ts";

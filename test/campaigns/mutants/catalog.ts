@@ -1,5 +1,4 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
-import { OMAP_COPY_MUTANTS } from "./catalog/omap-copy.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -49,6 +48,7 @@ import { NFS_MUTANTS } from "./catalog/nfs.ts";
 import { NFS_STATE_MUTANTS } from "./catalog/nfs-state.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
+import { OMAP_COPY_MUTANTS } from "./catalog/omap-copy.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PATH_MUTANTS } from "./catalog/paths.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";

@@ -9,7 +9,10 @@ export const KEY_COUNT = 100;
 
 export function setKeys(keys: readonly number[], fill: number, size = 3_000): ObjectStep {
   const value = new Uint8Array(size).fill(fill);
-  return { type: "setOmapValues", entries: keys.map((key) => ({ key: Uint8Array.of(key), value })) };
+  return {
+    type: "setOmapValues",
+    entries: keys.map((key) => ({ key: Uint8Array.of(key), value })),
+  };
 }
 
 /** Stores omaps of five pages each, and starts to move their PG to `target`. */
