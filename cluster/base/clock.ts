@@ -34,3 +34,8 @@ export function sleep(clock: Clock, delayMs: number): Promise<void> {
 export function exponentialBackoffMs(retry: number, firstMs: number, maxMs: number): number {
   return Math.min(firstMs * 2 ** retry, maxMs);
 }
+
+/** Lets pending I/O and timers run. */
+export function yieldTurn(clock: Clock): Promise<void> {
+  return new Promise((resolve) => clock.soon(resolve));
+}

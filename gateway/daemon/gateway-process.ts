@@ -296,6 +296,7 @@ export function createJobs(
   const transitions = { gateway: storage, client: timed, pool, dayMs, scanIntervalMs, rest };
   const findProblem = (target: PoolId) => client.map && findPoolProblem(client.map, target);
   const reporter = new UsageReporter({ client: timed, pool, share: WHOLE_POOL });
+  let expiringMs = 0;
   return [
     {
       name: "bucket catalog update",
@@ -330,9 +331,15 @@ export function createJobs(
     {
       name: "lifecycle",
       ...LIFECYCLE_JOB,
-      intervalMs: scanIntervalMs,
+      // A run that had work counts towards the interval, so the job never rests while it is behind.
+      intervalMs: () => Math.max(0, scanIntervalMs - expiringMs),
       runsOnEveryGateway: true,
-      run: (signal, alerts, share) => runLifecycle({ ...lifecycle, pace, alerts, share }, signal),
+      async run(signal, alerts, share) {
+        const startMs = clock.nowMs();
+        expiringMs = 0;
+        const expiredCount = await runLifecycle({ ...lifecycle, pace, alerts, share }, signal);
+        if (expiredCount > 0) expiringMs = clock.nowMs() - startMs;
+      },
     },
     {
       name: "expiry",

@@ -4,19 +4,20 @@
  *
  * Clients change objects and rules during a run. Each deletion therefore carries its preconditions,
  * including the generation of the rules, and the index shard verifies them (invariant G6).
+ * Many keys expire concurrently, so that their calls share transactions (invariant G46).
  */
 
 import { indexClass, type VersionRole } from "../../client/class/bucket-index/index-class.ts";
 import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
-import type { IndexedVersion, ShardHeader } from "../../client/class/bucket-index/index-values.ts";
-import type { ClassMethod } from "../../client/class/class-method.ts";
-import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
+import type { IndexedVersion } from "../../client/class/bucket-index/index-values.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { type Clock, yieldTurn } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import {
+  expiresVersions,
   getLifecycleRules,
   isUploadExpired,
   isVersionExpired,
@@ -25,7 +26,6 @@ import {
 } from "../s3/protocol/lifecycle.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
-import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
 import { annotateBucket, bucketObjectName, parseBucketObjectName } from "../store/bucket-record.ts";
 import { isReplica } from "../store/bucket-replication.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
@@ -38,6 +38,7 @@ import {
 } from "../store/marks.ts";
 import {
   attributesOf,
+  CorruptIndexError,
   callIndex,
   isIndexError,
   type OsdClient,
@@ -45,6 +46,7 @@ import {
   type PoolListing,
 } from "../store/operation.ts";
 import type { Shard } from "../store/shard-locator.ts";
+import { clipRanges, listRuleRanges, type PrefixRange, scanRanges } from "./rule-ranges.ts";
 
 const PAGE_SIZE = 1_000;
 /**
@@ -58,14 +60,17 @@ const SAVE_INTERVAL_MS = 10_000;
 /** A longer scan continues in the next run, so that it does not hold up the other buckets. */
 const MAX_SCAN_MS = 3_600_000;
 const BUCKET_CONCURRENCY = 4;
-const EXPIRY_CONCURRENCY = 16;
+/** Deletions in flight on one shard. A client's write to that shard can queue behind them. */
+const EXPIRY_CONCURRENCY = 256;
+/** Bounds the memory for a key that has many versions. */
+const MAX_GROUP_VERSIONS = 100;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
 
 export interface LifecycleOptions extends MarkListing {
   readonly client: PoolListing["client"] & OsdClient;
   readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
-  /** Awaited after each shard of a lifecycle scan. */
+  /** Awaited after each shard in which a lifecycle scan has expired no version. */
   readonly pace?: () => Promise<void>;
   /**
    * Whether the cluster reports clock skew. The index shard also checks the time (invariant G20),
@@ -89,8 +94,15 @@ interface Neighbors {
   readonly isOldest: boolean;
 }
 
-export async function runLifecycle(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
-  await new LifecycleRun(options, signal).applyAllRules();
+type NewerVersions = Omit<Neighbors, "isOldest">;
+const NO_NEWER_VERSIONS: NewerVersions = { successor: undefined, newerCount: 0 };
+
+/** Consecutive versions of one key, newest first. */
+type VersionGroup = Readonly<{ versions: readonly ScannedVersion[]; hasOldest: boolean }>;
+
+/** Returns the number of expired versions. */
+export function runLifecycle(options: LifecycleOptions, signal: AbortSignal): Promise<number> {
+  return new LifecycleRun(options, signal).applyAllRules();
 }
 
 export async function runExpiry(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
@@ -101,15 +113,18 @@ class LifecycleRun {
   readonly #options: LifecycleOptions;
   readonly #signal: AbortSignal;
   #nextSkewCheckAtMs = Number.NEGATIVE_INFINITY;
+  #skewCheck: Promise<void> | undefined;
   #isPaused = false;
+  #expiredCount = 0;
   #ruleChecks = 0;
+  #turn = Promise.resolve();
 
   constructor(options: LifecycleOptions, signal: AbortSignal) {
     this.#options = options;
     this.#signal = signal;
   }
 
-  async applyAllRules(): Promise<void> {
+  async applyAllRules(): Promise<number> {
     const { buckets } = this.#options.gateway;
     const objects = listMarked(this.#options, "lifecycle");
     await forEachConcurrently(objects, new Semaphore(BUCKET_CONCURRENCY), async (object) => {
@@ -119,6 +134,7 @@ class LifecycleRun {
         this.#applyRules(await buckets.get(name)),
       );
     });
+    return this.#expiredCount;
   }
 
   async removeAllExpired(): Promise<void> {
@@ -144,15 +160,20 @@ class LifecycleRun {
     );
   }
 
-  /** Continues the bucket's unfinished scan, if it has one. */
-  async #forEachShard(bucket: Bucket, work: (shard: Shard) => Promise<void>): Promise<void> {
+  /** Visits the shards that overlap `ranges`. Continues the bucket's unfinished scan, if it has one. */
+  async #forEachShard(
+    bucket: Bucket,
+    ranges: readonly PrefixRange[],
+    work: (shard: Shard) => Promise<void>,
+  ): Promise<void> {
     const { client, pool, gateway, pace } = this.#options;
     const address = { pool, object: bucketObjectName(bucket) };
     const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
     let saved = attributesOf(results?.[0]).get(POSITION_XATTR);
     const startedAtMs = gateway.clock.nowMs();
     let savedAtMs = startedAtMs;
-    for (let from: IndexPosition | undefined = saved ?? EMPTY_BYTES; from !== undefined; ) {
+    const seek = (from?: IndexPosition) => from && clipRanges(ranges, { from })[0]?.from;
+    for (let from = seek(saved ?? EMPTY_BYTES); from !== undefined; ) {
       const nowMs = gateway.clock.nowMs();
       if (nowMs - savedAtMs >= SAVE_INTERVAL_MS) {
         [saved, savedAtMs] = [from, nowMs];
@@ -164,10 +185,11 @@ class LifecycleRun {
         if (isServiceError(error, "DATA_DAMAGED")) await this.#savePosition(bucket, undefined);
         throw error;
       });
+      const countBefore = this.#expiredCount;
       await this.#isolate(`bucket ${bucket.name}, shard ${shard.object}`, () => work(shard));
       if (this.#isStopped) return;
-      from = shard.header.to;
-      await pace?.();
+      from = seek(shard.header.to);
+      if (this.#expiredCount === countBefore) await pace?.();
     }
     if (saved !== undefined) await this.#savePosition(bucket, undefined);
   }
@@ -185,10 +207,13 @@ class LifecycleRun {
   async #applyRules(bucket: Bucket): Promise<void> {
     const rules = getLifecycleRules(bucket);
     if (rules.length === 0) return;
-    const abortsUploads = rules.some(({ abortDays }) => abortDays !== undefined);
-    await this.#forEachShard(bucket, async ({ header }) => {
-      await this.#expireVersions(bucket, header);
-      if (abortsUploads) await this.#expireUploads(bucket, header);
+    const expiring = rules.filter(expiresVersions);
+    const aborting = rules.filter(({ abortDays }) => abortDays !== undefined);
+    const [versions, uploads] = [listRuleRanges(expiring), listRuleRanges(aborting)];
+    const ranges = listRuleRanges([...expiring, ...aborting]);
+    await this.#forEachShard(bucket, ranges, async ({ header }) => {
+      await this.#expireVersions(bucket, clipRanges(versions, header));
+      await this.#expireUploads(bucket, clipRanges(uploads, header));
     });
   }
 
@@ -202,40 +227,58 @@ class LifecycleRun {
       from = cursor;
       if (due.length === 0) continue;
       const bucket = await gateway.buckets.findById(shard.bucket);
-      if (bucket === undefined || isReplica(bucket) || !(await this.#evaluateExpiry(() => true)))
-        return;
+      if (bucket === undefined || isReplica(bucket)) return;
       await forEachConcurrently(due, new Semaphore(EXPIRY_CONCURRENCY), ({ key, sequence }) =>
-        this.#withCurrentRules(bucket, (current) =>
-          gateway.buckets.mutate(current, indexClass.removeExpired, key, {
-            sequence,
-            owner: current.owner,
-          }),
-        ),
+        this.#withCurrentRules(bucket, async (current) => {
+          if (!(await this.#evaluateExpiry(() => true))) return;
+          const input = { sequence, owner: current.owner };
+          await gateway.buckets.mutate(current, indexClass.removeExpired, key, input);
+        }),
       );
     } while (from !== undefined && !this.#isStopped);
     await refreshMark(this.#options, shard, "expiry");
   }
 
-  async #expireVersions(bucket: Bucket, shard: ShardHeader): Promise<void> {
-    let successor: IndexedVersion | undefined;
-    let newerCount = 0;
-    const visit = async (scanned: ScannedVersion, isOldest: boolean): Promise<void> => {
-      const neighbors = { successor, newerCount, isOldest };
-      const isExpired = await this.#withCurrentRules(bucket, (current) =>
-        this.#expireVersion(current, scanned, neighbors),
-      );
-      if (isOldest) [successor, newerCount] = [undefined, 0];
-      else if (scanned.isCurrent) [successor, newerCount] = [scanned.version, 0];
-      else if (!isExpired) [successor, newerCount] = [scanned.version, newerCount + 1];
-    };
-    let previous: ScannedVersion | undefined;
-    for await (const item of scan(bucket, shard, indexClass.listVersions)) {
+  async #expireVersions(bucket: Bucket, ranges: readonly PrefixRange[]): Promise<void> {
+    let unfinishedKey: Promise<NewerVersions> | undefined;
+    const groups = this.#listGroups(bucket, ranges);
+    await forEachConcurrently(groups, new Semaphore(EXPIRY_CONCURRENCY), (group) => {
+      const expiry = this.#expireGroup(bucket, group, unfinishedKey);
+      unfinishedKey = group.hasOldest ? undefined : expiry;
+      return expiry;
+    });
+  }
+
+  async *#listGroups(bucket: Bucket, ranges: readonly PrefixRange[]): AsyncGenerator<VersionGroup> {
+    const versions: ScannedVersion[] = [];
+    for await (const item of scanRanges(bucket, ranges, indexClass.listVersions)) {
       if (this.#isStopped) return;
       if (item.type !== "version") continue;
-      if (previous !== undefined) await visit(previous, item.key !== previous.key);
-      previous = item;
+      const hasOldest = versions[0] !== undefined && versions[0].key !== item.key;
+      if (hasOldest || versions.length === MAX_GROUP_VERSIONS)
+        yield { versions: versions.splice(0), hasOldest };
+      versions.push(item);
     }
-    if (previous !== undefined) await visit(previous, true);
+    yield { versions, hasOldest: true };
+  }
+
+  /** A key's versions expire one at a time, because each depends on the newer ones that remain. */
+  async #expireGroup(
+    bucket: Bucket,
+    { versions, hasOldest }: VersionGroup,
+    previousGroup: Promise<NewerVersions> | undefined,
+  ): Promise<NewerVersions> {
+    let { successor, newerCount } = (await previousGroup) ?? NO_NEWER_VERSIONS;
+    for (const scanned of versions) {
+      const isOldest = hasOldest && scanned === versions.at(-1);
+      const isExpired = await this.#withCurrentRules(bucket, (current) =>
+        this.#expireVersion(current, scanned, { successor, newerCount, isOldest }),
+      );
+      if (isExpired) this.#expiredCount += 1;
+      if (scanned.isCurrent) [successor, newerCount] = [scanned.version, 0];
+      else if (!isExpired) [successor, newerCount] = [scanned.version, newerCount + 1];
+    }
+    return { successor, newerCount };
   }
 
   /** Returns whether the version was expired. */
@@ -278,9 +321,9 @@ class LifecycleRun {
     return true;
   }
 
-  async #expireUploads(bucket: Bucket, shard: ShardHeader): Promise<void> {
+  async #expireUploads(bucket: Bucket, ranges: readonly PrefixRange[]): Promise<void> {
     const { buckets } = this.#options.gateway;
-    for await (const item of scan(bucket, shard, indexClass.listUploads)) {
+    for await (const item of scanRanges(bucket, ranges, indexClass.listUploads)) {
       if (this.#isStopped) return;
       if (item.type !== "upload") continue;
       const { key, upload, record } = item;
@@ -296,7 +339,7 @@ class LifecycleRun {
 
   /**
    * Runs `expire` with the current rules. Returns undefined if a client changed the version or
-   * upload first, or if the version is locked; the next lifecycle run evaluates it again.
+   * upload first, or if it cannot be deleted now; the next lifecycle run evaluates it again.
    */
   async #withCurrentRules<T>(
     bucket: Bucket,
@@ -307,33 +350,46 @@ class LifecycleRun {
       return await retryOnConflict(async () => {
         const current = await buckets.refresh(bucket);
         await this.#yieldIfBusy(getLifecycleRules(current).length);
-        // The shard or the rules may have reverted while they were being read (invariant C15).
-        return this.#signal.aborted ? undefined : await expire(current);
+        return await expire(current);
       });
     } catch (error) {
-      if (!isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED")) throw error;
+      if (isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED")) return undefined;
+      // Any other error would also fail the shard's remaining keys.
+      if (!isServiceError(error, "BACKLOG_FULL") && !(error instanceof CorruptIndexError))
+        throw error;
+      this.#options.alerts.raise("LIFECYCLE_FAILED", `bucket ${bucket.name}: ${error.message}`);
       return undefined;
     }
   }
 
-  async #yieldIfBusy(ruleChecks: number): Promise<void> {
+  /** Concurrent callers queue for turns of the event loop, so that they share the limit. */
+  #yieldIfBusy(ruleChecks: number): Promise<void> {
     this.#ruleChecks += ruleChecks;
-    if (this.#ruleChecks < RULE_CHECKS_PER_TURN) return;
+    if (this.#ruleChecks < RULE_CHECKS_PER_TURN) return this.#turn;
     this.#ruleChecks = 0;
-    await new Promise<void>((resolve) => this.#options.gateway.clock.soon(resolve));
+    this.#turn = this.#turn.then(() => yieldTurn(this.#options.gateway.clock));
+    return this.#turn;
   }
 
   /** Evaluates a rule at the current time. Returns false while the cluster reports clock skew. */
   async #evaluateExpiry(evaluate: (clock: LifecycleClock) => boolean): Promise<boolean> {
-    const { gateway, hasClockSkew, alerts } = this.#options;
-    const { clock, dayMs } = gateway;
-    if (this.#isPaused || !evaluate({ nowMs: clock.wallMs(), dayMs })) return false;
+    const { clock, dayMs } = this.#options.gateway;
+    // The shard or the rules may have reverted while they were being read (invariant C15).
+    if (this.#isStopped || !evaluate({ nowMs: clock.wallMs(), dayMs })) return false;
     if (clock.nowMs() < this.#nextSkewCheckAtMs) return true;
-    this.#isPaused = await hasClockSkew();
-    if (this.#isPaused) alerts.raise("LIFECYCLE_FAILED", "paused until CLOCK_SKEW is resolved");
-    this.#nextSkewCheckAtMs = clock.nowMs() + SKEW_CHECK_INTERVAL_MS;
+    this.#skewCheck ??= this.#checkSkew().finally(() => {
+      this.#skewCheck = undefined;
+    });
+    await this.#skewCheck;
     // The clock may have been corrected during the check.
     return await this.#evaluateExpiry(evaluate);
+  }
+
+  async #checkSkew(): Promise<void> {
+    const { gateway, hasClockSkew, alerts } = this.#options;
+    this.#isPaused = await hasClockSkew();
+    if (this.#isPaused) alerts.raise("LIFECYCLE_FAILED", "paused until CLOCK_SKEW is resolved");
+    this.#nextSkewCheckAtMs = gateway.clock.nowMs() + SKEW_CHECK_INTERVAL_MS;
   }
 }
 
@@ -360,21 +416,6 @@ function classifyVersion(
 async function readTags({ index }: Bucket, { key, version }: ScannedVersion) {
   const selector = { type: "sequence", sequence: version.sequence } as const;
   return (await index.callByKey(indexClass.get, key, { selector })).stored?.details.tags;
-}
-
-/** Lists a shard's key range, including any part that a concurrent split moves to another shard. */
-async function* scan<Item>(
-  { id: bucket, index }: Bucket,
-  { from: start, to }: ShardHeader,
-  method: ClassMethod<PageQuery, ShardPage<Item>>,
-): AsyncGenerator<Item> {
-  let from: IndexPosition | undefined = start;
-  while (from !== undefined && (to === undefined || compareBytes(from, to) < 0)) {
-    const query: PageQuery = { bucket, from, prefix: "", delimiter: "", limit: PAGE_SIZE };
-    const page: ShardPage<Item> = await index.listPage(method, query);
-    yield* page.items;
-    from = page.end ?? page.to;
-  }
 }
 
 export function ignoreDeletedBucket(error: unknown): void {

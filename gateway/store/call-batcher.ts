@@ -23,6 +23,8 @@ const BATCHED_METHODS = [
   indexClass.put,
   indexClass.remove,
   indexClass.destroyVersion,
+  indexClass.expireVersion,
+  indexClass.removeExpired,
 ].map(({ method }) => method);
 
 export interface BatcherOptions extends IndexPool {

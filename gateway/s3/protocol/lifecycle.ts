@@ -124,6 +124,11 @@ export interface LifecycleVersion extends LifecycleObject {
   readonly isOnlyVersion: boolean;
 }
 
+export function expiresVersions(rule: LifecycleRule): boolean {
+  const { expirationDays, expiresAtMs, noncurrentDays, removesDeleteMarkers } = rule;
+  return removesDeleteMarkers || (expirationDays ?? expiresAtMs ?? noncurrentDays) !== undefined;
+}
+
 export function isVersionExpired(
   rules: readonly LifecycleRule[],
   version: LifecycleVersion,

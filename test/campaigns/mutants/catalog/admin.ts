@@ -139,8 +139,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/expires-reverted-versions",
     invariant: "C15: an aborted run does not expire the versions that it has just read.",
     file: "gateway/jobs/lifecycle-run.ts",
-    find: "this.#signal.aborted ? undefined : ",
-    replace: "",
+    find: "this.#isStopped || !evaluate",
+    replace: "this.#isPaused || !evaluate",
     killedBy: { test: "test/gateway/jobs/expiry.test.ts", title: "the run is aborted" },
   },
   {
