@@ -29,6 +29,7 @@ import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
 import { volumesBench } from "./cluster/volumes.ts";
 import { fairnessBench } from "./fairness/fairness.ts";
+import { lifecycleBench } from "./growth/lifecycle.ts";
 import { healingBench } from "./healing/healing.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
@@ -91,5 +92,6 @@ export const BENCHES: readonly Bench[] = [
   busyHostsBench,
   expansionBench,
   reclaimBench,
+  lifecycleBench,
   peersBench,
 ];

@@ -12,6 +12,7 @@ import { OperationError, usageError } from "../cluster/base/operation-error.ts";
 import { type ObjectStep, type OmapEntry, objectStep } from "../cluster/message/osd-op.ts";
 import { xxh64OfChunks } from "../cluster/wire/checksum.ts";
 import { type Codec, encode, tryDecode, u53, u64 } from "../cluster/wire/codec.ts";
+import { journalClass, LAST_CHANGE_ATTRIBUTE, RECORDS_END } from "./class/catalog-journal.ts";
 import { call, decodeOutput } from "./class/class-method.ts";
 import { ALLOW_WHEN_FULL, spaceClass } from "./class/space.ts";
 import type { ObjectAddress, OperateOptions } from "./cluster-client.ts";
@@ -21,11 +22,8 @@ import type { OperationResult } from "./pg-queue.ts";
 import { isMissing, REQUIRE_OBJECT, RESTORING, restoreObject } from "./required-object.ts";
 import { createChecks, type Entries, type Service } from "./service.ts";
 
+export { LAST_CHANGE_ATTRIBUTE, RECORDS_END };
 export const CATALOG_OBJECT = "catalog";
-/** An xattr that identifies the last change other than a probe. Backups watch it if it exists. */
-export const LAST_CHANGE_ATTRIBUTE = "last-change";
-/** Follows every UTF-8 name. A service can keep other state from here on, which backups omit. */
-export const RECORDS_END = Uint8Array.of(0xff);
 const ALL_RECORDS = { from: EMPTY_BYTES, until: RECORDS_END };
 /** An xattr with an upper bound on the number of records. Deletions do not lower it. */
 const COUNT_ATTRIBUTE = "count";
@@ -43,7 +41,7 @@ export interface CatalogRecord {
   readonly revision: number;
 }
 
-export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool" | "reportDamage">;
+export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool" | "reportDamage" | "hasJournal">;
 
 /**
  * Restricts a catalog to the records of one provisioner (invariant A8). Other records appear not to
@@ -308,6 +306,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       if (names.length === 0) return result;
       if (hasNewRecord) await this.#reserveInScope(transaction);
       const digest = digestSteps([...guards, ...changes]);
+      if (!isProbe && this.#access.hasJournal?.())
+        changes.push(call(journalClass.append, { names, digest }));
       if (!isProbe) changes.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest));
       // A removal starts with catalog changes, so a full cluster refuses only new records.
       const steps = [...guards, ...changes, ...(needsSpace ? [] : [ALLOW_WHEN_FULL])];

@@ -3,7 +3,7 @@
  * Findings are passed on as they appear, so memory use does not depend on their number.
  */
 import { CheckClient, type CheckClientOptions } from "../../client/check-client.ts";
-import type { ClusterClient } from "../../client/cluster-client.ts";
+import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import {
   type CheckContext,
   type Checker,
@@ -12,6 +12,7 @@ import {
   isUnavailable,
   type Subject,
 } from "../../client/damage.ts";
+import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -37,7 +38,7 @@ import type { Command } from "../../cluster/message/command.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { parseBucketObjectName } from "../../gateway/store/bucket-record.ts";
-import { decodeBackup, loadBackup } from "../recovery/catalog-backup.ts";
+import { loadBackup, salvageBackup } from "../recovery/catalog-backup.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { Checkpoint } from "./checkpoint.ts";
 
@@ -131,7 +132,7 @@ export class CheckPass {
       isSelected: pg && isSelected,
       isLost: (pool, object) => isInLostPg(map, pool, object),
       wasLost: (pool, object) => wasInLostPg(map, pool, object),
-      readBackup: async (address) => decodeBackup(await loadBackup(zookeeper, address)),
+      readBackup: (address) => this.#readBackup(address),
       recordLoss: async (subject, message, location) => {
         // A partial check neither repairs data nor clears PG_LOST.
         if ((pg ?? options.subject) !== undefined) return;
@@ -158,6 +159,19 @@ export class CheckPass {
         options.onProgress(this.#progress.activity, this.#progress.itemCount);
       },
     };
+  }
+
+  /** A damaged backup must not block the repair, because it is replaced only afterwards (invariant C13). */
+  async #readBackup(address: ObjectAddress) {
+    const stored = await loadBackup(this.#access.zookeeper, address);
+    const isNeeded = async () =>
+      this.context.isLost(address.pool, address.object) ||
+      isMissing(await this.client.operate(address, [...REQUIRE_OBJECT, { type: "stat" }]));
+    if (stored.isDamaged && (await isNeeded())) {
+      const message = "this backup is damaged, so records may be missing or outdated";
+      await this.context.recordLoss({ kind: "catalog", name: stored.path }, message);
+    }
+    return salvageBackup(stored);
   }
 
   async loadCheckpoint(): Promise<void> {

@@ -3,6 +3,7 @@
  * H19). The snapshot jobs only read the saved result, so a slow measurement never delays them.
  */
 import { isDeepStrictEqual } from "node:util";
+import { yieldTurn } from "../../cluster/base/clock.ts";
 import { formatBytes, formatDuration } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -30,6 +31,7 @@ const PAUSE_FACTOR = 10;
 /** The measured subject waits for this multiple, unless its snapshots change. */
 const REPEAT_FACTOR = 1_000;
 const IDLE_REPEAT_MS = 6 * HOUR_MS;
+const REVIEWS_PER_TURN = 200;
 
 type ReadPool = ScheduledKind["readPool"];
 
@@ -65,7 +67,8 @@ export class HistoryBudgets {
     const poolIds = new Set(subjects.flatMap(({ pools }) => pools));
     const pools = new Map([...poolIds].map((id) => [id, readPool(id)]));
     const total = { bytes: 0, liveBytes: 0, isComplete: true };
-    for (const subject of subjects) {
+    for (const [index, subject] of subjects.entries()) {
+      if (index % REVIEWS_PER_TURN === 0) await yieldTurn(client.clock);
       const entry = this.#entries.get(subject.id) ?? (await this.#load(subject));
       entry.subject = subject;
       const usage = applyBudget(entry, pools, Math.round(client.clock.wallMs()));

@@ -3,7 +3,6 @@ import { isRemoved, volumeRecord } from "../../block/volume/record.ts";
 import type { ConnectionOptions } from "../../client/service-connection.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
-import type { Job } from "../../cluster/jobs/job-runner.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
@@ -13,6 +12,8 @@ import { describePool } from "./pool-space.ts";
 import { type HistoryAdapter, HistoryScheduler, type ScheduledKind } from "./scheduler.ts";
 
 const POLL_MS = 2_000;
+/** A review of the budgets visits every subject, so its interval grows with their number. */
+const REVIEW_MS_PER_SUBJECT = 2;
 
 interface Kind extends Omit<ScheduledKind, "open" | "readPool"> {
   open(options: ConnectionOptions): Promise<HistoryAdapter>;
@@ -67,12 +68,18 @@ export function startHistory(
   const readPool = (pool: PoolId) => describePool(context.controller.state.leader, pool);
   const scheduler = new HistoryScheduler({ ...kind, open, readPool }, zookeeper);
   const budgets = new HistoryBudgets(kind.name, zookeeper, log);
-  const run: Job["run"] = async (_, alerts) => {
-    await scheduler.update(copier.backup, signal);
-    if (scheduler.subjects && context.map()?.features.has("object-forks"))
-      await budgets.review(scheduler.subjects, readPool, alerts);
-  };
+  const run = () => scheduler.update(copier.backup, signal);
   jobs.start({ name: `${kind.noun} history`, deletesData: false, intervalMs: POLL_MS, run });
+  jobs.start({
+    name: `${kind.noun} history budgets`,
+    deletesData: false,
+    isLongRunning: true,
+    intervalMs: () => Math.max(POLL_MS, REVIEW_MS_PER_SUBJECT * (scheduler.subjects?.length ?? 0)),
+    async run(_, alerts) {
+      if (scheduler.subjects && context.map()?.features.has("object-forks"))
+        await budgets.review(scheduler.subjects, readPool, alerts);
+    },
+  });
   jobs.start({
     name: `${kind.noun} history sizes`,
     deletesData: false,

@@ -5,6 +5,8 @@
  * opens no connection. The backup can be stale, so each run reads its own record.
  */
 import type { ServiceConnection } from "../../client/service-connection.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { yieldTurn } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { pause, Semaphore } from "../../cluster/base/waiters.ts";
 import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
@@ -17,15 +19,17 @@ import type { JobRunner, ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
-import { decodeBackup, type StoredBackup } from "../recovery/catalog-backup.ts";
+import { decodePartition, isComplete, type StoredBackup } from "../recovery/catalog-backup.ts";
 import type { HistoryKind } from "../view/history.ts";
 import { type IdleSpan, IdleSpans } from "./idle-spans.ts";
 import { computeInterval, type PlanInput } from "./timeline.ts";
 import { readSavedUsage } from "./usage.ts";
 
-const MAX_CONCURRENT_RUNS = 4;
+const MAX_CONCURRENT_RUNS = 16;
 /** A run that takes longer no longer counts towards MAX_CONCURRENT_RUNS. */
 const SLOW_RUN_MS = 2_000;
+/** Spreads the first runs over the interval, so that they do not all queue for a slot at once. */
+const START_SPACING_MS = 50;
 
 export type ScheduledSubject = Readonly<{
   name: string;
@@ -60,6 +64,13 @@ export interface ScheduledKind {
   readPool(pool: PoolId): Readonly<{ bytes?: number; isNearlyFull: boolean }>;
 }
 
+/** The subjects in one partition of the backup, and their jobs. */
+type Partition = Readonly<{
+  data: Uint8Array | undefined;
+  subjects: readonly ScheduledSubject[];
+  jobs: Map<string, ScheduledJob>;
+}>;
+
 export class HistoryScheduler {
   /** Undefined until the backup of the catalog has been read. */
   subjects: readonly ScheduledSubject[] | undefined;
@@ -67,7 +78,8 @@ export class HistoryScheduler {
   readonly #client: ZooKeeperClient;
   readonly #idleSpans: IdleSpans;
   readonly #slots = new Semaphore(MAX_CONCURRENT_RUNS);
-  readonly #jobs = new Map<string, ScheduledJob>();
+  readonly #partitions = new Map<string, Partition>();
+  #mayHaveUnusedRecords = true;
   #backup: StoredBackup | undefined;
   #opened: { adapter: HistoryAdapter; runner: JobRunner } | undefined;
 
@@ -82,34 +94,48 @@ export class HistoryScheduler {
   /** Starts and stops jobs to match the catalog. `signal` must abort before `stop` is called. */
   async update(backup: StoredBackup | undefined, signal: AbortSignal): Promise<void> {
     if (backup === undefined || backup === this.#backup) return;
-    const all = decodeBackup(backup)?.entries.flatMap(({ value }) => this.#kind.parse(value) ?? []);
-    const wanted = new Map(all?.map((each) => [`${each.id} ${each.name} ${each.periodMs}`, each]));
-    for (const [key, job] of this.#jobs) {
-      if (wanted.has(key)) continue;
-      this.#jobs.delete(key);
-      void job.stop();
-    }
-    for (const [key, subject] of wanted) {
-      if (this.#jobs.has(key)) continue;
-      this.#opened ??= await this.#open();
+    let startedCount = 0;
+    for (const name of new Set([...this.#partitions.keys(), ...backup.partitions.keys()])) {
+      const [data, old] = [backup.partitions.get(name), this.#partitions.get(name)];
+      if (data === old?.data) continue;
+      await yieldTurn(this.#client.clock);
+      const subjects = decodePartition(data).flatMap(({ value }) => this.#kind.parse(value) ?? []);
+      if (subjects.length > 0) this.#opened ??= await this.#open();
       if (signal.aborted) return this.stop();
-      const { adapter, runner } = this.#opened;
-      const job = runner.start({
-        name: `history of ${this.#kind.noun} ${subject.name}`,
-        deletesData: true,
-        intervalMs: computeInterval(subject.periodMs),
-        run: (signal) => this.#run(adapter, subject, signal),
-      });
-      this.#jobs.set(key, job);
+      const jobs: Partition["jobs"] = new Map();
+      for (const subject of subjects) {
+        const key = `${subject.id} ${subject.name} ${subject.periodMs}`;
+        if (!jobs.has(key)) jobs.set(key, old?.jobs.get(key) ?? this.#startJob(subject, startedCount++));
+      }
+      for (const [key, job] of old?.jobs ?? []) {
+        if (jobs.has(key)) continue;
+        this.#mayHaveUnusedRecords = true;
+        void job.stop();
+      }
+      this.#partitions.set(name, { data, subjects, jobs });
     }
-    this.subjects = all;
-    if (all) await this.#removeRecordsExcept(new Set(all.map(({ id }) => id)));
+    // A subject that such a backup lacks may still exist.
+    if (backup.isDamaged || !isComplete(backup)) return;
+    this.subjects = [...this.#partitions.values()].flatMap(({ subjects }) => subjects);
+    if (this.#mayHaveUnusedRecords)
+      await this.#removeRecordsExcept(new Set(this.subjects.map(({ id }) => id)));
+    this.#mayHaveUnusedRecords = false;
     this.#backup = backup;
+  }
+
+  #startJob(subject: ScheduledSubject, position: number): ScheduledJob {
+    const { adapter, runner } = assertDefined(this.#opened, "the connection");
+    const name = `history of ${this.#kind.noun} ${subject.name}`;
+    const intervalMs = computeInterval(subject.periodMs);
+    const run = (signal: AbortSignal) => this.#run(adapter, subject, signal);
+    const delayMs = (position * START_SPACING_MS) % intervalMs;
+    return runner.start({ name, deletesData: true, intervalMs, run }, delayMs);
   }
 
   /** Closes the connection once the running jobs have released their locks. */
   stop(): void {
-    const stopped = Promise.all([...this.#jobs.values()].map((job) => job.stop()));
+    const jobs = [...this.#partitions.values()].flatMap((each) => [...each.jobs.values()]);
+    const stopped = Promise.all(jobs.map((job) => job.stop()));
     this.#opened?.runner.stop();
     stopped.then(() => this.#opened?.adapter.connection.close()).catch(() => {});
   }

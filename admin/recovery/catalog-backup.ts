@@ -3,31 +3,39 @@
  *
  * They are stored in the znode tree, so they depend on no PG and are part of every snapshot of that
  * tree. Keys and webhook secrets stay encrypted, and CHAP secrets are omitted.
- * Entries are hashed into partitions, one znode each, so that a change rewrites little. An update
- * is atomic unless it exceeds one transaction; each entry is then either the old or the new one.
+ * Entries are hashed into partitions, one znode each, so that a change rewrites little. The parent
+ * has a checksum of all partitions. An update that exceeds one transaction invalidates it meanwhile.
  */
 
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { ObjectBackup } from "../../client/damage.ts";
-import { compareBytes, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
+import { compareBytes, EMPTY_BYTES, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { yieldTurn } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { BACKUPS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { MAX_OMAP_ENTRIES, type OmapEntry } from "../../cluster/message/osd-op.ts";
-import { xxh64 } from "../../cluster/wire/checksum.ts";
-import { bytes, decode, encode, list, record, u53 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { xxh64, xxh64OfChunks } from "../../cluster/wire/checksum.ts";
+import { bytes, encode, list, optional, record, tryDecode, u53, u64 } from "../../cluster/wire/codec.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
-import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 
-const PARTITION_COUNT = 256n;
+const PARTITION_COUNT = 4_096n;
+const LEGACY_PARTITION_COUNT = 256n;
 /** Leaves room for paths and ACLs within ZooKeeper's request limit of 1 MiB. */
 const MAX_TRANSACTION_BYTES = 768 << 10;
+/** Each znode counts for at least this much, which bounds the operations of a transaction. */
+const MIN_ZNODE_BYTES = 8 << 10;
+const EMPTY_CHECKSUM = 1n;
+const INVALID_CHECKSUM = 0n;
+const MAX_LOAD_ATTEMPTS = 5;
 
 /** The data of a backup's parent znode, which is empty until the first backup is complete. */
-const catalogBackupHeader = versioned(1, record({ createdMs: u53 }));
+const catalogBackupHeader = extendedRecord({ createdMs: u53 }, { checksum: optional(u64) });
 const partition = versioned(
   1,
   record({ entries: list(record({ key: bytes, value: bytes }), { max: MAX_OMAP_ENTRIES }) }),
@@ -40,6 +48,10 @@ export interface StoredBackup {
   /** Every transaction checks the parent's version, so a deposed controller cannot undo an update. */
   readonly version: number;
   readonly partitions: ReadonlyMap<string, Uint8Array>;
+  /** Computed from `partitions`. */
+  readonly checksum: bigint;
+  /** Whether a partition is missing, outdated or corrupt, or an update is unfinished. */
+  readonly isDamaged: boolean;
 }
 
 export async function loadBackup(
@@ -47,12 +59,22 @@ export async function loadBackup(
   { pool, object }: ObjectAddress,
 ): Promise<StoredBackup> {
   const path = childPath(BACKUPS_PATH, `${pool}.${object}`);
-  const node = await withRetries(client, async () => {
-    await client.sync(path);
-    return await ignoreError("NONODE", client.getData(path));
-  });
-  const partitions = await readChildNodes(client, path);
-  return { path, header: node?.data ?? EMPTY_BYTES, version: node?.stat.version ?? 0, partitions };
+  for (let attempt = 1; ; attempt++) {
+    const node = await readNode(client, path);
+    const [header, version] = [node?.data ?? EMPTY_BYTES, node?.stat.version ?? 0];
+    const partitions = await readChildNodes(client, path);
+    let [checksum, isDamaged] = [EMPTY_CHECKSUM, false];
+    for (const [name, data] of partitions) {
+      checksum ^= hashPartition(name, data);
+      isDamaged ||= tryDecode(partition, data) === undefined;
+      await yieldTurn(client.clock);
+    }
+    const expected = tryDecode(catalogBackupHeader, header);
+    if (header.byteLength > 0) isDamaged ||= !expected || (expected.checksum ?? checksum) !== checksum;
+    // A concurrent update also causes a mismatch.
+    if (!isDamaged || attempt === MAX_LOAD_ATTEMPTS)
+      return { path, header, version, partitions, checksum, isDamaged };
+  }
 }
 
 export function isComplete(stored: StoredBackup): boolean {
@@ -60,56 +82,113 @@ export function isComplete(stored: StoredBackup): boolean {
 }
 
 export function decodeBackup(stored: StoredBackup): ObjectBackup | undefined {
+  if (!stored.isDamaged) return salvageBackup(stored);
+  throw new OperationError("IO", `${stored.path} is damaged; retry after its hourly renewal`);
+}
+
+/** Returns the readable entries even if the backup is damaged, which the caller must report. */
+export function salvageBackup(stored: StoredBackup): ObjectBackup | undefined {
   if (!isComplete(stored)) return undefined;
-  const entries = [...stored.partitions.values()]
-    .flatMap((data) => decode(partition, data).entries)
-    .sort((left, right) => compareBytes(left.key, right.key));
-  return { entries };
+  // An interrupted conversion from the legacy partitions leaves duplicates.
+  const entries = indexEntries([...stored.partitions.values()].flatMap(decodePartition));
+  return { entries: sortEntries(entries) };
+}
+
+/** A corrupt partition has no entries, and makes its backup count as damaged. */
+export function decodePartition(data: Uint8Array | undefined): readonly OmapEntry[] {
+  return (data && tryDecode(partition, data))?.entries ?? [];
+}
+
+export function findBackupValue({ partitions }: StoredBackup, key: Uint8Array) {
+  return [PARTITION_COUNT, LEGACY_PARTITION_COUNT]
+    .flatMap((count) => decodePartition(partitions.get(String(xxh64(key) % count))))
+    .find((entry) => equalBytes(entry.key, key))?.value;
+}
+
+/** The next content of a backup, as changes to the partitions of `base`. */
+export class BackupDraft {
+  /** Whether to use the format of clusters without the feature "large-stores". */
+  readonly isLegacy: boolean;
+  readonly base: StoredBackup["partitions"];
+  readonly changed = new Map<string, Map<string, OmapEntry>>();
+  byteLength = 0;
+
+  constructor({ isLegacy = false, base = new Map() }: Partial<BackupDraft> = {}) {
+    this.isLegacy = isLegacy;
+    this.base = base;
+    for (const data of base.values()) this.byteLength += data.byteLength;
+  }
+
+  /** An undefined value removes the entry. */
+  set(key: Uint8Array, value: Uint8Array | undefined): void {
+    const name = String(xxh64(key) % (this.isLegacy ? LEGACY_PARTITION_COUNT : PARTITION_COUNT));
+    const entries = this.changed.get(name) ?? indexEntries(decodePartition(this.base.get(name)));
+    this.changed.set(name, entries);
+    const sizeOf = (data?: Uint8Array) => (data ? key.byteLength + data.byteLength : 0);
+    this.byteLength += sizeOf(value) - sizeOf(entries.get(toHex(key))?.value);
+    if (value === undefined) entries.delete(toHex(key));
+    else entries.set(toHex(key), { key, value });
+  }
 }
 
 /** Throws BADVERSION if `old` is outdated. */
 export async function storeBackup(
   client: ZooKeeperClient,
   old: StoredBackup,
-  entries: readonly OmapEntry[],
+  draft: BackupDraft,
 ): Promise<StoredBackup> {
   const { path } = old;
-  const partitions = encodePartitions(entries);
+  const partitions = new Map(draft.base);
+  const written: string[] = [];
+  for (const [name, entries] of draft.changed) {
+    const [data, stored] = [encodePartition(sortEntries(entries)), old.partitions.get(name)];
+    const isSame = stored !== undefined && equalBytes(stored, data);
+    partitions.set(name, isSame ? stored : data);
+    if (!isSame) written.push(name);
+    await yieldTurn(client.clock);
+  }
+  const removed = [...old.partitions.keys()].filter((name) => !partitions.has(name));
+  const createdMs = Math.floor(client.clock.wallMs());
+  const encodeHeader = (checksum: bigint) =>
+    encode(catalogBackupHeader, draft.isLegacy ? { createdMs } : { createdMs, checksum });
+  const interimHeader = isComplete(old) ? encodeHeader(INVALID_CHECKSUM) : old.header;
   await ensurePath(client, path);
-  let { version } = old;
+  let { version, checksum } = old;
   let [transaction, size] = [client.transaction(), 0];
-  for (const [name, data] of partitions) {
-    const stored = old.partitions.get(name);
-    if (stored !== undefined && equalBytes(stored, data)) continue;
-    if (size + data.byteLength > MAX_TRANSACTION_BYTES) {
-      await transaction.setData(path, old.header, version++).commit();
+  // A conversion moves entries to higher partitions, so an interruption then loses none.
+  written.sort((left, right) => Number(right) - Number(left));
+  for (const name of [...written, ...removed]) {
+    const [data, stored] = [partitions.get(name), old.partitions.get(name)];
+    const cost = Math.max(data?.byteLength ?? 0, MIN_ZNODE_BYTES);
+    if (size + cost > MAX_TRANSACTION_BYTES) {
+      await transaction.setData(path, interimHeader, version++).commit();
       [transaction, size] = [client.transaction(), 0];
     }
-    if (stored === undefined) transaction.create(childPath(path, name), data);
+    if (data === undefined) transaction.delete(childPath(path, name));
+    else if (stored === undefined) transaction.create(childPath(path, name), data);
     else transaction.setData(childPath(path, name), data);
-    size += data.byteLength;
+    checksum ^= hashPartition(name, stored) ^ hashPartition(name, data);
+    size += cost;
   }
-  for (const name of old.partitions.keys()) {
-    if (!partitions.has(name)) transaction.delete(childPath(path, name));
-  }
-  const data = encode(catalogBackupHeader, { createdMs: Math.floor(client.clock.wallMs()) });
-  await transaction.setData(path, data, version++).commit();
-  return { path, header: data, version, partitions };
+  const header = encodeHeader(checksum);
+  await transaction.setData(path, header, version++).commit();
+  return { path, header, version, partitions, checksum, isDamaged: false };
 }
 
-export function encodePartitions(all: readonly OmapEntry[]): Map<string, Uint8Array> {
-  const groups = new Map<string, OmapEntry[]>();
-  for (const entry of all) {
-    const name = String(xxh64(entry.key) % PARTITION_COUNT);
-    const entries = groups.get(name) ?? [];
-    groups.set(name, entries);
-    entries.push(entry);
-  }
-  return new Map(
-    [...groups].map(([name, entries]) => {
-      const data = encode(partition, { entries });
-      if (data.byteLength <= MAX_TRANSACTION_BYTES) return [name, data];
-      throw new ClusterError("OVERLOADED", `partition ${name} is too large for a znode`);
-    }),
-  );
+export function encodePartition(entries: readonly OmapEntry[]): Uint8Array {
+  const data = encode(partition, { entries });
+  if (data.byteLength <= MAX_TRANSACTION_BYTES) return data;
+  throw new ClusterError("OVERLOADED", "a partition of the backup is too large for a znode");
+}
+
+function hashPartition(name: string, data: Uint8Array | undefined): bigint {
+  return data === undefined ? 0n : xxh64OfChunks([utf8(name), data]);
+}
+
+function indexEntries(entries: readonly OmapEntry[]): Map<string, OmapEntry> {
+  return new Map(entries.map((entry) => [toHex(entry.key), entry]));
+}
+
+function sortEntries(entries: ReadonlyMap<string, OmapEntry>): OmapEntry[] {
+  return [...entries.values()].sort((left, right) => compareBytes(left.key, right.key));
 }

@@ -2,18 +2,20 @@
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
+import { catalogChange, JOURNAL_LENGTH, journalKey, readJournalHead } from "../../client/class/catalog-journal.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { ReportDamage, Subject } from "../../client/damage.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
-import { CATALOG_OBJECT, LAST_CHANGE_ATTRIBUTE, RECORDS_END } from "../../client/record-catalog.ts";
+import { CATALOG_OBJECT, RECORDS_END } from "../../client/record-catalog.ts";
 import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
 import { findPool } from "../../client/service-pools.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
-import { EMPTY_BYTES, successorOf, toHex } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes, successorOf, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { HOUR_MS } from "../../cluster/base/units.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -28,18 +30,30 @@ import { hasAllVersions, parseKeyEntry } from "../../gateway/store/key-store.ts"
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { ROOT_OBJECTS, rootSubject } from "../../gateway/store/roots.ts";
 import {
-  decodeBackup,
+  BackupDraft,
+  findBackupValue,
   isComplete,
   loadBackup,
   type StoredBackup,
+  salvageBackup,
   storeBackup,
 } from "./catalog-backup.ts";
 
 /** Limits of one backup. Monitors hold all backups in memory. */
 const MAX_BACKUP_BYTES = 32 << 20;
+const MAX_VOLUME_BACKUP_BYTES = 128 << 20;
 const MAX_BACKUP_ENTRIES = 200_000;
-const PAGE_SIZE = 1_000;
+/** A page is decoded without yielding, and each of its records can cost the OSD a seek. */
+const PAGE_SIZE = 100;
+/** Unlike a page, a lookup fails if its values exceed the size of a response. */
+const KEYS_PER_LOOKUP = 16;
+const MAX_CATCH_UP_ROUNDS = 8;
+/** Only a full copy finds damage of the backup or of unchanged records. */
+const FULL_COPY_INTERVAL_MS = HOUR_MS;
 const TIMEOUT_MS = 10_000;
+
+/** A state of the source object, and the end of its journal in that state. */
+type Head = ReturnType<typeof readJournalHead> & { readonly version: string };
 
 export interface BackupSource {
   readonly subject: Subject;
@@ -47,6 +61,7 @@ export interface BackupSource {
   readonly object: string;
   /** Omap keys from this one on are not copied. */
   readonly until?: Uint8Array;
+  readonly maxBytes?: number;
   /** Removes unencrypted secrets from a value. Returns undefined if the value is corrupt. */
   readonly redact?: (value: Uint8Array) => Uint8Array | undefined;
   findPool(map: OsdMap, client: ZooKeeperClient, last?: PoolId): Promise<PoolId | undefined>;
@@ -68,6 +83,7 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
     role: "nbd",
     object: CATALOG_OBJECT,
     until: RECORDS_END,
+    maxBytes: MAX_VOLUME_BACKUP_BYTES,
     redact(value) {
       const volume = tryDecode(volumeRecord, value);
       if (volume?.initiators === undefined) return volume && value;
@@ -95,13 +111,13 @@ export interface CopierContext
 }
 
 export class CatalogCopier {
+  /** The backup as it was last read or written. */
+  backup: StoredBackup | undefined;
   readonly #source: BackupSource;
   readonly #context: CopierContext;
   readonly #reportDamage: ReportDamage;
-  /** `version` is that of the object when it was last copied. */
-  #known:
-    | { readonly pool: PoolId; readonly stored: StoredBackup; readonly version?: string }
-    | undefined;
+  /** Undefined if `backup` must be read again. `head` is the state that was last copied. */
+  #known: Readonly<{ pool: PoolId; isLegacy: boolean; untilMs: number; head?: Head }> | undefined;
   /** A version that exceeds the limits, and is therefore not read again. */
   #oversizedVersion: string | undefined;
 
@@ -111,85 +127,140 @@ export class CatalogCopier {
     this.#reportDamage = createDamageReporter({ ...context, role: source.role });
   }
 
-  /** Undefined until the backup has been read, and while it is being written. */
-  get backup(): StoredBackup | undefined {
-    return this.#known?.stored;
-  }
-
   /** Copies the object if it has changed, unless it is missing or may have lost entries. */
   async update(): Promise<void> {
-    const { client } = this.#context;
+    const { client, log } = this.#context;
     const { subject, object } = this.#source;
     const map = this.#context.map();
     const pool = map && (await this.#source.findPool(map, client, this.#known?.pool));
     if (pool === undefined || !map?.pools.has(pool)) return;
     const address = { pool, object };
-    if (this.#known?.pool !== pool)
-      this.#known = { pool, stored: await loadBackup(client, address) };
-    const { stored } = this.#known;
-    const [xattrs, stat] = await this.#read(address, { type: "getAttributes" }, { type: "stat" });
-    if (xattrs?.type !== "attributes" || stat?.type !== "stat") {
+    const [isLegacy, nowMs] = [!map.features.has("large-stores"), client.clock.nowMs()];
+    let known = this.#known;
+    if (!this.backup || known?.pool !== pool || known.isLegacy !== isLegacy || nowMs > known.untilMs) {
+      this.backup = await loadBackup(client, address);
+      if (this.backup.isDamaged) log.warn(`the backup in ${this.backup.path} is damaged`);
+      known = { pool, isLegacy, untilMs: nowMs + FULL_COPY_INTERVAL_MS };
+      this.#known = known;
+    }
+    const stored = this.backup;
+    const current = await this.#readHead(address);
+    if (current === undefined) {
       if (isComplete(stored)) this.#reportDamage(subject, `object ${object} is missing`);
       return;
     }
-    const lastChange = xattrs.attributes.get(LAST_CHANGE_ATTRIBUTE);
-    const version = lastChange ? toHex(lastChange) : formatVersion(stat.version);
-    if (version === this.#known.version) return;
-    let entries = version === this.#oversizedVersion ? undefined : await this.#readEntries(address);
-    if (entries === undefined) {
-      this.#oversizedVersion = version;
-      const limit = `${formatBytes(MAX_BACKUP_BYTES)} or ${MAX_BACKUP_ENTRIES} entries`;
-      throw new ClusterError("OVERLOADED", `the object exceeds ${limit}`);
+    if (current.version === known.head?.version) return;
+    let draft = new BackupDraft({ isLegacy, base: stored.partitions });
+    let head = known.head && (await this.#copyChanges(address, draft, known.head));
+    if (head === undefined) {
+      draft = new BackupDraft({ isLegacy });
+      const entries = await this.#copyAll(address, draft, current);
+      if (subject.kind === "key-store" && lacksKeys(entries, stored, this.#context.keyring))
+        return this.#reportDamage(subject, "master keys are missing");
+      // Pages can be of different versions. Without a journal, the next update reads them again.
+      head = (await this.#copyChanges(address, draft, current)) ?? current;
     }
     if (isComplete(stored) && isInLostPg(this.#context.map() ?? map, pool, object)) {
       throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
     }
-    if (subject.kind === "key-store") {
-      if (lacksKeys(entries, decodeBackup(stored)?.entries ?? [], this.#context.keyring))
-        return this.#reportDamage(subject, "master keys are missing");
-      // A corrupt key in the backup would fail every later comparison.
-      const valid = entries.filter(parseKeyEntry);
-      if (valid.length < entries.length)
-        this.#context.log.warn("the key store has malformed entries, which are not backed up");
-      entries = valid;
-    }
-    entries = this.#redact(entries, stored);
     // After a failure, the state of the znodes is unknown.
     this.#known = undefined;
-    this.#known = { pool, version, stored: await storeBackup(client, stored, entries) };
+    this.backup = await storeBackup(client, stored, draft);
+    this.#known = { ...known, head };
   }
 
-  /** A corrupt record keeps its previous copy, which its repair needs. */
-  #redact(entries: readonly OmapEntry[], stored: StoredBackup): OmapEntry[] {
-    const { subject, redact = (value) => value } = this.#source;
-    let saved: ReadonlyMap<string, OmapEntry> | undefined;
-    return entries.flatMap(({ key, value }) => {
-      const redacted = redact(value);
-      if (redacted !== undefined) return { key, value: redacted };
-      this.#reportDamage(subject, "a record cannot be decoded");
-      saved ??= new Map(decodeBackup(stored)?.entries.map((entry) => [toHex(entry.key), entry]));
-      return saved.get(toHex(key)) ?? [];
-    });
-  }
-
-  /**
-   * Returns undefined if the object exceeds the limits. Pages can be of different versions. The next
-   * update then sees a change, and reads them again.
-   */
-  async #readEntries(address: ObjectAddress): Promise<OmapEntry[] | undefined> {
-    const { until } = this.#source;
+  /** Returns the entries as the object has them. */
+  async #copyAll(address: ObjectAddress, draft: BackupDraft, head: Head): Promise<OmapEntry[]> {
+    const range = { type: "getRange", until: this.#source.until, limit: PAGE_SIZE } as const;
     const entries: OmapEntry[] = [];
-    for (let size = 0, from = EMPTY_BYTES; ; ) {
-      const [page] = await this.#read(address, { type: "getRange", from, until, limit: PAGE_SIZE });
-      if (page?.type !== "entries") throw new ClusterError("UNAVAILABLE", "the object is missing");
+    for (let size = 0, from = EMPTY_BYTES, isDone = false; ; ) {
+      this.#checkLimits(head, size, entries.length);
+      if (isDone) return entries;
+      const page = await this.#query(address, { from, ...range });
       for (const entry of page.entries) {
         entries.push(entry);
+        draft.set(entry.key, this.#redact(entry));
         size += entry.key.byteLength + entry.value.byteLength;
         from = successorOf(entry.key);
       }
-      if (size > MAX_BACKUP_BYTES || entries.length > MAX_BACKUP_ENTRIES) return undefined;
-      if (page.isComplete) return entries;
+      isDone = page.isComplete;
     }
+  }
+
+  /** Returns the state that the draft has reached, or undefined if the journal has a gap. */
+  async #copyChanges(address: ObjectAddress, draft: BackupDraft, since: Head) {
+    for (let round = 1, from = since; ; round++) {
+      const head = await this.#readHead(address);
+      const changed = head && (await this.#readJournal(address, from, head));
+      if (head === undefined || changed === undefined) return undefined;
+      let hasRemovals = false;
+      while (changed.length > 0) {
+        const keys = changed.splice(-KEYS_PER_LOOKUP).map(utf8);
+        const { entries } = await this.#query(address, { type: "getOmapValues", keys });
+        for (const key of keys) draft.set(key, undefined);
+        for (const entry of entries) draft.set(entry.key, this.#redact(entry));
+        hasRemovals ||= entries.length < keys.length;
+        this.#checkLimits(head, draft.byteLength);
+      }
+      // An absent record may have been renamed after `head`, and must not vanish from the backup.
+      if (!hasRemovals || round === MAX_CATCH_UP_ROUNDS) return head;
+      from = head;
+    }
+  }
+
+  /** Returns the changed names, or undefined unless the journal has every transaction in between. */
+  async #readJournal(address: ObjectAddress, { sequence, digest }: Head, to: Head) {
+    const changed = new Set<string>();
+    const isReached = (other?: Uint8Array) => digest && other && equalBytes(digest, other);
+    if (to.sequence - sequence > JOURNAL_LENGTH) return undefined;
+    for (let next = sequence + 1; next <= to.sequence; next += PAGE_SIZE) {
+      const length = Math.min(PAGE_SIZE, to.sequence - next + 1);
+      const keys = Array.from({ length }, (_, index) => journalKey(next + index));
+      const { entries } = await this.#query(address, { type: "getOmapValues", keys });
+      for (const { value } of entries) {
+        const change = tryDecode(catalogChange, value);
+        if (change === undefined || !isReached(change.previous)) return undefined;
+        for (const name of change.names) changed.add(name);
+        digest = change.digest;
+      }
+      if (changed.size > JOURNAL_LENGTH) return undefined;
+    }
+    return isReached(to.digest) ? [...changed] : undefined;
+  }
+
+  #checkLimits({ version }: Head, size: number, count = 0): void {
+    const { maxBytes = MAX_BACKUP_BYTES } = this.#source;
+    if (size > maxBytes || count > MAX_BACKUP_ENTRIES) this.#oversizedVersion = version;
+    if (version !== this.#oversizedVersion) return;
+    const limit = `${formatBytes(maxBytes)} or ${MAX_BACKUP_ENTRIES} entries`;
+    throw new ClusterError("OVERLOADED", `the object exceeds ${limit}`);
+  }
+
+  /** A corrupt record keeps its previous copy, which its repair needs. */
+  #redact(entry: OmapEntry): Uint8Array | undefined {
+    const { subject, redact = (value) => value } = this.#source;
+    // A corrupt key in the backup would fail every later comparison.
+    if (subject.kind === "key-store" && !parseKeyEntry(entry)) {
+      this.#context.log.warn("the key store has a malformed entry, which is not backed up");
+      return undefined;
+    }
+    const redacted = redact(entry.value);
+    if (redacted !== undefined) return redacted;
+    this.#reportDamage(subject, "a record cannot be decoded");
+    return this.backup && findBackupValue(this.backup, entry.key);
+  }
+
+  async #readHead(address: ObjectAddress): Promise<Head | undefined> {
+    const [xattrs, stat] = await this.#read(address, { type: "getAttributes" }, { type: "stat" });
+    if (xattrs?.type !== "attributes" || stat?.type !== "stat") return undefined;
+    const head = readJournalHead(xattrs.attributes);
+    return { version: head.digest ? toHex(head.digest) : formatVersion(stat.version), ...head };
+  }
+
+  async #query(address: ObjectAddress, step: ObjectStep) {
+    const [result] = await this.#read(address, step);
+    if (result?.type === "entries") return result;
+    throw new ClusterError("UNAVAILABLE", "the object is missing");
   }
 
   /** Returns no results if the object is missing. */
@@ -205,11 +276,8 @@ export class CatalogCopier {
 }
 
 /** A version's key material is never removed or changed, so either is damage. */
-function lacksKeys(
-  current: readonly OmapEntry[],
-  backup: readonly OmapEntry[],
-  keyring: Keyring,
-): boolean {
+function lacksKeys(current: readonly OmapEntry[], stored: StoredBackup, keyring: Keyring): boolean {
+  const backup = salvageBackup(stored)?.entries.filter(parseKeyEntry) ?? [];
   const secrets = deriveGatewaySecrets(keyring, "keyStore");
   const byName = new Map(current.map(({ key, value }) => [toHex(key), value]));
   return backup.some((entry) => !hasAllVersions(byName.get(toHex(entry.key)), entry, secrets));

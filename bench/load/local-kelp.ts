@@ -46,6 +46,7 @@ export class LocalKelp {
   readonly directory: string;
   /** The URL of the admin API, once `up` has run. */
   adminUrl = "";
+  env = process.env;
   readonly #script: string;
 
   constructor(directory: string, script = KELP_SCRIPT) {
@@ -55,7 +56,7 @@ export class LocalKelp {
 
   async run(...args: string[]): Promise<string> {
     const all = [this.#script, ...args, "--dir", this.directory];
-    return (await execute(process.execPath, all)).stdout;
+    return (await execute(process.execPath, all, { env: this.env })).stdout;
   }
 
   /** Runs `kelp up` and returns the S3 endpoint. */

@@ -10,7 +10,7 @@ import { BLOCK_SERVICE } from "./environment.ts";
 import { hiddenNameOf, isHidden, MAX_LINEAGE, type VolumeRecord, volumeRecord } from "./record.ts";
 
 /** Provisioners stop here, so that the catalog stays within the size of its backup. */
-const MAX_PROVISIONED_VOLUMES = 16_384;
+const MAX_PROVISIONED_VOLUMES = 32_768;
 
 export type VolumeTransaction = CatalogTransaction<VolumeRecord>;
 

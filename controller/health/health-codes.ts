@@ -479,7 +479,7 @@ export const HEALTH_CODES = {
   CATALOG_BACKUP_STALE: {
     ...warning("A catalog or the key store cannot be backed up", "jobs"),
     explanation:
-      "A catalog or the key store cannot be copied to the znode tree. If its PG is lost now, so are its recent changes.",
+      "A catalog or the key store cannot be copied to the znode tree. If its PG is lost now, so are its recent changes. Volumes and file systems that the copy lacks get no scheduled snapshots.",
     command: "kelp health --detail",
   },
   BACKUP_STALE: {

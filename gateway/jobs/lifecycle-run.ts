@@ -13,6 +13,7 @@ import type { IndexedVersion } from "../../client/class/bucket-index/index-value
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Clock, yieldTurn } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { decode } from "../../cluster/wire/codec.ts";
@@ -38,7 +39,6 @@ import {
 } from "../store/marks.ts";
 import {
   attributesOf,
-  CorruptIndexError,
   callIndex,
   isIndexError,
   type OsdClient,
@@ -354,8 +354,8 @@ class LifecycleRun {
       });
     } catch (error) {
       if (isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED")) return undefined;
-      // Any other error would also fail the shard's remaining keys.
-      if (!isServiceError(error, "BACKLOG_FULL") && !(error instanceof CorruptIndexError))
+      // A full webhook backlog or a corrupt entry need not affect the shard's other keys.
+      if (!isServiceError(error, "BACKLOG_FULL") && !isClusterError(error, "REMOTE_FAILED"))
         throw error;
       this.#options.alerts.raise("LIFECYCLE_FAILED", `bucket ${bucket.name}: ${error.message}`);
       return undefined;

@@ -47,6 +47,7 @@ import type { Bucket } from "../store/buckets.ts";
 import type { CollectorOptions } from "../store/collector.ts";
 import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import { ignoreDeletedBucket } from "./lifecycle-run.ts";
+import { listRuleRanges } from "./rule-ranges.ts";
 
 const SLICE_MS = 60_000;
 const SAVE_INTERVAL_MS = 2_000;
@@ -193,7 +194,9 @@ class BucketScan {
       await bucket.index.configure(bucket);
     const startedAtMs = clock.nowMs();
     let savedAtMs = startedAtMs;
-    for await (const group of groupVersions(listVersions(bucket, progress.cursor))) {
+    const ranges = progress.isConverted ? listRuleRanges(getTransitionRules(bucket)) : undefined;
+    const prefixes = ranges?.map(({ prefix }) => prefix) ?? [""];
+    for await (const group of groupVersions(listVersions(bucket, prefixes, progress.cursor))) {
       for (let isDone = false; !isDone; ) {
         await this.#pace();
         isDone = await this.#moveGroup(group);
@@ -324,17 +327,18 @@ function describeFailure(error: unknown): string {
 /** Lists by position, so shard splits and merges do not affect the scan. */
 async function* listVersions(
   bucket: Bucket,
+  prefixes: readonly string[],
   after: ScanCursor | undefined,
 ): AsyncGenerator<ScannedVersion> {
-  for (let cursor = after, isComplete = false; !isComplete; ) {
+  for (let cursor = after, index = 0; index < prefixes.length; ) {
     const page = await collectPages(bucket, {
       from: cursor ? positionAfterVersion(cursor.key, cursor.sequence) : EMPTY_BYTES,
-      prefix: "",
+      prefix: prefixes[index] ?? "",
       delimiter: "",
       limit: MAX_PAGE_ITEMS,
       fetchPage: (query) => bucket.index.listPage(indexClass.listVersions, query),
     });
-    isComplete = page.isComplete;
+    if (page.isComplete) index += 1;
     if (cursor && readSite(bucket)) yield* listRaised(bucket, cursor);
     for (const item of page.items) {
       if (item.type !== "version") continue;

@@ -1,5 +1,6 @@
 import { spaceClass } from "../../client/class/space.ts";
 import { bucketIndexMethods } from "../class/bucket-index/bucket-index.ts";
+import { journalMethods } from "../class/catalog-journal.ts";
 import { type ClassRegistry, implement } from "../class/object-class.ts";
 import { ledgerMethods } from "../class/usage-ledger.ts";
 
@@ -7,5 +8,6 @@ import { ledgerMethods } from "../class/usage-ledger.ts";
 export const OBJECT_CLASSES: ClassRegistry = new Map([
   ...bucketIndexMethods,
   ...ledgerMethods,
+  ...journalMethods,
   ...implement(spaceClass, { allowWhenFull: () => ({}), readTime: ({ time }) => time }),
 ]);

@@ -68,7 +68,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | OIDC providers | ${count("gateway/oidc/provider.ts", "MAX_PROVIDERS")}, which create users until there are ${count("admin/api/oidc-users.ts", "MAX_USERS")} |
 | Cluster log | The newest ${count("cluster/coordination/cluster-log.ts", "MAX_EVENTS")} events |
 | Security log per author and day | ${bytes("cluster/coordination/security-log.ts", "BUDGET_BYTES.user")}, or ${bytes("cluster/coordination/security-log.ts", "BUDGET_BYTES.admin")} for an administrator, and less on a busy day; further events are counted |
-| Backup of a catalog | ${bytes("admin/recovery/catalog-copier.ts", "MAX_BACKUP_BYTES")} or ${count("admin/recovery/catalog-copier.ts", "MAX_BACKUP_ENTRIES")} entries; then \`CATALOG_BACKUP_STALE\` |
+| Backup of a catalog | ${bytes("admin/recovery/catalog-copier.ts", "MAX_BACKUP_BYTES")} (${bytes("admin/recovery/catalog-copier.ts", "MAX_VOLUME_BACKUP_BYTES")} for volumes) or ${count("admin/recovery/catalog-copier.ts", "MAX_BACKUP_ENTRIES")} entries; then \`CATALOG_BACKUP_STALE\` |
 
 ## S3
 

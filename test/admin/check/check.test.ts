@@ -2,6 +2,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { type CheckAccess, checkCluster } from "../../../admin/check/check.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
+import { BackupDraft, loadBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
 import { CheckClient, type PgStatus } from "../../../client/check-client.ts";
 import type { CheckContext, Checker } from "../../../client/damage.ts";
 import { createDamageReporter } from "../../../client/damage-reports.ts";
@@ -464,4 +465,16 @@ describe("C30: the list of losses", () => {
     await fixture.until(removeLosses(client, [LOSS]));
     expect(await read()).toMatchObject([{ recordedMs: 2 }]);
   });
+});
+
+test("a damaged backup is recorded as a loss if its catalog is missing", async () => {
+  const { fixture, access, options, checker, missing } = await setUp();
+  const [{ zookeeper }, address] = [access, { pool, object: "catalog" }];
+  const empty = await fixture.until(loadBackup(zookeeper, address));
+  const { path } = await fixture.until(storeBackup(zookeeper, empty, new BackupDraft()));
+  await fixture.until(zookeeper.create(`${path}/0`, Uint8Array.of(0)));
+  checker.check = async (_, context) => void (await context.readBackup(address));
+  expect((await fixture.until(checkCluster(access, options))).losses).toEqual([]);
+  missing.add(address.object);
+  expect((await fixture.until(checkCluster(access, options))).losses).toHaveLength(1);
 });

@@ -6,18 +6,12 @@ import {
   type ScheduledKind,
 } from "../../../admin/history/scheduler.ts";
 import { saveUsage } from "../../../admin/history/usage.ts";
+import { encodePartition } from "../../../admin/recovery/catalog-backup.ts";
 import { decodeUtf8Lossy, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
-import { bytes, encode, list, record } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { createMemoryCoordinator } from "./memory-coordinator.ts";
-
-const partition = versioned(
-  1,
-  record({ entries: list(record({ key: bytes, value: bytes }), { max: 99 }) }),
-);
 
 const FULL_POOL = poolId(2);
 
@@ -45,23 +39,25 @@ function setUp(isReverted = false) {
       },
     }),
   );
-  const parse: ScheduledKind["parse"] = (value) => {
+  const parse = vi.fn<ScheduledKind["parse"]>((value) => {
     const name = decodeUtf8Lossy(value);
     if (name === "off") return undefined;
     const state = { maxBytes: 0, isRemoved: false, isIdle: false, fingerprint: "" };
     const metadataPool = name === "crowded" ? FULL_POOL : poolId(1);
     return { name, id: name, periodMs: 30_000, pools: [poolId(1), metadataPool], ...state };
-  };
+  });
   const readPool: ScheduledKind["readPool"] = (pool) => ({ isNearlyFull: pool === FULL_POOL });
   const { client: zookeeper, nodes } = createMemoryCoordinator(clock);
   const scheduler = new HistoryScheduler(
     { name: "volume", noun: "volume", parse, open, readPool },
     zookeeper,
   );
-  const run = async (names: string[], seconds: number) => {
-    const entries = names.map((name) => ({ key: utf8(name), value: utf8(name) }));
-    const partitions = new Map([["0", encode(partition, { entries })]]);
-    const backup = { path: "", header: utf8("x"), version: 0, partitions };
+  let partitions = new Map<string, Uint8Array>();
+  const toPartition = (name: string) =>
+    partitions.get(name) ?? encodePartition([{ key: utf8(name), value: utf8(name) }]);
+  const run = async (names: string[], seconds: number, isDamaged = false) => {
+    partitions = new Map(names.map((name) => [name, toPartition(name)]));
+    const backup = { path: "", header: utf8("x"), version: 0, partitions, checksum: 0n, isDamaged };
     await scheduler.update(backup, new AbortController().signal);
     for (let second = 0; second < seconds; second++) {
       clock.advance(1_000);
@@ -73,7 +69,7 @@ function setUp(isReverted = false) {
     const measured = { bytes: 2, liveBytes: 1, atMs: clock.wallMs() };
     return saveUsage(zookeeper, "volume", id, { measured, doublings: 7, isNearlyFull: false });
   };
-  return { run, open, runner, nodes, exceedBudget };
+  return { run, open, runner, nodes, exceedBudget, parse };
 }
 
 test("opens no connection until something has history", async () => {
@@ -85,7 +81,7 @@ test("opens no connection until something has history", async () => {
 
 test("schedules that hang or fail raise alerts, and do not stop the others", async () => {
   const { run, runner } = setUp();
-  const broken = ["failing", "hung1", "hung2", "hung3", "hung4", "hung5"];
+  const broken = ["failing", ...Array.from({ length: 17 }, (_, index) => `hung${index}`)];
   expect((await run([...broken, "working"], 400)).length).toBeGreaterThan(75);
   expect(runner.alerts.map(({ code }) => code)).toEqual(broken.map(() => "JOB_FAILED"));
   expect(await run([], 10)).toEqual([]);
@@ -113,4 +109,23 @@ test("removes the records of a subject that is gone", async () => {
 
 test("pauses while the catalog may have reverted", async () => {
   expect(await setUp(true).run(["a"], 10)).toEqual([]);
+});
+
+test("keeps the records of a subject that a damaged backup lacks", async () => {
+  const { run, nodes } = setUp();
+  await run(["a", "b"], 1);
+  await run(["a"], 0, true);
+  expect(nodes.size).toBe(2);
+  expect(await run(["a", "b"], 1)).toEqual(["b"]);
+});
+
+test("spreads the first runs over the interval, and decodes only changed partitions", async () => {
+  const { run, parse } = setUp();
+  const names = Array.from({ length: 200 }, (_, index) => `${index}`);
+  const first = await run(names, 1);
+  expect(first.length).toBeLessThan(names.length / 2);
+  parse.mockClear();
+  const later = await run([...names, "new"], 4);
+  expect(parse).toHaveBeenCalledOnce();
+  expect(new Set([...first, ...later])).toEqual(new Set([...names, "new"]));
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { SERVER_GRACE_MS, ServerChecks } from "../../../admin/incidents/server-checks.ts";
-import { encodePartitions } from "../../../admin/recovery/catalog-backup.ts";
+import { encodePartition } from "../../../admin/recovery/catalog-backup.ts";
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import type { Service } from "../../../client/service.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -151,12 +151,12 @@ test("without agents, reports a file system whose group has no active server", a
     fenceEpoch: epoch(1),
     isRemoving: false,
   });
-  const backup = { path: "", header: utf8("complete"), version: 1 };
+  const backup = { path: "", header: utf8("complete"), version: 1, checksum: 0n, isDamaged: false };
   checks.update(
-    { ...backup, partitions: encodePartitions([{ key: utf8("home"), value }]) },
+    { ...backup, partitions: new Map([["0", encodePartition([{ key: utf8("home"), value }])]]) },
     new JobAlerts(),
   );
-  checks.update({ ...backup, partitions: new Map([["0", utf8("damaged")]]) }, new JobAlerts());
+  checks.update({ ...backup, partitions: new Map(), isDamaged: true }, new JobAlerts());
   register("nfs", "10.0.0.1", { name: "other", isActive: true, failedIds: [] });
   register("nfs", "10.0.0.2", { name: "default", isActive: false, failedIds: [] });
   expect(await listAlerts()).toEqual(["FS_OFFLINE"]);

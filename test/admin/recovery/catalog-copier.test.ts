@@ -1,5 +1,5 @@
-import { expect, test } from "vitest";
-import { decodeBackup, loadBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
+import { describe, expect, test, vi } from "vitest";
+import { BackupDraft, decodeBackup, encodePartition, loadBackup, salvageBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
 import {
   BACKUP_SOURCES,
   type BackupSource,
@@ -8,12 +8,15 @@ import {
 import { Catalog } from "../../../block/volume/catalog.ts";
 import { answerProbe } from "../../../block/volume/liveness.ts";
 import { createRecord, volumeRecord } from "../../../block/volume/record.ts";
+import { JOURNAL_ATTRIBUTE, JOURNAL_LENGTH, journalKey } from "../../../client/class/catalog-journal.ts";
 import type { Subject } from "../../../client/damage.ts";
 import { CATALOG_OBJECT, RECORDS_END } from "../../../client/record-catalog.ts";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
+import { HOUR_MS } from "../../../cluster/base/units.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
+import { encode, u53 } from "../../../cluster/wire/codec.ts";
 import { masterKeyRecord } from "../../../gateway/store/key-store.ts";
 import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
@@ -32,7 +35,8 @@ function putKey(name: string, ...ids: string[]): ObjectStep {
 async function setUp(kind: Subject["kind"], source?: BackupSource) {
   const fixture = await MapFixture.start();
   const client = fixture.connect();
-  const osds = new FakeClient(new FakeCluster(fixture.clock));
+  const cluster = new FakeCluster(fixture.clock);
+  const osds = new FakeClient(cluster);
   // The fake cluster gives every object the same version.
   const version = { epoch: MAP.epoch, number: 0 };
   const reads = { pages: 0 };
@@ -71,7 +75,7 @@ async function setUp(kind: Subject["kind"], source?: BackupSource) {
     await fixture.until(osds.operate(ADDRESS, steps).then(() => copier.update()));
     return await listBackup();
   };
-  return { fixture, client, context, load, listBackup, change, copier, operate, reads };
+  return { fixture, client, context, load, listBackup, change, copier, operate, reads, cluster, osds };
 }
 
 test("a backup follows its source, and outlives it", async () => {
@@ -182,13 +186,138 @@ test("a catalog is not copied while its PG is declared lost", async () => {
 test("a large backup takes several transactions, which a deposed controller cannot undo", async () => {
   const { fixture, client, change, load, listBackup } = await setUp("catalog");
   const outdated = await load();
-  const entries = Array.from({ length: 1_200 }, (_, index) => ({
+  const entries = Array.from({ length: 200 }, (_, index) => ({
     key: utf8(`${index}`),
     value: new Uint8Array(1_000),
   }));
   await change({ type: "setOmapValues", entries });
-  await expect(fixture.until(storeBackup(client, outdated, []))).rejects.toMatchObject({
+  await expect(fixture.until(storeBackup(client, outdated, new BackupDraft()))).rejects.toMatchObject({
     code: "BADVERSION",
   });
   expect(await listBackup()).toHaveLength(entries.length);
+});
+
+async function setUpVolumes(...names: string[]) {
+  const setup = await setUp("catalog", BACKUP_SOURCES.find(({ role }) => role === "nbd"));
+  const { operate, change } = setup;
+  const access = { client: { operate, waitForEpoch: async () => {} }, findPool: () => DATA_POOL };
+  const catalog = new Catalog({ ...access, hasJournal: () => true });
+  const create = (name: string, writer = catalog) =>
+    writer.transact(async ({ put }) =>
+      put(createRecord({ name, id: name, pool: DATA_POOL, objectSize: 4096, size: 0 }, 0)),
+    );
+  // The journal wraps after the first three transactions.
+  const attributes = new Map([[JOURNAL_ATTRIBUTE, encode(u53, JOURNAL_LENGTH - 4)]]);
+  await operate(ADDRESS, [{ type: "setAttributes", attributes }]);
+  for (const name of names) await create(name);
+  const update = async () => (await change({ type: "stat" }))?.join("");
+  await update();
+  return { ...setup, catalog, oldCatalog: new Catalog(access), create, update };
+}
+
+describe("incremental copies", () => {
+  test("only the changed records are read and written", async () => {
+    const { catalog, create, update, reads, copier } = await setUpVolumes("a", "b");
+    const [{ pages }, before] = [reads, new Set(copier.backup?.partitions.values())];
+    await create("c");
+    await catalog.transact(async (records) => records.delete("a"));
+    expect(await update()).toBe("bc");
+    expect(reads.pages).toBe(pages);
+    const after = [...(copier.backup?.partitions.values() ?? [])];
+    expect(after.filter((data) => before.has(data))).toHaveLength(1);
+  });
+
+  test("a change that bypasses the journal is copied", async () => {
+    const { oldCatalog, create, update } = await setUpVolumes("a");
+    await create("b", oldCatalog);
+    await create("c");
+    expect(await update()).toBe("abc");
+    await create("d", oldCatalog);
+    expect(await update()).toBe("abcd");
+  });
+
+  const key = journalKey(JOURNAL_LENGTH - 2);
+  test.each<[string, ObjectStep]>([
+    ["missing", { type: "removeOmapKeys", keys: [key] }],
+    ["corrupt", { type: "setOmapValues", entries: [{ key, value: utf8("junk") }] }],
+  ])("a change whose journal entry is %s is copied", async (_, damage) => {
+    const { create, change, reads } = await setUpVolumes("a");
+    const { pages } = reads;
+    for (const name of "bc") await create(name);
+    expect(await change(damage)).toEqual(["a", "b", "c"]);
+    expect(reads.pages).toBe(pages + 1);
+  });
+
+  test("a catalog that repeats its sequence numbers is copied in full", async () => {
+    const { cluster, create, update } = await setUpVolumes("a");
+    const revert = cluster.saveImage();
+    await create("b");
+    await update();
+    revert();
+    for (const name of "cd") await create(name);
+    expect(await update()).toBe("acd");
+  });
+
+  test("a record that is renamed during a copy stays in the backup", async () => {
+    const { catalog, osds, update } = await setUpVolumes("a");
+    await catalog.update({ name: "a" }, (volume) => ({ ...volume, size: 512 }));
+    const operate = osds.operate.bind(osds);
+    osds.operate = async (at, steps) => {
+      if (steps.at(-1)?.type === "getOmapValues") {
+        osds.operate = operate;
+        await catalog.update({ name: "a" }, (volume) => ({ ...volume, name: "z" }));
+      }
+      return await operate(at, steps);
+    };
+    expect(await update()).toBe("z");
+  });
+
+  test("changes are not applied to a backup that another controller has replaced", async () => {
+    const { fixture, client, load, create, update } = await setUpVolumes("a");
+    await fixture.until(storeBackup(client, await load(), new BackupDraft()));
+    await create("b");
+    await expect(update()).rejects.toMatchObject({ code: "BADVERSION" });
+    expect(await update()).toBe("ab");
+  });
+});
+
+describe("damaged backups", () => {
+  test.each(["missing", "outdated", "corrupt", "forged"] as const)(
+    "a partition that is %s is detected, and replaced within an hour",
+    async (kind) => {
+      const { fixture, client, catalog, load, update, listBackup } = await setUpVolumes("a");
+      const { path, partitions } = await load();
+      const [name, outdated] = [...partitions][0] ?? [];
+      await catalog.update({ name: "a" }, (volume) => ({ ...volume, size: 512 }));
+      await update();
+      const forged = encodePartition([]);
+      const data = { missing: undefined, outdated, corrupt: utf8("junk"), forged }[kind];
+      await fixture.until(client.delete(`${path}/${name}`));
+      if (data) await fixture.until(client.create(`${path}/${name}`, data));
+      await expect(listBackup()).rejects.toMatchObject({ code: "IO" });
+      await fixture.until(sleep(fixture.clock, HOUR_MS));
+      expect(await update()).toBe("a");
+    },
+  );
+
+  test("an interrupted conversion of a legacy backup is detected, and loses no entry", async () => {
+    const { fixture, client, context, change, load, copier, listBackup } = await setUp("catalog");
+    const names = Array.from({ length: 200 }, (_, index) => `${100 + index}`);
+    context.map = () => ({ ...MAP, features: new Set() });
+    expect(await change(...names.map((name) => putKey(name)))).toEqual(names);
+    const legacy = await load();
+    expect(legacy.header[0]).toBe(1);
+    expect(Math.max(...[...legacy.partitions.keys()].map(Number))).toBeLessThan(256);
+    context.map = () => MAP;
+    const first = client.transaction();
+    vi.spyOn(client, "transaction")
+      .mockReturnValueOnce(first)
+      .mockImplementationOnce(() => expect.unreachable("crashed"));
+    await expect(fixture.until(copier.update())).rejects.toThrow("crashed");
+    const interrupted = await load();
+    expect(interrupted.isDamaged).toBe(true);
+    expect(salvageBackup(interrupted)).toEqual(decodeBackup(legacy));
+    await fixture.until(copier.update());
+    expect(await listBackup()).toEqual(names);
+  });
 });

@@ -4,7 +4,7 @@ import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
-import { loadBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
+import { BackupDraft, loadBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
 import { issueHostFiles } from "../../../admin/security/key-distribution.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { writeLayout } from "../../../agent/layout/data-directory.ts";
@@ -354,10 +354,12 @@ test("the old key is kept while the pool record or a master key is missing", asy
 
   await client.create(GATEWAY_POOLS_PATH, encode(poolsRecord, { index: pool, data: pool }));
   const empty = await loadBackup(client, { pool, object: KEY_STORE_OBJECT });
-  const backup = await storeBackup(client, empty, [{ key: utf8("lost"), value: utf8("key") }]);
+  const draft = new BackupDraft();
+  draft.set(utf8("lost"), utf8("key"));
+  const backup = await storeBackup(client, empty, draft);
   expect(await keepsOldKey()).toBe(true);
 
-  await storeBackup(client, backup, []);
+  await storeBackup(client, backup, new BackupDraft());
   // A malformed entry is not a master key, and is never backed up.
   const objects = await cluster.openObjects(cluster.owner);
   await operateOrThrow(objects, { pool, object: KEY_STORE_OBJECT }, [

@@ -8,7 +8,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { decodeBackup, encodePartitions } from "../../../admin/recovery/catalog-backup.ts";
+import { decodePartition, encodePartition } from "../../../admin/recovery/catalog-backup.ts";
 import { tryApply } from "../../../admin/recovery/map-history.ts";
 import { encodeExtract, openExtract } from "../../../admin/recovery/osd-extract.ts";
 import { selectSnapshot } from "../../../admin/recovery/select-snapshot.ts";
@@ -171,12 +171,9 @@ function catalogBackupFormat(): FileFormat {
   return {
     name: "CatalogBackup",
     build: (_, mutate) =>
-      Buffer.concat([
-        ...encodePartitions([{ key: Buffer.from("k"), value: mutate(key) }]).values(),
-      ]),
+      Buffer.from(encodePartition([{ key: Buffer.from("k"), value: mutate(key) }])),
     async read(data) {
-      const stored = { path: "/", header: key, version: 0, partitions: new Map([["0", data]]) };
-      for (const entry of decodeBackup(stored)?.entries ?? [])
+      for (const entry of decodePartition(data))
         hasAllVersions(key, entry, [new Uint8Array(32)]);
     },
     isRejection: (error) => error instanceof CodecError,

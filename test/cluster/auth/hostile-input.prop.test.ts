@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";
 import type { ClassMethod } from "../../../client/class/class-method.ts";
+import { journalClass } from "../../../client/class/catalog-journal.ts";
 import { spaceClass } from "../../../client/class/space.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { parseKeyFile } from "../../../cluster/auth/key-file.ts";
@@ -187,7 +188,7 @@ describe("a running cluster", () => {
       { ...osd, name: "osd.0" },
       osdRegistry,
     );
-    const methods = [indexClass, ledgerClass, spaceClass].flatMap((each) =>
+    const methods = [indexClass, journalClass, ledgerClass, spaceClass].flatMap((each) =>
       Object.values<ClassMethod<unknown, unknown>>(each),
     );
     const createStep = (prng: Prng): ObjectStep => {

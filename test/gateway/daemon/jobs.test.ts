@@ -1,8 +1,11 @@
 import { expect, test, vi } from "vitest";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { HOUR_MS } from "../../../cluster/base/units.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { createJobs } from "../../../gateway/daemon/gateway-process.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
-import { startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
+import { DAY_MS, runUntilDone, startBucket, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
 import { FakeClient, FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
 
 test("no job that deletes data starts while a PG of the index pool is lost", async () => {
@@ -39,5 +42,28 @@ test("no job that deletes data starts while a PG of the index pool is lost", asy
     cluster.lost.clear();
     await run();
     expect(request, job.name).toHaveBeenCalled();
+  }
+});
+
+test("lifecycle rests after a long run only if that expired nothing", async () => {
+  const fixture = await startBucket("key");
+  const { cluster, gateway, clock } = fixture;
+  const rule = "<Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration>";
+  const body = `<LifecycleConfiguration><Rule>${rule}</Rule></LifecycleConfiguration>`;
+  await fixture.caller().put("/bucket?lifecycle", body);
+  clock.advance(3 * DAY_MS);
+  const client = gateway.client as unknown as ClusterClient;
+  const request = vi.fn().mockResolvedValue({ type: "health", health: { checks: [] } });
+  const config = { values: { gcGracePeriod: 0 } };
+  const jobs = createJobs(
+    { gateway, storage: gateway, controller: { request }, config },
+    { client, pool: INDEX_POOL, stripes: gateway.stripes, marker: cluster.marker },
+  );
+  const job = assertDefined(jobs.find(({ name }) => name === "lifecycle"), "the job");
+  for (const restMs of [0, HOUR_MS]) {
+    gateway.client.before("listVersions", async () => clock.advance(HOUR_MS));
+    const { signal } = new AbortController();
+    await runUntilDone(fixture, job.run(signal, new JobAlerts(), { index: 0, count: 1 }));
+    expect(typeof job.intervalMs === "number" ? job.intervalMs : job.intervalMs()).toBe(restMs);
   }
 });

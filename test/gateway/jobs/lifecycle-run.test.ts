@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
+import { ServiceError } from "../../../gateway/service-error.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
@@ -292,4 +293,119 @@ test("yields to the event loop while it evaluates many rules", async () => {
   const soon = vi.spyOn(fixture.clock, "soon");
   await run(fixture);
   expect(soon).toHaveBeenCalledTimes(10);
+});
+
+describe("batches", () => {
+  const KEYS = Array.from({ length: 64 }, (_, index) => `${100 + index}`);
+
+  async function startTagged() {
+    const fixture = await startBucket();
+    const alice = fixture.caller();
+    await alice.put("/bucket?lifecycle", rules(EXPIRES_TAGGED));
+    for (const key of KEYS) await alice.put(`/bucket/${key}`, "x", { "x-amz-tagging": "keep=no" });
+    fixture.clock.advance(3 * DAY_MS);
+    const gateway = fixture.startGateway();
+    const operate = gateway.client.operate.bind(gateway.client);
+    const sizes: number[] = [];
+    /** Holds up every deletion until `action` has run. */
+    const intercept = (action: () => Promise<unknown>) => {
+      let done: Promise<unknown> | undefined;
+      gateway.client.operate = async (at, steps, options) => {
+        if (steps.some((step) => "method" in step && step.method === "expireVersion")) {
+          sizes.push(steps.length);
+          done ??= new Promise(setImmediate).then(action);
+          await done;
+          await new Promise(setImmediate);
+        }
+        return await operate(at, steps, options);
+      };
+    };
+    const remaining = async () => (await alice.get("/bucket")).all("Key");
+    return { fixture, alice, gateway, intercept, sizes, remaining };
+  }
+
+  test("expirations share operations, which spare the objects that have changed", async () => {
+    const { fixture, alice, gateway, intercept, sizes, remaining } = await startTagged();
+    intercept(async () => {
+      await alice.put("/bucket/120", "x", { "x-amz-tagging": "keep=no" });
+      await alice.delete("/bucket/121?tagging");
+      await alice.delete("/bucket/122");
+    });
+    const hasClockSkew = vi.fn(async () => false);
+    expect(await fixture.runLifecycle(gateway, hasClockSkew)).toEqual([]);
+    expect(await remaining()).toEqual(["120", "121"]);
+    expect(sizes.length).toBeLessThanOrEqual(KEYS.length / 8);
+    expect(hasClockSkew).toHaveBeenCalledOnce();
+  });
+
+  test("a batch deletes nothing after its rule is removed", async () => {
+    const { fixture, alice, gateway, intercept, remaining } = await startTagged();
+    intercept(() => alice.delete("/bucket?lifecycle"));
+    await run(fixture, gateway);
+    expect(await remaining()).toEqual(KEYS);
+  });
+
+  test("a batch follows its keys through a split", async () => {
+    const { fixture, gateway, intercept, remaining } = await startTagged();
+    const { index } = await fixture.gateway.buckets.get({ tenant: "", name: "bucket" });
+    intercept(() => index.split("130"));
+    await run(fixture, gateway);
+    expect(await remaining()).toEqual([]);
+    expect(index.shardOf("100")).not.toBe(index.shardOf("163"));
+  });
+
+  test("a locked version stays, and the rest of its batch expires", async () => {
+    const fixture = await startBucket();
+    const alice = fixture.caller();
+    await alice.put("/locked", "", { "x-amz-bucket-object-lock-enabled": "true" });
+    await alice.put("/locked?lifecycle", rules(noncurrent()));
+    for (const key of "abcde") {
+      await alice.put(`/locked/${key}`, "old");
+      if (key === "c") await alice.put("/locked/c?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
+      await alice.put(`/locked/${key}`, "new");
+    }
+    fixture.clock.advance(3 * DAY_MS);
+    await run(fixture);
+    expect((await alice.get("/locked?versions")).all("Key").join("")).toBe("abccde");
+  });
+
+  test("a key whose webhook is overloaded does not stop the later keys", async () => {
+    const fixture = await startBucket(...Array.from({ length: 300 }, (_, index) => `${index}`));
+    await fixture.caller().put("/bucket?lifecycle", rules(EXPIRES));
+    fixture.clock.advance(3 * DAY_MS);
+    const gateway = fixture.startGateway();
+    vi.spyOn(gateway.buckets, "mutate").mockRejectedValueOnce(new ServiceError("BACKLOG_FULL", ""));
+    expect(await fixture.runLifecycle(gateway)).toHaveLength(1);
+    expect((await fixture.caller().get("/bucket")).all("Key")).toHaveLength(1);
+  });
+
+  test("a key with many versions retains exactly the newest", async () => {
+    const fixture = await startBucket();
+    const alice = fixture.caller();
+    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    await alice.put("/bucket?lifecycle", rules(KEEPS_ONE));
+    for (let size = 1; size <= 105; size++) await alice.put("/bucket/key", "x".repeat(size));
+    fixture.clock.advance(3 * DAY_MS);
+    await run(fixture);
+    expect((await alice.get("/bucket?versions")).all("Size")).toEqual(["105", "104"]);
+  });
+});
+
+test("lists only the prefixes of enabled rules, each once", async () => {
+  const fixture = await startShardedBucket("b", "c2", "d", "e");
+  const alice = fixture.caller();
+  const expiring = ["\u{1f600}", "c1", "c", "\uff21"].map((prefix) =>
+    EXPIRES.replace("<Filter/>", `<Filter><Prefix>${prefix}</Prefix></Filter>`),
+  );
+  await alice.put("/bucket?lifecycle", rules(EXPIRES, ...expiring).replace("Enabled", "Disabled"));
+  for (const key of ["a", "b", "c", "c1", "c3", "d", "e", "\uff21", "\u{1f600}"])
+    await alice.put(`/bucket/${encodeURIComponent(key)}`, "x");
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
+  const { index } = await gateway.buckets.get({ tenant: "", name: "bucket" });
+  const listPage = vi.spyOn(index, "listPage");
+  await run(fixture, gateway);
+  expect((await alice.get("/bucket")).all("Key")).toEqual(["a", "b", "d", "e"]);
+  const prefixes = listPage.mock.calls.map(([, { prefix }]) => prefix);
+  expect(prefixes).toEqual(["c", "c", "\uff21", "\u{1f600}"]);
 });

@@ -540,3 +540,19 @@ describe("the minimum object size", () => {
     expect((await alice.get("/bucket?lifecycle")).status).toBe(404);
   });
 });
+
+test("transition rules scan only their prefixes", async () => {
+  const { fixture, alice, run, listClasses } = await start("a", "b", "c", "z");
+  const rules = ["c", "a"].map(
+    (prefix) =>
+      `<Rule><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter><Transition><Days>1</Days><StorageClass>COLD</StorageClass></Transition></Rule>`,
+  );
+  await alice.put("/bucket?lifecycle", `<LifecycleConfiguration>${rules.join("")}</LifecycleConfiguration>`);
+  fixture.clock.advance(3 * DAY_MS);
+  const worker = fixture.startGateway();
+  const operate = vi.spyOn(worker.client, "operate");
+  await run(worker);
+  expect(await listClasses()).toBe("COLD,STANDARD,COLD,STANDARD");
+  const objects = new Set(operate.mock.calls.map(([{ object }]) => object));
+  expect([...objects].filter((name) => name.startsWith("index."))).toHaveLength(1);
+});

@@ -66,6 +66,24 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+ name: "admin/journal-gap-ignored", invariant: "C13: a gap in the journal causes a full copy.", file: "admin/recovery/catalog-copier.ts", find: " || !isReached(change.previous)", replace: "", killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "bypasses the journal" } },
+  {
+ name: "admin/journal-end-ignored", invariant: "C13: the journal must reach the last change.", file: "admin/recovery/catalog-copier.ts", find: "isReached(to.digest) ?", replace: "to.digest ?", killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "bypasses the journal" } },
+  {
+ name: "admin/copy-loses-renamed-record", invariant: "C13: a renamed record stays in the backup.", file: "admin/recovery/catalog-copier.ts", find: "!hasRemovals || ", replace: "!hasRemovals || round === 1 || ", killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "renamed during a copy" } },
+  {
+ name: "admin/backup-checksum-ignored", invariant: "C13: a missing or outdated partition is detected.", file: "admin/recovery/catalog-backup.ts", find: " || (expected.checksum ?? checksum) !== checksum", replace: "", killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "is outdated" } },
+  {
+ name: "admin/unfinished-backup-valid", invariant: "C13: an unfinished update is detected.", file: "admin/recovery/catalog-backup.ts", find: "isComplete(old) ? encodeHeader", replace: "old.isDamaged ? encodeHeader", killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "interrupted conversion" } },
+  {
+ name: "admin/conversion-loses-entries", invariant: "C13: an interrupted conversion loses no entry.", file: "admin/recovery/catalog-backup.ts", find: "Number(right) - Number(left)", replace: "Number(left) - Number(right)", killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "interrupted conversion" } },
+  {
+ name: "admin/damaged-backup-unreported", invariant: "C13: the use of a damaged backup is recorded as a loss.", file: "admin/check/check.ts", find: "stored.isDamaged &&", replace: "!stored.isDamaged &&", killedBy: { test: "test/admin/check/check.test.ts", title: "a damaged backup" } },
+  {
+ name: "admin/damaged-backup-drops-records", invariant: "C13: a damaged backup does not prove that a volume is gone.", file: "admin/history/scheduler.ts", find: "backup.isDamaged || ", replace: "", killedBy: { test: "test/admin/history/scheduler.test.ts", title: "a damaged backup" } },
+  {
+ name: "admin/backlog-stops-expiry", invariant: "G9: a refused key does not stop the expiry of others.", file: "gateway/jobs/lifecycle-run.ts", find: "\"BACKLOG_FULL\"", replace: "\"CLUSTER_FULL\"", killedBy: { test: "test/gateway/jobs/lifecycle-run.test.ts", title: "webhook is overloaded" } },
+  {
     name: "admin/backup-forgets-keys",
     invariant: "C13: a key store that lacks a key does not replace its backup.",
     file: "gateway/store/key-store.ts",
