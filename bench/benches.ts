@@ -29,6 +29,7 @@ import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
 import { volumesBench } from "./cluster/volumes.ts";
 import { fairnessBench } from "./fairness/fairness.ts";
+import { catalogBench } from "./growth/catalog.ts";
 import { lifecycleBench } from "./growth/lifecycle.ts";
 import { healingBench } from "./healing/healing.ts";
 import { crushBench } from "./micro/crush.ts";
@@ -93,5 +94,6 @@ export const BENCHES: readonly Bench[] = [
   expansionBench,
   reclaimBench,
   lifecycleBench,
+  catalogBench,
   peersBench,
 ];

@@ -106,7 +106,7 @@ async function expire(endpoint: S3Endpoint, bucket: string, keys: readonly strin
   await waitUntil(async () => {
     const response = await s3.send("GET", `/${bucket}?marker=${keys[count - 1] ?? ""}&max-keys=1`);
     expectStatus(response, 200);
-    const first = /<Key>(\w+)/.exec(String(response.body))?.[1];
+    const first = /<Key>(\w+)/.exec(response.text ?? "")?.[1];
     count = first === undefined ? keys.length : keys.indexOf(first);
     return first === undefined || performance.now() > startMs + TURN_MS.full;
   });
