@@ -41,7 +41,10 @@ export interface CatalogRecord {
   readonly revision: number;
 }
 
-export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool" | "reportDamage" | "hasJournal">;
+export type CatalogAccess = Pick<
+  FencingEnvironment,
+  "client" | "findPool" | "reportDamage" | "hasJournal"
+>;
 
 /**
  * Restricts a catalog to the records of one provisioner (invariant A8). Other records appear not to

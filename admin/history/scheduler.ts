@@ -105,7 +105,8 @@ export class HistoryScheduler {
       const jobs: Partition["jobs"] = new Map();
       for (const subject of subjects) {
         const key = `${subject.id} ${subject.name} ${subject.periodMs}`;
-        if (!jobs.has(key)) jobs.set(key, old?.jobs.get(key) ?? this.#startJob(subject, startedCount++));
+        if (!jobs.has(key))
+          jobs.set(key, old?.jobs.get(key) ?? this.#startJob(subject, startedCount++));
       }
       for (const [key, job] of old?.jobs ?? []) {
         if (jobs.has(key)) continue;

@@ -17,7 +17,16 @@ import { BACKUPS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { MAX_OMAP_ENTRIES, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { xxh64, xxh64OfChunks } from "../../cluster/wire/checksum.ts";
-import { bytes, encode, list, optional, record, tryDecode, u53, u64 } from "../../cluster/wire/codec.ts";
+import {
+  bytes,
+  encode,
+  list,
+  optional,
+  record,
+  tryDecode,
+  u53,
+  u64,
+} from "../../cluster/wire/codec.ts";
 import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -70,7 +79,8 @@ export async function loadBackup(
       await yieldTurn(client.clock);
     }
     const expected = tryDecode(catalogBackupHeader, header);
-    if (header.byteLength > 0) isDamaged ||= !expected || (expected.checksum ?? checksum) !== checksum;
+    if (header.byteLength > 0)
+      isDamaged ||= !expected || (expected.checksum ?? checksum) !== checksum;
     // A concurrent update also causes a mismatch.
     if (!isDamaged || attempt === MAX_LOAD_ATTEMPTS)
       return { path, header, version, partitions, checksum, isDamaged };

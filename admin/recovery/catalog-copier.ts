@@ -2,7 +2,12 @@
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
-import { catalogChange, JOURNAL_LENGTH, journalKey, readJournalHead } from "../../client/class/catalog-journal.ts";
+import {
+  catalogChange,
+  JOURNAL_LENGTH,
+  journalKey,
+  readJournalHead,
+} from "../../client/class/catalog-journal.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { ReportDamage, Subject } from "../../client/damage.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
@@ -137,7 +142,12 @@ export class CatalogCopier {
     const address = { pool, object };
     const [isLegacy, nowMs] = [!map.features.has("large-stores"), client.clock.nowMs()];
     let known = this.#known;
-    if (!this.backup || known?.pool !== pool || known.isLegacy !== isLegacy || nowMs > known.untilMs) {
+    if (
+      !this.backup ||
+      known?.pool !== pool ||
+      known.isLegacy !== isLegacy ||
+      nowMs > known.untilMs
+    ) {
       this.backup = await loadBackup(client, address);
       if (this.backup.isDamaged) log.warn(`the backup in ${this.backup.path} is damaged`);
       known = { pool, isLegacy, untilMs: nowMs + FULL_COPY_INTERVAL_MS };

@@ -47,37 +47,51 @@ async function measure(kelp: LocalKelp, file: string, scale: Scale): Promise<Mea
   kelp.env = { ...process.env, NODE_OPTIONS, BENCH_STALLS_FILE: file };
   await kelp.up("--osds=1", "--hosts=1", "--monitors=1", "--no-nfs");
   await kelp.run("config", "set", "global", "default-history", "1h");
-  return await withVolumes({ dir: kelp.directory }, async ({ volumes: { catalog } }, { session }) => {
-    const scheduleVolume = async (name: string) => {
-      await kelp.run("volume", "create", name, "--size", "8M");
-      const path = `${HISTORY_IDLE_PATH}/volume/${(await catalog.require({ name })).id}`;
-      for (let second = 0; second < MAX_WAIT_SECONDS; second++) {
-        if (await session.client.exists(path)) return 1;
-        await delay(1_000);
-      }
-      return 0;
-    };
-    await scheduleVolume("first");
-    let scheduled = 0;
-    const loading = await measureStalls(file, "loading", async () => {
-      await fabricate(catalog, count);
-      scheduled = await scheduleVolume("last");
-    });
-    const steady = await measureStalls(file, "steady", async () => {
-      for (let index = 0, endMs = performance.now() + turnMs; performance.now() < endMs; index++) {
-        await catalog.update({ name: `volume-${index}` }, (volume) => ({ ...volume }));
-        await delay(Math.min(turnMs, CHANGE_INTERVAL_MS / count));
-      }
-    });
-    const last = { what: "last volume is scheduled", value: scheduled, unit: "events", atLeast: 1 };
-    return [...loading, ...steady, last];
-  });
+  return await withVolumes(
+    { dir: kelp.directory },
+    async ({ volumes: { catalog } }, { session }) => {
+      const scheduleVolume = async (name: string) => {
+        await kelp.run("volume", "create", name, "--size", "8M");
+        const path = `${HISTORY_IDLE_PATH}/volume/${(await catalog.require({ name })).id}`;
+        for (let second = 0; second < MAX_WAIT_SECONDS; second++) {
+          if (await session.client.exists(path)) return 1;
+          await delay(1_000);
+        }
+        return 0;
+      };
+      await scheduleVolume("first");
+      let scheduled = 0;
+      const loading = await measureStalls(file, "loading", async () => {
+        await fabricate(catalog, count);
+        scheduled = await scheduleVolume("last");
+      });
+      const steady = await measureStalls(file, "steady", async () => {
+        await kelp.run("pool", "create", "new-epoch", "1");
+        for (
+          let index = 0, endMs = performance.now() + turnMs;
+          performance.now() < endMs;
+          index++
+        ) {
+          await catalog.update({ name: `volume-${index}` }, (volume) => ({ ...volume }));
+          await delay(Math.min(turnMs, CHANGE_INTERVAL_MS / count));
+        }
+      });
+      const last = {
+        what: "last volume is scheduled",
+        value: scheduled,
+        unit: "events",
+        atLeast: 1,
+      };
+      return [...loading, ...steady, last];
+    },
+  );
 }
 
 async function fabricate(catalog: Catalog, count: number): Promise<void> {
   const layout = { pool: catalog.requirePool(), objectSize: 1 << 20, size: 2 ** 30 };
   let volume = createRecord({ name: "", id: "", historyMs: 7 * DAY_MS, ...layout }, Date.now());
-  for (let age = POINTS; age > 0; age--) volume = addPoint(volume, "saved", Date.now() - age * HOUR_MS);
+  for (let age = POINTS; age > 0; age--)
+    volume = addPoint(volume, "saved", Date.now() - age * HOUR_MS);
   for (let from = 0; from < count; from += BATCH_SIZE) {
     await catalog.transact(async ({ put }) => {
       for (let index = from; index < from + BATCH_SIZE; index++)
@@ -92,7 +106,12 @@ async function measureStalls(file: string, phase: string, work: () => Promise<vo
   const stalls = (await readFile(file, "utf8")).split("\n").map(Number);
   const longCount = stalls.filter((ms) => ms > MAX_STALL_MS).length;
   return [
-    { what: `${phase}, longest stall`, value: Math.max(1, ...stalls), unit: "ms", atMost: MAX_STALL_MS },
+    {
+      what: `${phase}, longest stall`,
+      value: Math.max(1, ...stalls),
+      unit: "ms",
+      atMost: MAX_STALL_MS,
+    },
     { what: `${phase}, stalls over ${MAX_STALL_MS} ms`, value: longCount, unit: "events" },
   ];
 }

@@ -43,7 +43,9 @@ export const lifecycleBench: Bench = {
           rows.push(...measured.map((row) => ({ ...row, what: `${title}: ${row.what}` })));
         }
       };
-      await withDirectory("kelp-model-", (path) => withLocalKelp((kelp) => run(kelp, path), script));
+      await withDirectory("kelp-model-", (path) =>
+        withLocalKelp((kelp) => run(kelp, path), script),
+      );
     }
     return rows;
   },

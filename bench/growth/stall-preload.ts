@@ -7,7 +7,8 @@ import { isMainThread } from "node:worker_threads";
 
 const { BENCH_STALLS_FILE } = process.env;
 const MIN_STALL_MS = 4;
-const readCpuMs = () => Number.parseInt(readFileSync("/proc/thread-self/schedstat", "utf8"), 10) / 1e6;
+const readCpuMs = () =>
+  Number.parseInt(readFileSync("/proc/thread-self/schedstat", "utf8"), 10) / 1e6;
 
 if (BENCH_STALLS_FILE && isMainThread && process.argv[2] === "monitor") {
   let lastMs = readCpuMs();

@@ -19,6 +19,8 @@ const BACKOFF_FRACTION = 0.25;
 const MIN_RETRY_MS = 5_000;
 const MAX_RETRY_MS = 30_000;
 const HUNG_RUN = "the current run has not finished";
+/** Shared, because a stack trace for each of thousands of jobs would stall the thread. */
+const ABORT_REASON: unknown = AbortSignal.abort().reason;
 
 type Duration = number | (() => number);
 
@@ -91,7 +93,8 @@ export class JobRunner {
   async #followMap(): Promise<void> {
     while (this.#options.metadata !== undefined && !this.#isStopped) {
       await this.#options.metadata.nextMap();
-      for (const job of this.#jobs) job.reschedule();
+      const isReverted = this.#options.metadata.mayHaveReverted();
+      for (const job of this.#jobs) if (isReverted || job.isAborted) job.reschedule();
     }
   }
 }
@@ -124,6 +127,10 @@ export class ScheduledJob {
     return this.#running === undefined && this.#dueAtMs === Infinity;
   }
 
+  get isAborted(): boolean {
+    return this.#abort.signal.aborted;
+  }
+
   /** Requests a new run within `delayMs`. It does not shorten the backoff of a failing job. */
   wake(delayMs = 0): void {
     const dueAtMs = this.#host.clock.nowMs() + delayMs;
@@ -146,7 +153,7 @@ export class ScheduledJob {
     const { clock, metadata } = this.#host;
     this.#timer?.cancel();
     if (this.#isStopped || (this.#job.deletesData && metadata?.mayHaveReverted())) {
-      this.#abort.abort();
+      this.#abort.abort(ABORT_REASON);
     } else if (this.#running === undefined && this.#dueAtMs < Infinity) {
       const delayMs = Math.max(0, this.#dueAtMs - clock.nowMs());
       this.#timer = clock.after(delayMs, () => this.#startRun(), delayMs / 4);

@@ -353,7 +353,8 @@ class LifecycleRun {
         return await expire(current);
       });
     } catch (error) {
-      if (isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED")) return undefined;
+      if (isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED"))
+        return undefined;
       // A full webhook backlog or a corrupt entry need not affect the shard's other keys.
       if (!isServiceError(error, "BACKLOG_FULL") && !isClusterError(error, "REMOTE_FAILED"))
         throw error;

@@ -89,7 +89,7 @@ test("volumes survive the loss of their catalog together with the monitors", asy
   expect((await listLosses()).join()).not.toContain(path);
   await withCluster({ dir }, ({ client }) => client.delete(`${path}/${[...partitions.keys()][0]}`));
   const survivors = await listBackup();
-  console.log(await run("check --repair --yes"));
+  await run("check --repair --yes");
   expect((await listLosses()).join()).toContain(path);
   for (const name of survivors ?? []) await kelp(`volume info ${name}`);
 }, 400_000);

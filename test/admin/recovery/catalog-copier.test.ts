@@ -1,5 +1,12 @@
 import { describe, expect, test, vi } from "vitest";
-import { BackupDraft, decodeBackup, encodePartition, loadBackup, salvageBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
+import {
+  BackupDraft,
+  decodeBackup,
+  encodePartition,
+  loadBackup,
+  salvageBackup,
+  storeBackup,
+} from "../../../admin/recovery/catalog-backup.ts";
 import {
   BACKUP_SOURCES,
   type BackupSource,
@@ -8,11 +15,14 @@ import {
 import { Catalog } from "../../../block/volume/catalog.ts";
 import { answerProbe } from "../../../block/volume/liveness.ts";
 import { createRecord, volumeRecord } from "../../../block/volume/record.ts";
-import { JOURNAL_ATTRIBUTE, JOURNAL_LENGTH, journalKey } from "../../../client/class/catalog-journal.ts";
+import {
+  JOURNAL_ATTRIBUTE,
+  JOURNAL_LENGTH,
+  journalKey,
+} from "../../../client/class/catalog-journal.ts";
 import type { Subject } from "../../../client/damage.ts";
 import { CATALOG_OBJECT, RECORDS_END } from "../../../client/record-catalog.ts";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
-import { sleep } from "../../../cluster/base/clock.ts";
 import { HOUR_MS } from "../../../cluster/base/units.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -75,7 +85,19 @@ async function setUp(kind: Subject["kind"], source?: BackupSource) {
     await fixture.until(osds.operate(ADDRESS, steps).then(() => copier.update()));
     return await listBackup();
   };
-  return { fixture, client, context, load, listBackup, change, copier, operate, reads, cluster, osds };
+  return {
+    fixture,
+    client,
+    context,
+    load,
+    listBackup,
+    change,
+    copier,
+    operate,
+    reads,
+    cluster,
+    osds,
+  };
 }
 
 test("a backup follows its source, and outlives it", async () => {
@@ -191,14 +213,19 @@ test("a large backup takes several transactions, which a deposed controller cann
     value: new Uint8Array(1_000),
   }));
   await change({ type: "setOmapValues", entries });
-  await expect(fixture.until(storeBackup(client, outdated, new BackupDraft()))).rejects.toMatchObject({
+  await expect(
+    fixture.until(storeBackup(client, outdated, new BackupDraft())),
+  ).rejects.toMatchObject({
     code: "BADVERSION",
   });
   expect(await listBackup()).toHaveLength(entries.length);
 });
 
 async function setUpVolumes(...names: string[]) {
-  const setup = await setUp("catalog", BACKUP_SOURCES.find(({ role }) => role === "nbd"));
+  const setup = await setUp(
+    "catalog",
+    BACKUP_SOURCES.find(({ role }) => role === "nbd"),
+  );
   const { operate, change } = setup;
   const access = { client: { operate, waitForEpoch: async () => {} }, findPool: () => DATA_POOL };
   const catalog = new Catalog({ ...access, hasJournal: () => true });
@@ -285,7 +312,8 @@ describe("damaged backups", () => {
   test.each(["missing", "outdated", "corrupt", "forged"] as const)(
     "a partition that is %s is detected, and replaced within an hour",
     async (kind) => {
-      const { fixture, client, catalog, load, update, listBackup } = await setUpVolumes("a");
+      const { fixture, client, catalog, load, update, listBackup, copier } =
+        await setUpVolumes("a");
       const { path, partitions } = await load();
       const [name, outdated] = [...partitions][0] ?? [];
       await catalog.update({ name: "a" }, (volume) => ({ ...volume, size: 512 }));
@@ -295,8 +323,9 @@ describe("damaged backups", () => {
       await fixture.until(client.delete(`${path}/${name}`));
       if (data) await fixture.until(client.create(`${path}/${name}`, data));
       await expect(listBackup()).rejects.toMatchObject({ code: "IO" });
-      await fixture.until(sleep(fixture.clock, HOUR_MS));
-      expect(await update()).toBe("a");
+      vi.spyOn(client.clock, "nowMs").mockReturnValueOnce(client.clock.nowMs() + HOUR_MS + 1);
+      await fixture.until(copier.update());
+      expect(await listBackup()).toEqual(["a"]);
     },
   );
 

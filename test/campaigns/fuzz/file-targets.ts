@@ -173,8 +173,7 @@ function catalogBackupFormat(): FileFormat {
     build: (_, mutate) =>
       Buffer.from(encodePartition([{ key: Buffer.from("k"), value: mutate(key) }])),
     async read(data) {
-      for (const entry of decodePartition(data))
-        hasAllVersions(key, entry, [new Uint8Array(32)]);
+      for (const entry of decodePartition(data)) hasAllVersions(key, entry, [new Uint8Array(32)]);
     },
     isRejection: (error) => error instanceof CodecError,
   };

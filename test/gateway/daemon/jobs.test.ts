@@ -5,7 +5,12 @@ import { HOUR_MS } from "../../../cluster/base/units.ts";
 import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { createJobs } from "../../../gateway/daemon/gateway-process.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
-import { DAY_MS, runUntilDone, startBucket, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
+import {
+  DAY_MS,
+  runUntilDone,
+  startBucket,
+  startShardedBucket,
+} from "../s3/handlers/gateway-fixture.ts";
 import { FakeClient, FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
 
 test("no job that deletes data starts while a PG of the index pool is lost", async () => {
@@ -59,7 +64,10 @@ test("lifecycle rests after a long run only if that expired nothing", async () =
     { gateway, storage: gateway, controller: { request }, config },
     { client, pool: INDEX_POOL, stripes: gateway.stripes, marker: cluster.marker },
   );
-  const job = assertDefined(jobs.find(({ name }) => name === "lifecycle"), "the job");
+  const job = assertDefined(
+    jobs.find(({ name }) => name === "lifecycle"),
+    "the job",
+  );
   for (const restMs of [0, HOUR_MS]) {
     gateway.client.before("listVersions", async () => clock.advance(HOUR_MS));
     const { signal } = new AbortController();

@@ -361,7 +361,8 @@ describe("batches", () => {
     await alice.put("/locked?lifecycle", rules(noncurrent()));
     for (const key of "abcde") {
       await alice.put(`/locked/${key}`, "old");
-      if (key === "c") await alice.put("/locked/c?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
+      if (key === "c")
+        await alice.put("/locked/c?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
       await alice.put(`/locked/${key}`, "new");
     }
     fixture.clock.advance(3 * DAY_MS);

@@ -547,7 +547,10 @@ test("transition rules scan only their prefixes", async () => {
     (prefix) =>
       `<Rule><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter><Transition><Days>1</Days><StorageClass>COLD</StorageClass></Transition></Rule>`,
   );
-  await alice.put("/bucket?lifecycle", `<LifecycleConfiguration>${rules.join("")}</LifecycleConfiguration>`);
+  await alice.put(
+    "/bucket?lifecycle",
+    `<LifecycleConfiguration>${rules.join("")}</LifecycleConfiguration>`,
+  );
   fixture.clock.advance(3 * DAY_MS);
   const worker = fixture.startGateway();
   const operate = vi.spyOn(worker.client, "operate");

@@ -37,7 +37,7 @@ export async function runGateway(env: Env, world: World, site: SiteName, isFirst
   if (isFirst || randomChance(env.prng, 0.15))
     void replicate(env, world, { site, gateway, isOver: isFirst ? () => false : isHealed });
   let running = 0;
-  const repeat = async (msMean: number, action: () => Promise<void>) => {
+  const repeat = async (msMean: number, action: () => Promise<unknown>) => {
     for (await sleepRandom(env, msMean); !isHealed(); await sleepRandom(env, msMean)) {
       running += 1;
       if (world.sites[site].hasClients) await tryAction(env, action);
