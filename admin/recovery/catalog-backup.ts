@@ -15,18 +15,9 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { BACKUPS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
-import { MAX_OMAP_ENTRIES, type OmapEntry } from "../../cluster/message/osd-op.ts";
+import { type OmapEntry, omapEntries } from "../../cluster/message/osd-op.ts";
 import { xxh64, xxh64OfChunks } from "../../cluster/wire/checksum.ts";
-import {
-  bytes,
-  encode,
-  list,
-  optional,
-  record,
-  tryDecode,
-  u53,
-  u64,
-} from "../../cluster/wire/codec.ts";
+import { encode, optional, record, tryDecode, u53, u64 } from "../../cluster/wire/codec.ts";
 import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -45,10 +36,7 @@ const MAX_LOAD_ATTEMPTS = 5;
 
 /** The data of a backup's parent znode, which is empty until the first backup is complete. */
 const catalogBackupHeader = extendedRecord({ createdMs: u53 }, { checksum: optional(u64) });
-const partition = versioned(
-  1,
-  record({ entries: list(record({ key: bytes, value: bytes }), { max: MAX_OMAP_ENTRIES }) }),
-);
+const partition = versioned(1, record({ entries: omapEntries }));
 
 /** The znodes of one backup, as they were last read or written. */
 export interface StoredBackup {

@@ -167,6 +167,8 @@ export class CatalogCopier {
       const entries = await this.#copyAll(address, draft, current);
       if (subject.kind === "key-store" && lacksKeys(entries, stored, this.#context.keyring))
         return this.#reportDamage(subject, "master keys are missing");
+      if (subject.kind === "key-store" && !entries.every(parseKeyEntry))
+        log.warn("the key store has malformed entries, which are not backed up");
       // Pages can be of different versions. Without a journal, the next update reads them again.
       head = (await this.#copyChanges(address, draft, current)) ?? current;
     }
@@ -199,6 +201,8 @@ export class CatalogCopier {
 
   /** Returns the state that the draft has reached, or undefined if the journal has a gap. */
   async #copyChanges(address: ObjectAddress, draft: BackupDraft, since: Head) {
+    // A forged journal must not get the loss of a key past `lacksKeys`.
+    if (this.#source.subject.kind === "key-store") return undefined;
     for (let round = 1, from = since; ; round++) {
       const head = await this.#readHead(address);
       const changed = head && (await this.#readJournal(address, from, head));
@@ -250,10 +254,7 @@ export class CatalogCopier {
   #redact(entry: OmapEntry): Uint8Array | undefined {
     const { subject, redact = (value) => value } = this.#source;
     // A corrupt key in the backup would fail every later comparison.
-    if (subject.kind === "key-store" && !parseKeyEntry(entry)) {
-      this.#context.log.warn("the key store has a malformed entry, which is not backed up");
-      return undefined;
-    }
+    if (subject.kind === "key-store" && !parseKeyEntry(entry)) return undefined;
     const redacted = redact(entry.value);
     if (redacted !== undefined) return redacted;
     this.#reportDamage(subject, "a record cannot be decoded");

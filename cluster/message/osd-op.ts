@@ -48,7 +48,7 @@ export const MAX_LIST_PAGE_SIZE = 1_000;
 const omapKeys = list(bytes, { max: MAX_OMAP_ENTRIES });
 const omapEntry = record({ key: bytes, value: bytes });
 export type OmapEntry = TypeOf<typeof omapEntry>;
-const omapEntries = list(omapEntry, { max: MAX_OMAP_ENTRIES });
+export const omapEntries = list(omapEntry, { max: MAX_OMAP_ENTRIES });
 const attributes = map(str, bytes, { max: MAX_ATTRIBUTES });
 
 export const objectStep = union({

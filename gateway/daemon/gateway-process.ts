@@ -45,7 +45,7 @@ import { updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
 import { type GatewayJob, startGatewayJobs } from "../jobs/gateway-jobs.ts";
 import { continueAudit } from "../jobs/index-audit.ts";
-import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
+import { type LifecycleOptions, runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
 import { runTransitions, type TransitionRunOptions } from "../jobs/transition-run.ts";
@@ -296,7 +296,6 @@ export function createJobs(
   const transitions = { gateway: storage, client: timed, pool, dayMs, scanIntervalMs, rest };
   const findProblem = (target: PoolId) => client.map && findPoolProblem(client.map, target);
   const reporter = new UsageReporter({ client: timed, pool, share: WHOLE_POOL });
-  let expiringMs = 0;
   return [
     {
       name: "bucket catalog update",
@@ -328,19 +327,7 @@ export function createJobs(
       runsOnEveryGateway: true,
       run: (signal, alerts, share) => maintainShards({ ...collector, alerts, share }, signal),
     },
-    {
-      name: "lifecycle",
-      ...LIFECYCLE_JOB,
-      // A run that had work counts towards the interval, so the job never rests while it is behind.
-      intervalMs: () => Math.max(0, scanIntervalMs - expiringMs),
-      runsOnEveryGateway: true,
-      async run(signal, alerts, share) {
-        const startMs = clock.nowMs();
-        expiringMs = 0;
-        const expiredCount = await runLifecycle({ ...lifecycle, pace, alerts, share }, signal);
-        if (expiredCount > 0) expiringMs = clock.nowMs() - startMs;
-      },
-    },
+    createLifecycleJob({ ...lifecycle, pace }, scanIntervalMs),
     {
       name: "expiry",
       ...LIFECYCLE_JOB,
@@ -380,6 +367,23 @@ export function createJobs(
       run: (_, alerts) => continueAudit({ ...index, clock, newId, reporter, alerts }),
     },
   ];
+}
+
+/** A run that had work counts towards the interval, so the job never rests while it is behind. */
+function createLifecycleJob(options: Omit<LifecycleOptions, "alerts">, restMs: number): GatewayJob {
+  let expiringMs = 0;
+  return {
+    name: "lifecycle",
+    ...LIFECYCLE_JOB,
+    intervalMs: () => Math.max(0, restMs - expiringMs),
+    runsOnEveryGateway: true,
+    async run(signal, alerts, share) {
+      const startMs = options.gateway.clock.nowMs();
+      expiringMs = 0;
+      const expiredCount = await runLifecycle({ ...options, alerts, share }, signal);
+      if (expiredCount > 0) expiringMs = options.gateway.clock.nowMs() - startMs;
+    },
+  };
 }
 
 function createHistoryJob(

@@ -18,8 +18,11 @@ import { createRecord, volumeRecord } from "../../../block/volume/record.ts";
 import {
   JOURNAL_ATTRIBUTE,
   JOURNAL_LENGTH,
+  journalClass,
   journalKey,
+  LAST_CHANGE_ATTRIBUTE,
 } from "../../../client/class/catalog-journal.ts";
+import { call } from "../../../client/class/class-method.ts";
 import type { Subject } from "../../../client/damage.ts";
 import { CATALOG_OBJECT, RECORDS_END } from "../../../client/record-catalog.ts";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
@@ -182,6 +185,17 @@ test.each([
   const { change } = await setUp("key-store");
   await change(putKey("a", "1"));
   expect(await change(...steps, putKey("b", "2"))).toEqual(["a"]);
+});
+
+test("a forged journal does not remove a key from the backup", async () => {
+  const { change } = await setUp("key-store");
+  const journal = (digest: Uint8Array): ObjectStep[] => [
+    call(journalClass.append, { names: ["a"], digest }),
+    { type: "setAttributes", attributes: new Map([[LAST_CHANGE_ATTRIBUTE, digest]]) },
+  ];
+  await change(putKey("a", "1"), ...journal(utf8("1")));
+  const removal: ObjectStep = { type: "removeOmapKeys", keys: [utf8("a")] };
+  expect(await change(removal, ...journal(utf8("2")))).toEqual(["a"]);
 });
 
 test("malformed entries in the key store do not stop the backup of other keys", async () => {

@@ -131,3 +131,11 @@ test("maxRetryMs limits the backoff after a long failure", async () => {
   await pass(10_000);
   expect(run).toHaveBeenCalledTimes(5);
 });
+
+test("a map without a loss does not touch the timers", async () => {
+  const { clock, setLost } = start();
+  const setTimer = vi.spyOn(clock, "after");
+  await setLost(false);
+  await new Promise(setImmediate);
+  expect(setTimer).not.toHaveBeenCalled();
+});

@@ -91,12 +91,12 @@ describeWithNova("Nova", () => {
     await expectIntactFiles(await exportVolume(cloud, "root"), fileCount);
     expect(await hashExtent(await exportVolume(cloud, `volume-${data}`))).toBe(degraded);
 
-    // Deleting them returns the space. Only the pool's catalog remains.
+    // Deleting them returns the space. Only the pool's catalog and its journal remain.
     expect((await readPoolUsage(cloud)).storedBytes).toBeGreaterThan(2 * EXTENT.lengthMib * MIB);
     await cinder.remove("snapshot", snapshot);
     for (const id of [root, data, clone]) await cinder.remove("volume", id);
     await expect.poll(() => readPoolUsage(cloud), POLL).toMatchObject({ objects: 1, degraded: 0 });
-    expect((await readPoolUsage(cloud)).storedBytes).toBeLessThan(1_024);
+    expect((await readPoolUsage(cloud)).storedBytes).toBeLessThan(MIB);
     expect(await kelp("volume ls")).toEqual([]);
   });
 });

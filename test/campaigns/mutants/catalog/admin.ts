@@ -147,6 +147,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/jobs/lifecycle-run.test.ts", title: "webhook is overloaded" },
   },
   {
+    name: "admin/journal-removes-keys",
+    invariant: "C13: the key store is always compared with its backup.",
+    file: "admin/recovery/catalog-copier.ts",
+    find: 'if (this.#source.subject.kind === "key-store") return undefined;',
+    replace: "",
+    killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "a forged journal" },
+  },
+  {
     name: "admin/backup-forgets-keys",
     invariant: "C13: a key store that lacks a key does not replace its backup.",
     file: "gateway/store/key-store.ts",
