@@ -91,6 +91,7 @@ const OTHER_ENTRY_POINTS = [
   "bench/disk/self-check.ts",
   "bench/fairness/attacker.ts",
   "bench/floor/main.ts",
+  "bench/growth/stall-preload.ts",
   "bench/load/baseline-store.ts",
   "bench/load/main.ts",
   "bench/load/watch-recording.ts",

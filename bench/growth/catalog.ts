@@ -2,13 +2,14 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { openVolumes } from "../../admin/volumes/volumes.ts";
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { addPoint } from "../../block/volume/history.ts";
 import { createRecord } from "../../block/volume/record.ts";
-import { withVolumes } from "../../cli/commands/volume/session.ts";
 import { DAY_MS, HOUR_MS } from "../../cluster/base/units.ts";
 import { HISTORY_IDLE_PATH } from "../../cluster/coordination/paths.ts";
 import { compiledPath } from "../../test/harness/kelp-script.ts";
+import { withLocalContext } from "../load/local-context.ts";
 import { findBaselineScript, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { type Bench, type Measurement, type Scale, withDirectory } from "../support/bench.ts";
 
@@ -47,44 +48,33 @@ async function measure(kelp: LocalKelp, file: string, scale: Scale): Promise<Mea
   kelp.env = { ...process.env, NODE_OPTIONS, BENCH_STALLS_FILE: file };
   await kelp.up("--osds=1", "--hosts=1", "--monitors=1", "--no-nfs");
   await kelp.run("config", "set", "global", "default-history", "1h");
-  return await withVolumes(
-    { dir: kelp.directory },
-    async ({ volumes: { catalog } }, { session }) => {
-      const scheduleVolume = async (name: string) => {
-        await kelp.run("volume", "create", name, "--size", "8M");
-        const path = `${HISTORY_IDLE_PATH}/volume/${(await catalog.require({ name })).id}`;
-        for (let second = 0; second < MAX_WAIT_SECONDS; second++) {
-          if (await session.client.exists(path)) return 1;
-          await delay(1_000);
-        }
-        return 0;
-      };
-      await scheduleVolume("first");
-      let scheduled = 0;
-      const loading = await measureStalls(file, "loading", async () => {
-        await fabricate(catalog, count);
-        scheduled = await scheduleVolume("last");
-      });
-      const steady = await measureStalls(file, "steady", async () => {
-        await kelp.run("pool", "create", "new-epoch", "1");
-        for (
-          let index = 0, endMs = performance.now() + turnMs;
-          performance.now() < endMs;
-          index++
-        ) {
-          await catalog.update({ name: `volume-${index}` }, (volume) => ({ ...volume }));
-          await delay(Math.min(turnMs, CHANGE_INTERVAL_MS / count));
-        }
-      });
-      const last = {
-        what: "last volume is scheduled",
-        value: scheduled,
-        unit: "events",
-        atLeast: 1,
-      };
-      return [...loading, ...steady, last];
-    },
-  );
+  return await withLocalContext(kelp.directory, async (context) => {
+    const { catalog } = (await openVolumes(context)).volumes;
+    const scheduleVolume = async (name: string) => {
+      await kelp.run("volume", "create", name, "--size", "8M");
+      const path = `${HISTORY_IDLE_PATH}/volume/${(await catalog.require({ name })).id}`;
+      for (let second = 0; second < MAX_WAIT_SECONDS; second++) {
+        if (await context.session.client.exists(path)) return 1;
+        await delay(1_000);
+      }
+      return 0;
+    };
+    await scheduleVolume("first");
+    let scheduled = 0;
+    const loading = await measureStalls(file, "loading", async () => {
+      await fabricate(catalog, count);
+      scheduled = await scheduleVolume("last");
+    });
+    const steady = await measureStalls(file, "steady", async () => {
+      await kelp.run("pool", "create", "new-epoch", "1");
+      for (let index = 0, endMs = performance.now() + turnMs; performance.now() < endMs; index++) {
+        await catalog.update({ name: `volume-${index}` }, (volume) => ({ ...volume }));
+        await delay(Math.min(turnMs, CHANGE_INTERVAL_MS / count));
+      }
+    });
+    const last = { what: "last volume is scheduled", value: scheduled, unit: "events", atLeast: 1 };
+    return [...loading, ...steady, last];
+  });
 }
 
 async function fabricate(catalog: Catalog, count: number): Promise<void> {

@@ -3,7 +3,6 @@ import { spawnSync } from "node:child_process";
 import { hash, randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { withCluster } from "../../cli/connect/coordinator.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { withClusterClient } from "../../client/service-connection.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -11,6 +10,7 @@ import type { Mark } from "../../cluster/message/object-mark.ts";
 import { listMarkedShards } from "../../gateway/store/marks.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { COUNT_ONLY, DiskModel, HARD_DISK } from "../disk/disk-model.ts";
+import { withLocalContext } from "../load/local-context.ts";
 import { findBaselineScript, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { expectStatus, S3Connection } from "../s3-load/connection.ts";
 import { type Bench, elapsedMs, type Measurement, withDirectory } from "../support/bench.ts";
@@ -120,7 +120,7 @@ async function expire(endpoint: S3Endpoint, bucket: string, keys: readonly strin
 
 /** Returns the time from the first deferred delete until the bucket has no history left. */
 function expireHistory(kelp: LocalKelp, name: string): Promise<number> {
-  return withCluster({ dir: kelp.directory }, (session) =>
+  return withLocalContext(kelp.directory, ({ session }) =>
     withClusterClient(session, async (client) => {
       const { index: pool } = assertDefined(await readRecordedPools(session.client), "the pools");
       const listBuckets = async (mark: Mark) => {

@@ -37,7 +37,7 @@ export async function runGateway(env: Env, world: World, site: SiteName, isFirst
   if (isFirst || randomChance(env.prng, 0.15))
     void replicate(env, world, { site, gateway, isOver: isFirst ? () => false : isHealed });
   let running = 0;
-  const repeat = async (msMean: number, action: () => Promise<unknown>) => {
+  const repeat = async (msMean: number, action: () => Promise<void>) => {
     for (await sleepRandom(env, msMean); !isHealed(); await sleepRandom(env, msMean)) {
       running += 1;
       if (world.sites[site].hasClients) await tryAction(env, action);
@@ -50,9 +50,9 @@ export async function runGateway(env: Env, world: World, site: SiteName, isFirst
     const key = randomPick(env.prng, world.keys);
     if (!(await mergeShardOf({ ...index, bucket: bucket.id }, key))) await bucket.index.split(key);
   });
-  void repeat(JOB_MS_MEAN, () => {
+  void repeat(JOB_MS_MEAN, async () => {
     const options = { ...index, gateway: { ...gateway, dayMs: DAY_MS }, alerts: new JobAlerts() };
-    return runLifecycle(
+    await runLifecycle(
       { ...options, hasClockSkew: async () => false },
       new AbortController().signal,
     );
