@@ -31,6 +31,7 @@ import { volumesBench } from "./cluster/volumes.ts";
 import { fairnessBench } from "./fairness/fairness.ts";
 import { catalogBench } from "./growth/catalog.ts";
 import { lifecycleBench } from "./growth/lifecycle.ts";
+import { scrubBench } from "./growth/scrub.ts";
 import { healingBench } from "./healing/healing.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
@@ -90,6 +91,7 @@ export const BENCHES: readonly Bench[] = [
   footprintBench,
   healingBench,
   slowDiskBench,
+  scrubBench,
   busyHostsBench,
   expansionBench,
   reclaimBench,

@@ -39,6 +39,8 @@ export interface BlobRange {
 export interface BlobStore {
   /** Returns undefined if the blob does not exist. The caller owns the returned bytes. */
   read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined>;
+  /** Sorts blobs into disk order, in runs whose concurrent reads share one system call. */
+  planReads?(numbers: readonly number[]): Promise<number[][]>;
   /**
    * Resolves when all the blobs are durable. Their bytes must not change until then. Calls may
    * overlap, and journal replay may write a blob again with the same bytes.

@@ -13,8 +13,9 @@ export const MAX_OPEN_FILES = 256;
 /** Maximum bytes that one batch reads for several callers. An encrypted stripe fits. */
 const MAX_BATCH_BYTES = 5 << 20;
 const MAX_UNSPLIT_BYTES = 3 << 20;
+export const MAX_GAP_BYTES = 8 << 10;
 /** Receives the bytes between two ranges of a batch, such as a table's keys and padding. */
-const GAP_BUFFER = new Uint8Array(8 << 10);
+const GAP_BUFFER = new Uint8Array(MAX_GAP_BYTES);
 
 /** Reads of consecutive ranges, such as the extents of one object. */
 interface ReadBatch {
@@ -154,4 +155,8 @@ export function fileError(error: unknown, action: string, path: string): Cluster
 export function asReadError(error: unknown): ClusterError {
   if (isClusterError(error, "STORE_CORRUPT") || isClusterError(error, "STORE_FAILED")) return error;
   throw error;
+}
+
+export function ignoreReadError(error: unknown): undefined {
+  asReadError(error);
 }

@@ -16,7 +16,7 @@ import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobSlice, BlobStore, NumberedBlob } from "./blob-store.ts";
 import { BulkWriter } from "./bulk-writer.ts";
-import { asReadError, FileReader, fileError } from "./file-reader.ts";
+import { asReadError, FileReader, fileError, MAX_GAP_BYTES } from "./file-reader.ts";
 import {
   createPartitionName,
   numberOfName,
@@ -45,6 +45,8 @@ const SMALL_PARTITION_SHARE = 0.25;
 const MAX_MERGED_PARTITIONS = 32;
 const DELETES_PER_BATCH = 4096;
 const COPY_BATCH = { blobs: 64, bytes: 2 << 20 } as const;
+/** A client may have to wait for one run, which takes a hard disk about as long as a seek. */
+const MAX_RUN_BYTES = 1 << 20;
 
 export interface CleanOptions {
   /** The store may merge neighbouring partitions into the copy, up to this total size. */
@@ -114,6 +116,13 @@ export class PartitionedBlobStore implements BlobStore {
     } finally {
       this.#readTracker.end(group);
     }
+  }
+
+  async planReads(numbers: readonly number[]): Promise<number[][]> {
+    const located: (SealedBlob | undefined)[] = [];
+    for (const number of numbers) located.push(await this.#locate(number));
+    const others = numbers.filter((_, at) => located[at] === undefined).map((number) => [number]);
+    return [...splitIntoRuns(located.filter((blob) => blob !== undefined)), ...others];
   }
 
   async write(blobs: readonly NumberedBlob[]): Promise<void> {
@@ -455,6 +464,23 @@ export class PartitionedBlobStore implements BlobStore {
     if (this.#closed === undefined) return;
     throw new ClusterError("STORE_CLOSED", "the blob store is closed");
   }
+}
+
+function splitIntoRuns(blobs: SealedBlob[]): number[][] {
+  const compareFiles = (left: SealedBlob, right: SealedBlob) =>
+    numberOfName(left.source) - numberOfName(right.source) || left.entry.table - right.entry.table;
+  blobs.sort((left, right) => compareFiles(left, right) || left.entry.offset - right.entry.offset);
+  const runs: number[][] = [];
+  let [start, end] = [0, Number.POSITIVE_INFINITY];
+  for (const { number, offset, length } of blobs.map(({ entry }) => entry)) {
+    if (offset < end || offset > end + MAX_GAP_BYTES || end - start >= MAX_RUN_BYTES) {
+      runs.push([]);
+      start = offset;
+    }
+    runs.at(-1)?.push(number);
+    end = offset + length;
+  }
+  return runs;
 }
 
 function* splitIntoBatches(blobs: readonly SealedBlob[]) {

@@ -29,6 +29,7 @@ import { selectPartChecksumPools } from "../store/part-checksums.ts";
 import { BackfillSpace } from "./backfill-space.ts";
 import { ControllerRequests } from "./controller-requests.ts";
 import { DiskSampler } from "./disk-sampler.ts";
+import { DiskVerifier } from "./disk-verifier.ts";
 import { DiskWatchdog } from "./disk-watchdog.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { Failsafe } from "./failsafe.ts";
@@ -87,6 +88,7 @@ export class Osd {
   readonly #watchdog: DiskWatchdog;
   readonly #repairs: RepairHistory;
   readonly #reclaimer: SpaceReclaimer;
+  readonly #verifier: DiskVerifier;
   /** Local reservations: those held by PGs for which this OSD is the primary. */
   readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
   readonly #renewalsInFlight = new Set<OsdId>();
@@ -144,6 +146,7 @@ export class Osd {
       map: this.#maps.map,
       isUpIn: (newer) => this.#isUpIn(newer),
     });
+    this.#verifier = new DiskVerifier(host, this.pgs, stored.verification);
     let dispatcher: Dispatcher | undefined;
     const transport = options.attach({
       receive: (received) => dispatcher?.receive(received),
@@ -268,6 +271,7 @@ export class Osd {
       const move = this.#upgrade?.then(store.relocateIndex);
       move?.catch((error) => log.warn("cannot move the partition index", { error }));
     }
+    if (this.isUp) this.#verifier.tick();
     this.#lastTickAtMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);
     if (nowMs >= this.#nextRenewalAtMs) {
@@ -478,6 +482,8 @@ export class Osd {
       renewLeases: (members) => this.#renew(members),
       admit: (kind, signal) => this.activity.scheduler.admit(kind, signal),
       recordScrub: (bytes) => this.activity.scheduler.recordScrub(bytes),
+      findVerifiedEnd: (maxAgeMs) => this.#verifier.findVerifiedEnd(maxAgeMs),
+      requestVerification: (maxAgeMs) => this.#verifier.requestPass(maxAgeMs),
       recordRepair: () => void this.#repairs.add(1).catch(fail),
       canExtendLogs: () => this.pgs.canExtendLogs(),
       isFailsafeFull: (member) => this.#failsafe.isFull(member),

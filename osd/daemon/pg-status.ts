@@ -208,6 +208,7 @@ export function describePg(pg: PrimaryPg): object {
     mightHaveUnfound: primary.unqueriedOsds.map((osd) => `osd.${osd}`),
     pastIntervals: info.pastIntervals,
     lastScrub: info.lastScrub,
+    awaitedDisks: scrubScheduler?.awaitedDisks ?? [],
     isScrubRequested: scrubScheduler?.isRequested ?? false,
     inconsistent: truncateList(
       local.damage.scrubErrors.listed.map(({ object, copies }) => ({

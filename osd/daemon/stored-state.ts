@@ -9,6 +9,7 @@ import type { LocalPg } from "../pg/state/local-pg.ts";
 import { loadLocalPgs } from "../pg/state/pg-loader.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 import type { DataIdentity } from "./data-directory.ts";
+import { loadVerification, type Verification } from "./disk-verifier.ts";
 import { ImageCheck } from "./image-check.ts";
 import { loadMap, type MapStore } from "./map-store.ts";
 import { RepairHistory } from "./repair-history.ts";
@@ -19,6 +20,7 @@ export interface StoredState {
   readonly localPgs: readonly LocalPg[];
   readonly repairs: RepairHistory;
   readonly imageCheck: ImageCheck;
+  readonly verification: Verification;
 }
 
 export async function loadStoredState(
@@ -43,7 +45,8 @@ export async function loadStoredState(
   }
   if (damagedPgs.length > 0) await repairs.add(damagedPgs.length);
   const imageCheck = await ImageCheck.load(store, map?.epoch ?? epoch(0));
-  return { map, mapStore, localPgs, repairs, imageCheck };
+  const verification = await loadVerification(store);
+  return { map, mapStore, localPgs, repairs, imageCheck, verification };
 }
 
 // Keeps an OSD from returning to the monitors that a recovery has replaced (invariant C10).

@@ -67,6 +67,8 @@ export class Pg {
   #interval: Interval | undefined;
   /** Until this time, an earlier primary may hold a read lease from this OSD (invariant O2). */
   #leaseExpiresAtMs: number;
+  /** The interval that has removed all objects. A later write would leave a record behind. */
+  #emptiedIn: Interval | undefined;
   #lastScrubMap: { readonly id: string; readonly objects: Promise<ScrubbedObject[]> } | undefined;
 
   constructor(
@@ -292,6 +294,10 @@ export class Pg {
         const objects = await invalidateOtherPositions(store, this.local, stored);
         return { message: { type: "scanned", objects, until } };
       }
+      case "requestVerification": {
+        const percent = await this.#host.requestVerification(message.maxAgeMs);
+        return { message: { type: "verification", percent } };
+      }
       case "scrub":
         return { message: { type: "scrubbed", objects: await this.#buildScrubMapOnce(message) } };
       case "notify":
@@ -317,6 +323,12 @@ export class Pg {
     if (this.#interval === undefined || this.#mapping === undefined) return;
     if (isMemberOf(this.#mapping, this.#host.self) && !isUnverified(this.local.damage))
       recordDamage(this.#contextOf(this.#interval), true);
+  }
+
+  /** Durably marks this copy as needing a deep scrub, even if one is already running. */
+  async addFaultIfOwner(object: { readonly pool: number; readonly hash: number }): Promise<void> {
+    if (object.pool !== this.local.pg.pool || !this.local.owns(object)) return;
+    if (this.#emptiedIn?.hasEnded !== false) await this.#writer.write([this.local.addFault()]);
   }
 
   tick(nowMs: number): void {
@@ -355,10 +367,9 @@ export class Pg {
    * first attempt's result. Otherwise none would succeed, and the chunk's writes would stay blocked.
    */
   async #buildScrubMapOnce(request: OsdMessageOf<"scrub">): Promise<ScrubbedObject[]> {
-    const { since, sequence, from, until, isDeep } = request;
-    const id = `${since}.${sequence}`;
+    const id = `${request.since}.${request.sequence}`;
     if (this.#lastScrubMap?.id !== id) {
-      const build = () => buildScrubMap(this.#host, this.local, { from, until }, isDeep);
+      const build = () => buildScrubMap(this.#host, this.local, request);
       this.#lastScrubMap = { id, objects: this.#writer.flush().then(build) };
     }
     try {
@@ -423,7 +434,9 @@ export class Pg {
     interval.throwIfEnded();
     await this.#writer.write(this.local.reset(EMPTY_STATE));
     interval.throwIfEnded();
-    await removePg(this.#contextOf(interval));
+    await removeObjects(this.#contextOf(interval));
+    this.#emptiedIn = interval;
+    await removeRecords(this.#contextOf(interval));
     // If the interval has ended, the PG info has been written again. Unregistering the PG now would
     // leave that info on disk, and a restart would load a PG that has missed later maps.
     interval.throwIfEnded();
@@ -463,11 +476,8 @@ const UNMAPPED: Omit<PgMapping, "pgNum"> = {
   upFrom: [],
 };
 
-/**
- * Deletes a PG's objects in throttled batches, then its metadata. The caller must reset the PG info
- * first.
- */
-async function removePg(context: PgContext): Promise<void> {
+/** Deletes a PG's objects in throttled batches. The caller must reset the PG info first. */
+async function removeObjects(context: PgContext): Promise<void> {
   const { host, local, writer, interval } = context;
   const { pool } = local.pg;
   let { from, until } = positionsOfPg(local.pg, interval.mapping.pgNum);
@@ -483,6 +493,10 @@ async function removePg(context: PgContext): Promise<void> {
   };
   let hasMore = true;
   while (hasMore) hasMore = await runInTurn(context, "trim", removeBatch);
+}
+
+async function removeRecords({ host, local, writer, interval }: PgContext): Promise<void> {
+  await writer.flush();
   const records = [];
   for await (const [key] of host.store.scanRecords(new PgKeys(local.pg).range)) {
     records.push({ type: "delete", key: Uint8Array.from(key) } as const);

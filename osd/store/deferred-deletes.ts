@@ -43,7 +43,7 @@ interface QueuedDeleteList extends DeleteList {
 
 export class DeferredDeletes {
   readonly #meta: ChecksummedStore;
-  readonly #blobs: BlobStore;
+  readonly #blobs: Pick<BlobStore, "delete">;
   readonly #readTracker: ReadTracker;
   readonly #fail: (error: unknown) => unknown;
   #queue: QueuedDeleteList[] = [];
@@ -53,7 +53,7 @@ export class DeferredDeletes {
 
   constructor(options: {
     readonly meta: ChecksummedStore;
-    readonly blobs: BlobStore;
+    readonly blobs: Pick<BlobStore, "delete">;
     /** Tracks the reads in flight, which may still need the listed data. */
     readonly readTracker: ReadTracker;
     readonly fail: (error: unknown) => unknown;

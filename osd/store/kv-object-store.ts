@@ -13,7 +13,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { type PoolId, poolId } from "../../cluster/base/ids.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openGuardedStore } from "../../cluster/kv/guarded-store.ts";
@@ -33,10 +33,10 @@ import type { Journal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
 import {
   callerRange,
+  headRange,
   kindRange,
   markKey,
   numberedKey,
-  objectKey,
   positionOfKey,
   stripCallerPrefix,
   stripMarkPrefix,
@@ -60,6 +60,7 @@ import { isInlineValue, OmapValues, referencedExtent } from "./omap-values.ts";
 import { OpenObjects, StoredObject } from "./open-objects.ts";
 import { decodePosition, isWithin } from "./position.ts";
 import { Sequencers } from "./sequencer.ts";
+import { KvStoreScanner } from "./store-scanner.ts";
 import { TransactionContext } from "./transaction-context.ts";
 import { recoverJournal, WriteAheadLog } from "./write-ahead-log.ts";
 
@@ -132,6 +133,7 @@ export class KvObjectStore implements ObjectStore {
   readonly relocateIndex: ObjectStore["relocateIndex"];
   readonly upgradeFormat: ObjectStore["upgradeFormat"];
   partChecksumPools: ReadonlySet<PoolId> = new Set();
+  readonly scanner: KvStoreScanner;
   readonly #name: string;
   readonly #meta: ChecksummedStore;
   readonly #extents: ExtentStore;
@@ -177,8 +179,10 @@ export class KvObjectStore implements ObjectStore {
     this.#objects = new OpenObjects(records, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#compactor = compactor;
-    const readTracker = this.#readTracker;
-    const deferredDeletes = new DeferredDeletes({ meta, blobs, readTracker, fail });
+    const parts = { meta, blobs, readTracker: this.#readTracker };
+    const applyJournal = () => this.#wal.flush();
+    this.scanner = new KvStoreScanner({ ...parts, extents: this.#extents, applyJournal });
+    const deferredDeletes = new DeferredDeletes({ ...parts, blobs: this.scanner, fail });
     this.#deferredDeletes = deferredDeletes;
     const shared = { extents: this.#extents, fail };
     this.#wal = new WriteAheadLog({ ...shared, journal, meta, allocator, deferredDeletes });
@@ -229,6 +233,7 @@ export class KvObjectStore implements ObjectStore {
       onReleased: (released) => this.#discard(released),
     });
     object.open();
+    this.scanner.temporaries.set(object, this.#allocator.nextExtent);
     return object;
   }
 
@@ -459,6 +464,7 @@ export class KvObjectStore implements ObjectStore {
 
   /** Deletes a temporary object after its last close, unless it has been moved to a real object. */
   #discard(object: StoredObject): void {
+    this.scanner.temporaries.delete(object);
     if (object.storedHead === undefined || this.#unusableReason() !== undefined) return;
     const context = this.#createContext(DISCARD_SEQUENCER);
     context.remove(object);
@@ -514,13 +520,6 @@ export class KvObjectStore implements ObjectStore {
       partChecksumPools: this.partChecksumPools,
     });
   }
-}
-
-function headRange({ pool, from, until }: Omit<ObjectRange, "limit">) {
-  return {
-    gte: objectKey(pool, from ?? EMPTY_BYTES),
-    lt: until === undefined ? objectKey(poolId(pool + 1), EMPTY_BYTES) : objectKey(pool, until),
-  };
 }
 
 /** Returns consecutive entries from index `from`, of which at most `maxExtents` are in extents. */

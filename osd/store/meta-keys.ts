@@ -24,7 +24,7 @@ import {
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import type { KeyRange, Write } from "../../cluster/kv/store.ts";
 import { MARKS, type Mark } from "../../cluster/message/object-mark.ts";
-import type { Position } from "./object-store.ts";
+import type { ObjectRange, Position } from "./object-store.ts";
 
 export type KeyKind = "c" | "l" | "n" | "o" | "r" | "t";
 
@@ -65,6 +65,13 @@ export function stripOmapPrefix(key: Uint8Array): Uint8Array {
 /** Builds the key of an object head. An empty position gives the start of the pool. */
 export function objectKey(pool: PoolId, position: Position): Uint8Array {
   return buildKey("o", pool, position);
+}
+
+export function headRange({ pool, from, until }: Omit<ObjectRange, "limit">) {
+  return {
+    gte: objectKey(pool, from ?? EMPTY_BYTES),
+    lt: until === undefined ? objectKey(poolId(pool + 1), EMPTY_BYTES) : objectKey(pool, until),
+  };
 }
 
 export function markKey(mark: Mark, headKey: Uint8Array): Uint8Array {

@@ -144,6 +144,32 @@ export interface ReclaimOptions {
  */
 export type ReadMode = "cached" | "stored" | "unverified";
 
+export interface DigestQuery extends ObjectRange {
+  /** Extents from this number on are read and verified. */
+  readonly verifyFrom: number;
+  /** Limits one object's omap to a range. Only the first range includes the object's data. */
+  readonly omapPage?: (Pick<OmapQuery, "from" | "until"> & { readonly object: string }) | undefined;
+  readonly onRead?: ((bytes: number) => void) | undefined;
+}
+
+/** The result of one read. `next` says that all lower extents have been verified or reported. */
+export interface VerifyStep {
+  readonly bytes?: number;
+  readonly damaged?: { readonly pool: number; readonly hash: number };
+  readonly next?: number;
+}
+
+type DigestedObject = Omit<ObjectKey, "pool"> & Pick<OpenObject, "head">;
+
+export interface StoreScanner {
+  /** Returns the number below which no extent can still gain a reference (invariant O22). */
+  findSettledEnd(): Promise<number>;
+  /** Verifies the pools' settled extents in a range, in disk order. Calls must not overlap. */
+  verify(first: number, end: number, pools: readonly PoolId[]): AsyncIterable<VerifyStep>;
+  /** Digests the stored checksums of each object. A corrupt object has no digest. */
+  digestObjects(query: DigestQuery): AsyncIterable<DigestedObject & { digest: bigint | undefined }>;
+}
+
 export interface ObjectStore {
   /**
    * Number of file repairs in the store's lifetime that may have dropped records. It is increased
@@ -158,6 +184,7 @@ export interface ObjectStore {
   partChecksumPools: ReadonlySet<PoolId>;
   /** Measures the service time of the store's slowest device, in milliseconds. Absent in memory. */
   readonly probeDisk?: (() => Promise<number>) | undefined;
+  readonly scanner: StoreScanner;
 
   /** Rejects with STORE_CORRUPT if the head is corrupt. Use `openForReplace` to overwrite it. */
   open(key: ObjectKey): Promise<OpenObject>;

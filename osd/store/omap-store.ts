@@ -159,7 +159,7 @@ export class OmapStore {
   }
 }
 
-function toKeyRange(omapId: number, { from, until }: OmapRange): KeyRange {
+export function toKeyRange(omapId: number, { from, until }: OmapRange): KeyRange {
   const lt = until === undefined ? numberedKey("r", omapId + 1) : omapKey(omapId, until);
   return { gte: omapKey(omapId, from), lt };
 }

@@ -68,6 +68,7 @@ export interface PgDescription {
   /** Down OSDs that may have the unfound objects. */
   readonly mightHaveUnfound?: readonly string[];
   readonly inconsistent: readonly InconsistentObject[];
+  readonly awaitedDisks?: readonly { readonly osd: number; readonly percent: number }[];
 }
 
 const UNFOUND_SHOWN = 10;
@@ -99,6 +100,8 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
     if (!isFilled) fields.push([`osd.${osd}`, "backfilling"]);
     else if (missing > 0) fields.push([`osd.${osd} missing`, `${missing} objects`]);
   }
+  for (const { osd, percent } of pg.awaitedDisks ?? [])
+    fields.push(["deep scrub", `waiting for osd.${osd} to verify its disk: ${percent}%`]);
   for (const object of pg.unfound.slice(0, UNFOUND_SHOWN)) fields.push(["unfound", object]);
   if (pg.unfound.length > UNFOUND_SHOWN) {
     fields.push(["", `and ${pg.unfound.length - UNFOUND_SHOWN} more; use --json to list all`]);

@@ -88,9 +88,13 @@ export interface PgHost {
   grantedUntilMs(osd: OsdId): number;
   renewLeases(members: readonly OsdId[]): void;
   /** Waits for a turn of background work, or rejects with the signal's reason. See `runInTurn`. */
-  admit(kind: BackgroundKind, signal: AbortSignal): Promise<Turn>;
+  admit(kind: BackgroundKind, signal?: AbortSignal): Promise<Turn>;
   /** Counts bytes against `scrub-bandwidth-max`. */
   recordScrub(bytes: number): void;
+  /** Disk verification has covered the extents below this number, and ended within `maxAgeMs`. */
+  findVerifiedEnd(maxAgeMs: number): number;
+  /** Returns the progress in percent of the disk verification that a scrub must wait for, if any. */
+  requestVerification(maxAgeMs: number): Promise<number | undefined>;
   /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant R10). */
   isFailsafeFull(osd: OsdId): boolean;
   /** Whether the logs of this OSD's PGs have yet to use up `pg-log-extra-entries`. */

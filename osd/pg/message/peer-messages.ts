@@ -26,7 +26,7 @@ import {
   u53,
 } from "../../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../../cluster/wire/registry.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { logEntry } from "../../types/log-entry.ts";
 import { objectChange } from "../../types/object-change.ts";
 import { duplicate, MAX_DUPLICATES } from "../state/duplicates.ts";
@@ -65,6 +65,7 @@ const scannedObject = record({ name: str, hash: u32, version: objectVersion });
 export type ScannedObject = TypeOf<typeof scannedObject>;
 
 export type ScrubbedObject = TypeOf<typeof scrubbedObject>;
+export type ScrubQuery = Omit<OsdMessageOf<"scrub">, keyof typeof pgHeader | "type" | "sequence">;
 
 const sender = record({ nonce: u53, epoch: epochCodec });
 export type Sender = TypeOf<typeof sender>;
@@ -256,15 +257,21 @@ const PEER_MESSAGES = {
   done: { id: 0x0526, body: message({}) },
   scrub: {
     id: 0x0527,
-    body: message({
-      ...pgHeader,
-      from: bytes,
-      until: optional(bytes),
-      isDeep: bool,
-      /** Identifies the retries of a request within an interval. */
-      sequence: u53,
-    }),
+    body: extendedRecord(
+      // `sequence` identifies the retries of a request within an interval.
+      { ...pgHeader, from: bytes, until: optional(bytes), isDeep: bool, sequence: u53 },
+      {
+        /** Digests the stored checksums instead of the data. Needs the feature "large-stores". */
+        usesChecksums: optional(bool),
+        /** Verifies the extents that no disk verification of this age covers. By default, none. */
+        maxAgeMs: optional(u53),
+        omapPage: optional(record({ object: str, from: bytes, until: optional(bytes) })),
+      },
+    ),
   },
+  /** Calls the receiver's `PgHost.requestVerification`. Needs the feature "large-stores". */
+  requestVerification: { id: 0x0551, body: message({ ...pgHeader, maxAgeMs: u53 }) },
+  verification: { id: 0x0552, body: message({ percent: optional(u8) }) },
   scrubbed: {
     id: 0x0528,
     body: message({ objects: list(scrubbedObject, { max: MAX_SCAN_OBJECTS }) }),

@@ -17,6 +17,7 @@ import {
   addScrubErrors,
   countScrubErrors,
   type InconsistentObject,
+  isSuspect,
   isUnverified,
   mergeScrubErrors,
   NO_DAMAGE,
@@ -29,11 +30,13 @@ import { Scrub, type ScrubOptions } from "./scrub.ts";
 /** Minimum delay between comparisons of an inconsistent object that clients keep writing to. */
 const RECHECK_MS = 5_000;
 /** A deep scrub is late after this many times `deep-scrub-interval`. */
-const LATE_INTERVALS = 2;
+export const LATE_INTERVALS = 2;
 /** Running time before a late scrub is reported, so that a cluster that was off can catch up. */
 const LATE_GRACE_MS = 24 * 3_600_000;
 /** A longer gap between ticks means that the host was suspended. */
 const MAX_TICK_GAP_MS = 60_000;
+/** How often per `deep-scrub-interval` a waiting PG asks its members for their progress. */
+const POLLS_PER_INTERVAL = 1_000;
 const RECHECK: ScrubOptions = { isDeep: true, breaksTies: false, isReportOnly: true };
 const SHALLOW: ScrubOptions = { isDeep: false, breaksTies: false };
 const DEEP: ScrubOptions = { isDeep: true, breaksTies: false };
@@ -50,12 +53,15 @@ interface ScrubPass {
 
 export class ScrubScheduler {
   runningScrub: ScrubOptions | undefined;
+  /** The members whose disk verification the periodic deep scrub is waiting for. */
+  awaitedDisks: { readonly osd: OsdId; readonly percent: number }[] = [];
   readonly #context: ActiveContext;
   readonly #scrub: Scrub;
   #requested: ScrubOptions | undefined;
   #unfinishedPass: ScrubPass | undefined;
   #statusSequence = 0;
   #nextRecheckAtMs = 0;
+  #polledAtMs = 0;
   #lastTickAtMs = 0;
   #lateForMs = 0;
 
@@ -73,6 +79,7 @@ export class ScrubScheduler {
   /** Whether there are no errors to recheck, and no scrub is running, requested or due. */
   get isIdle(): boolean {
     const { scrubErrors, scrubProgress } = this.#context.local.damage;
+    if (this.awaitedDisks.length > 0) return false;
     if (this.runningScrub || this.isRequested || this.hasUnverifiedCopy) return false;
     return countScrubErrors(scrubErrors) === 0 && !this.#findDueScrub(scrubProgress !== undefined);
   }
@@ -123,6 +130,7 @@ export class ScrubScheduler {
     if (local.info.lastScrub.shallowMs === 0)
       await writer.updateInfo({ lastScrub: this.#scrubTimesAfter(DEEP) });
     await this.#recheckErrors();
+    await this.#pollDisks();
     if (this.#choosePass() === undefined) return;
     const osds = peers.map(({ osd }) => osd);
     const isUrgent = (): boolean => this.isRequested || this.hasUnverifiedCopy;
@@ -137,6 +145,38 @@ export class ScrubScheduler {
       this.runningScrub = undefined;
       release?.();
     }
+  }
+
+  /**
+   * A periodic deep scrub relies on disk verifications that have ended since the previous one
+   * (invariant O22). Zero for any other deep scrub, which reads all data itself.
+   */
+  get #maxVerificationAgeMs(): number {
+    const { host, local, interval } = this.#context;
+    const ageMs = Math.floor(host.clock.wallMs() - local.info.lastScrub.deepMs);
+    const dueMs = host.settings.deepScrubInterval * this.#jitter;
+    if (!host.map.features.has("large-stores") || interval.mapping.erasure !== undefined) return 0;
+    if (this.isRequested || this.#members.some(({ damage }) => isSuspect(damage))) return 0;
+    return dueMs > 0 && ageMs + 1 > dueMs ? ageMs : 0;
+  }
+
+  async #pollDisks(): Promise<void> {
+    const { host, interval } = this.#context;
+    const maxAgeMs = this.#maxVerificationAgeMs;
+    const nextPollAtMs = this.#polledAtMs + host.settings.deepScrubInterval / POLLS_PER_INTERVAL;
+    if (maxAgeMs > 0 && this.awaitedDisks.length > 0 && host.clock.nowMs() < nextPollAtMs) return;
+    const awaited = [];
+    for (const { osd } of maxAgeMs > 0 ? this.#members : []) {
+      const header = { ...requestHeader(this.#context), maxAgeMs };
+      const request = { type: "requestVerification", ...header } as const;
+      const percent =
+        osd === host.self
+          ? await interval.waitFor(host.requestVerification(maxAgeMs))
+          : (await host.call(interval, osd, request, "verification"))?.message.percent;
+      if (percent !== undefined) awaited.push({ osd, percent });
+      this.#polledAtMs = host.clock.nowMs();
+    }
+    this.awaitedDisks = awaited;
   }
 
   get #members(): { readonly osd: OsdId; readonly damage: PgDamage }[] {
@@ -172,7 +212,7 @@ export class ScrubScheduler {
 
   /** Returns whether the pass can continue with another slice. */
   async #runSlice(pass: ScrubPass): Promise<boolean> {
-    const result = await this.#scrub.run(pass.options, pass.next);
+    const result = await this.#scrub.run(pass.options, pass.next, this.#maxVerificationAgeMs);
     if (result === undefined) return false;
     const { inconsistent: listed, inconsistentCount, next } = result;
     const added = { listed, unlistedCount: inconsistentCount - listed.length };
@@ -290,9 +330,9 @@ export class ScrubScheduler {
       intervalMs > 0 && (lastMs > nowMs || nowMs - lastMs >= intervalMs * this.#jitter);
     const { listed, unlistedCount } = local.damage.scrubErrors;
     const isUnfinished = hasSavedPass || this.#unfinishedPass?.options === DEEP;
-    const isSuspect = this.hasUnverifiedCopy || (listed.length === 0 && unlistedCount > 0);
-    const isDeepDue = isUnfinished || isSuspect || isDue(deepMs, deepScrubInterval);
-    if (isDeepDue && !flags.has("nodeep-scrub")) return DEEP;
+    const needsScrub = this.hasUnverifiedCopy || (listed.length === 0 && unlistedCount > 0);
+    const isDeepDue = isUnfinished || needsScrub || isDue(deepMs, deepScrubInterval);
+    if (isDeepDue && !flags.has("nodeep-scrub") && this.awaitedDisks.length === 0) return DEEP;
     return isDue(shallowMs, scrubInterval) ? SHALLOW : undefined;
   }
 

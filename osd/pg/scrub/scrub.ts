@@ -1,6 +1,9 @@
 /**
- * Scrub: compares a PG's objects across its members, one chunk at a time, with client writes to
- * that chunk blocked. Each member summarizes its objects in the chunk as a scrub map.
+ * Scrub: compares a PG's objects across its members, one chunk at a time. Each member summarizes
+ * its objects in the chunk as a scrub map.
+ *
+ * Clients keep writing meanwhile. Copies that agree are consistent, but a difference may be a write
+ * in flight, so it counts only if it remains with writes blocked (invariant O23).
  *
  * Copies that are provably wrong are repaired automatically; other differences are reported as
  * inconsistent. A shallow scrub compares versions, sizes and attributes. A deep scrub also compares
@@ -23,6 +26,7 @@ import {
 } from "../../../cluster/message/object-version.ts";
 import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
 import { decode, u64 } from "../../../cluster/wire/codec.ts";
+import { ignoreReadError } from "../../blob/file-reader.ts";
 import { OPERATION_COST_BYTES } from "../../scheduler/scheduler.ts";
 import type {
   ListedObject,
@@ -33,18 +37,25 @@ import type {
 } from "../../store/object-store.ts";
 import { type PositionRange, positionsOfPg } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import { countChunkObjects, MAX_CHUNK_OBJECTS, positionAfter } from "../backend/chunk.ts";
+import { countChunkObjects, positionAfter, rangeOfObject } from "../backend/chunk.ts";
 import type { ObjectCopies } from "../backend/pg-backend.ts";
 import { requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import { parseFragmentHead } from "../backend/stored-fragment.ts";
-import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../message/peer-messages.ts";
+import {
+  MAX_SCAN_OBJECTS,
+  type ScrubbedObject,
+  type ScrubQuery,
+} from "../message/peer-messages.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
 import type { LocalPg } from "../state/local-pg.ts";
-import { type InconsistentObject, MAX_LISTED_INCONSISTENT } from "../state/pg-damage.ts";
+import { type InconsistentObject, isSuspect, MAX_LISTED_INCONSISTENT } from "../state/pg-damage.ts";
 
 /** Maximum total size of the names in a scrub map, so that the map fits in one message. */
 const MAX_NAME_BYTES = 2 << 20;
+/** Limits of a chunk, and of a page of an omap, if a scrub reads their extents or only metadata. */
+const READ_CHUNK = { maxObjects: 32, maxBytes: 4 << 20, maxEntries: 128 };
+const METADATA_CHUNK = { maxObjects: 256, maxBytes: 64 << 20, maxEntries: 1_024 };
 /** A scrub saves its progress and lets other PGs take a turn after this long. */
 export const SCRUB_SLICE_MS = 30_000;
 
@@ -56,6 +67,11 @@ export interface ScrubOptions {
   /** Repair nothing, and report all differences as inconsistent. */
   readonly isReportOnly?: boolean;
 }
+
+/** Undefined if a member has gone down. */
+type SliceResult = ScrubResult | undefined;
+type Chunk = PositionRange & { readonly last: ListedObject | undefined; readonly maxAgeMs: number };
+type Difference = ObjectRef & { readonly copies: ObjectCopies; readonly verdict: ScrubVerdict };
 
 interface ScrubResult {
   readonly inconsistent: readonly InconsistentObject[];
@@ -72,8 +88,8 @@ export class Scrub {
     this.#context = context;
   }
 
-  /** Scrubs one slice, by default the first. Returns undefined if a member goes down. */
-  async run(options: ScrubOptions, start?: Position): Promise<ScrubResult | undefined> {
+  /** Scrubs one slice. Members may rely on disk verifications that ended within `maxAgeMs`. */
+  async run(options: ScrubOptions, start?: Position, maxAgeMs = 0): Promise<SliceResult> {
     const { host, local, interval, peers } = this.#context;
     assert(
       peers.every((peer) => peer.isComplete),
@@ -83,15 +99,17 @@ export class Scrub {
     let inconsistentCount = 0;
     const inconsistent: InconsistentObject[] = [];
     const deadlineMs = host.clock.nowMs() + SCRUB_SLICE_MS;
+    const isOptimistic = host.map.features.has("large-stores");
+    const limits = isOptimistic && (!options.isDeep || maxAgeMs > 0) ? METADATA_CHUNK : READ_CHUNK;
     for (let from = start ?? all.from; ; ) {
-      const range = { pool: local.pg.pool, from, until: all.until, limit: MAX_CHUNK_OBJECTS };
+      const range = { pool: local.pg.pool, from, until: all.until, limit: limits.maxObjects };
       const listed = await host.store.list(range);
-      const count = countChunkObjects(listed, () => options.isDeep) ?? range.limit;
+      const count = countChunkObjects(listed, () => options.isDeep, limits) ?? range.limit;
       const next = positionAfter(listed, count);
-      const found = await this.scrubChunk({ from, until: next ?? all.until }, options);
-      // Only the last object of a deep scrub's chunk can have an omap.
-      const omapBytes = listed[count - 1]?.omapBytes ?? 0;
-      if (options.isDeep && omapBytes > 0) host.recordScrub(omapBytes);
+      const chunk = { from, until: next ?? all.until };
+      const found = isOptimistic
+        ? await this.#scrubSuspects({ ...chunk, last: listed[count - 1], maxAgeMs }, options)
+        : await this.scrubChunk(chunk, options);
       if (found === undefined) return undefined;
       inconsistentCount += found.length;
       inconsistent.push(...found.slice(0, MAX_LISTED_INCONSISTENT - inconsistent.length));
@@ -101,30 +119,73 @@ export class Scrub {
     }
   }
 
+  /** Like `scrubChunk`, but blocks writes only to the objects whose copies seem to differ. */
+  async #scrubSuspects(chunk: Chunk, options: ScrubOptions) {
+    const { isDeep } = options;
+    // Checksums cannot show whether parity is correct (invariant E5).
+    const usesChecksums = isDeep && this.#context.interval.mapping.erasure === undefined;
+    const suspects = usesChecksums
+      ? await this.#compareChecksums(chunk)
+      : await this.#compareInTurn({ from: chunk.from, until: chunk.until, isDeep });
+    if (suspects === undefined) return undefined;
+    const inconsistent: InconsistentObject[] = [];
+    for (const suspect of suspects) {
+      const range = rangeOfObject(suspect);
+      // Replicas may hold the same data in different extents.
+      if (usesChecksums && !hasCorruptCopy(suspect)) {
+        const differences = await this.#compareInTurn({ ...range, isDeep });
+        if (differences?.length === 0) continue;
+      }
+      const found = await this.scrubChunk(range, options);
+      if (found === undefined) return undefined;
+      inconsistent.push(...found);
+    }
+    return inconsistent;
+  }
+
+  /** Only the last object of a deep scrub's chunk can have an omap, which is compared in pages. */
+  async #compareChecksums({ last, maxAgeMs, ...chunk }: Chunk): Promise<Difference[] | undefined> {
+    const { maxEntries } = maxAgeMs > 0 ? METADATA_CHUNK : READ_CHUNK;
+    const suspects = new Map<string, Difference>();
+    for (let omapFrom: Uint8Array | undefined = EMPTY_BYTES; omapFrom !== undefined; ) {
+      const omapPage: ScrubQuery["omapPage"] = await this.#findOmapPage(last, omapFrom, maxEntries);
+      const from = last && omapFrom.length > 0 ? last.position : chunk.from;
+      const query = { ...chunk, from, isDeep: true, usesChecksums: true, omapPage };
+      const found = await this.#compareInTurn({ maxAgeMs, ...query });
+      const recheck = () => this.#withWritesBlocked(query, () => this.#compare(query));
+      const confirmed = found?.length ? await recheck() : found;
+      if (found === undefined || confirmed === undefined) return undefined;
+      for (const each of confirmed) suspects.set(each.object, suspects.get(each.object) ?? each);
+      // The recheck reads no extents, so it cannot clear a corrupt copy.
+      for (const each of found.filter(hasCorruptCopy)) suspects.set(each.object, each);
+      omapFrom = omapPage?.until;
+    }
+    return [...suspects.values()];
+  }
+
+  /** If a key is corrupt, the page has no end, and its comparison reports the damage. */
+  async #findOmapPage(listed: ListedObject | undefined, from: Uint8Array, count: number) {
+    if (!listed?.hasOmap) return undefined;
+    const { store } = this.#context.host;
+    const query = { from, limit: count + 1, keysOnly: true };
+    const entries = await store
+      .open(listed.key)
+      .then((object) => store.getRange(object, query).finally(() => object.close()))
+      .catch(ignoreReadError);
+    return { object: listed.key.name, from, until: entries?.[count]?.key };
+  }
+
   /** Returns the objects that remain inconsistent, or undefined if a member is down. */
   async scrubChunk(
     chunk: PositionRange,
     options: ScrubOptions,
   ): Promise<InconsistentObject[] | undefined> {
-    const { host, local, interval, backend, recovery, writeBlocker } = this.#context;
-    const { isDeep } = options;
-    const compare = async (): Promise<InconsistentObject[] | undefined> => {
-      const maps = await this.#collectMaps(chunk, isDeep);
-      if (maps === undefined) return undefined;
-      // Charge only the bytes actually read: small PGs hold far less than a full chunk.
-      if (isDeep) host.recordScrub(dataReadCost(maps.get(host.self)));
-      const names = new Map([...maps.values()].flatMap((map) => [...map]));
+    const { recovery } = this.#context;
+    return await this.#withWritesBlocked(chunk, async () => {
+      const differences = await this.#compare({ ...chunk, isDeep: options.isDeep });
+      if (differences === undefined) return undefined;
       const inconsistent: InconsistentObject[] = [];
-      for (const [name, { hash }] of names) {
-        const copies = backend.toComparable(
-          new Map(Array.from(maps, ([osd, map]) => [osd, map.get(name)] as const)),
-        );
-        const verdict = compareCopies(
-          copies,
-          local.log.expectedVersionOf(name),
-          interval.mapping.erasure,
-        );
-        if (verdict.type === "consistent") continue;
+      for (const { object: name, hash, copies, verdict } of differences) {
         // Recovery is responsible for a missing object. Its outdated copies must not win a vote.
         const isMissing = recovery.isDegraded(name);
         if (isMissing && ![...copies.values()].every((copy) => copy?.isCorrupt)) continue;
@@ -136,23 +197,42 @@ export class Scrub {
         });
       }
       return inconsistent;
-    };
-    return await runInTurn(this.#context, "scrub", () =>
-      writeBlocker.withWritesBlocked(chunk, compare),
-    );
+    });
+  }
+
+  #withWritesBlocked<T>(range: PositionRange, work: () => Promise<T>): Promise<T> {
+    const { writeBlocker } = this.#context;
+    return runInTurn(this.#context, "scrub", () => writeBlocker.withWritesBlocked(range, work));
+  }
+
+  #compareInTurn(query: ScrubQuery): Promise<Difference[] | undefined> {
+    return runInTurn(this.#context, "scrub", () => this.#compare(query));
+  }
+
+  async #compare(query: ScrubQuery): Promise<Difference[] | undefined> {
+    const { local, interval, backend } = this.#context;
+    const maps = await this.#collectMaps(query);
+    if (maps === undefined) return undefined;
+    const names = new Map([...maps.values()].flatMap((map) => [...map]));
+    return [...names].flatMap(([name, { hash }]) => {
+      const copies = backend.toComparable(
+        new Map(Array.from(maps, ([osd, map]) => [osd, map.get(name)] as const)),
+      );
+      const logged = query.omapPage?.from.length ? undefined : local.log.expectedVersionOf(name);
+      const verdict = compareCopies(copies, logged, interval.mapping.erasure);
+      return verdict.type === "consistent" ? [] : { object: name, hash, copies, verdict };
+    });
   }
 
   /** Collects each member's scrub map. Returns undefined if a member is down. */
-  async #collectMaps(
-    { from, until }: PositionRange,
-    isDeep: boolean,
-  ): Promise<Map<OsdId, Map<string, ScrubbedObject>> | undefined> {
-    const { host, local, interval, peers, writeBlocker } = this.#context;
-    assert(writeBlocker.isBlocking, "writes must be blocked while a chunk is scrubbed");
+  async #collectMaps(query: ScrubQuery) {
+    const { host, local, interval, peers } = this.#context;
     this.#requestSequence += 1;
     const header = { ...requestHeader(this.#context), sequence: this.#requestSequence };
-    const request = { type: "scrub", ...header, from, until, isDeep } as const;
-    const own = buildScrubMap(host, local, { from, until }, isDeep);
+    const request = { type: "scrub", ...header, ...query } as const;
+    // Objects are scrubbed in hash order, so even the smallest read costs a seek on a hard disk.
+    const onRead = (bytes: number) => host.recordScrub(Math.max(bytes, OPERATION_COST_BYTES));
+    const own = buildScrubMap(host, local, query, onRead);
     const others = peers.map(async ({ osd }) => {
       const response = await host.call(interval, osd, request, "scrubbed");
       return [osd, response?.message.objects] as const;
@@ -190,36 +270,43 @@ export class Scrub {
   }
 }
 
-/** Builds the local scrub map of a chunk. Objects beyond one page are left for the next scrub. */
+/** Objects beyond one page are left for the next scrub. `onRead` receives the size of each read. */
 export async function buildScrubMap(
-  { store }: Pick<PgHost, "store">,
-  { pg: { pool }, info }: LocalPg,
-  { from, until }: PositionRange,
-  isDeep: boolean,
+  host: Pick<PgHost, "store" | "findVerifiedEnd">,
+  { pg: { pool }, info, damage }: LocalPg,
+  { from, until, isDeep, usesChecksums, maxAgeMs, omapPage }: ScrubQuery,
+  onRead?: (bytes: number) => void,
 ): Promise<ScrubbedObject[]> {
-  const listed = await store.list({ pool, from, until, limit: MAX_SCAN_OBJECTS });
+  const range = { pool, from, until, limit: MAX_SCAN_OBJECTS };
+  async function* summarizeContents() {
+    for (const each of await host.store.list(range)) {
+      if (isDeep && each.size + each.omapBytes > 0) onRead?.(each.size + each.omapBytes);
+      yield await scrubObject(host.store, each, isDeep, info.fragmentPosition);
+    }
+  }
+  async function* summarizeChecksums() {
+    const verifiedEnd = isSuspect(damage) ? 0 : host.findVerifiedEnd(maxAgeMs ?? 0);
+    const verifyFrom = maxAgeMs === undefined ? Number.POSITIVE_INFINITY : verifiedEnd;
+    const digested = host.store.scanner.digestObjects({ ...range, verifyFrom, omapPage, onRead });
+    for await (const { head, digest: dataDigest, ...key } of digested) {
+      // Only an omap's first page includes the head, so that writes to other pages go unnoticed.
+      const { version, size, attributes } = head && !omapPage?.from.length ? head : NO_HEAD;
+      const metadataDigest = digestAttributes(attributes);
+      const isCorrupt = dataDigest === undefined;
+      yield { version, size, metadataDigest, dataDigest, isCorrupt, ...key };
+    }
+  }
   const objects: ScrubbedObject[] = [];
   let bytes = 0;
-  for (const each of listed) {
-    bytes += each.position.byteLength;
+  for await (const object of usesChecksums ? summarizeChecksums() : summarizeContents()) {
+    bytes += Buffer.byteLength(object.name);
     if (bytes > MAX_NAME_BYTES) break;
-    objects.push(await scrubObject(store, each, isDeep, info.fragmentPosition));
+    objects.push(object);
   }
   return objects;
 }
 
-function byName(objects: readonly ScrubbedObject[]): Map<string, ScrubbedObject> {
-  return new Map(objects.map((object) => [object.name, object]));
-}
-
-/** Objects are scrubbed in hash order, so even the smallest costs a seek on a hard disk. */
-function dataReadCost(objects: ReadonlyMap<string, ScrubbedObject> | undefined): number {
-  let cost = 0;
-  for (const { size } of objects?.values() ?? [])
-    if (size > 0) cost += Math.max(size, OPERATION_COST_BYTES);
-  return cost;
-}
-
+const NO_HEAD = { version: VERSION_ZERO, size: 0, attributes: undefined };
 const READ_BYTES = 1 << 20;
 const OMAP_PAGE = { limit: 1_000, maxBytes: 4 << 20 } as const;
 
@@ -335,6 +422,14 @@ async function computeMetadataDigest(
 
 function combineDigests(digest: bigint, next: bigint): bigint {
   return BigInt.asUintN(64, digest * 0x9e37_79b9_7f4a_7c15n + next);
+}
+
+function hasCorruptCopy({ copies }: Difference): boolean {
+  return [...copies.values()].some((copy) => copy?.isCorrupt);
+}
+
+function byName(objects: readonly ScrubbedObject[]): Map<string, ScrubbedObject> {
+  return new Map(objects.map((object) => [object.name, object]));
 }
 
 export type ScrubVerdict =

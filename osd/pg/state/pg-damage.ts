@@ -100,6 +100,11 @@ export function isUnverified(copy: Pick<PgDamage, "faults" | "scrubbedFaults">):
   return copy.faults > copy.scrubbedFaults;
 }
 
+/** Whether a copy may have damage that disk verification has already passed (invariant O22). */
+export function isSuspect(damage: PgDamage): boolean {
+  return isUnverified(damage) || countScrubErrors(damage.scrubErrors) > 0;
+}
+
 export function countScrubErrors({ listed, unlistedCount }: ScrubErrors): number {
   return listed.length + unlistedCount;
 }

@@ -63,6 +63,7 @@ import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { RETRY_MUTANTS } from "./catalog/retries.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { S3_IMPORT_MUTANTS } from "./catalog/s3-import.ts";
+import { SCRUB_MUTANTS } from "./catalog/scrub.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SITE_MUTANTS } from "./catalog/sites.ts";
@@ -105,6 +106,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...STRIPE_MUTANTS,
   ...OMAP_COPY_MUTANTS,
   ...READ_MUTANTS,
+  ...SCRUB_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...HISTORY_SPACE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,

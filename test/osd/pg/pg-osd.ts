@@ -23,6 +23,7 @@ import { messageSize } from "../../../cluster/net/transport.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
 import { BackfillSpace } from "../../../osd/daemon/backfill-space.ts";
+import { DiskVerifier } from "../../../osd/daemon/disk-verifier.ts";
 import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
 import { Failsafe } from "../../../osd/daemon/failsafe.ts";
 import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
@@ -150,6 +151,7 @@ export class PgOsd {
   /** The newest epoch passed to `advanceMap`. A split can delay its application. */
   receivedEpoch: Epoch;
   readonly #mapQueue: MapQueue;
+  readonly #verifier: DiskVerifier;
   readonly #options: PgOsdOptions;
   readonly #maps: MapTracker;
   readonly #name: PeerName;
@@ -200,6 +202,7 @@ export class PgOsd {
       ...stored,
       isUpIn: (map) => map.osds.get(self)?.nonce === nonce && map.osds.get(self)?.up === true,
     });
+    this.#verifier = new DiskVerifier(host, this.pgs, stored.verification);
     this.receivedEpoch = stored.map.epoch;
     this.#mapQueue = new MapQueue({
       pgs: this.pgs,
@@ -264,6 +267,7 @@ export class PgOsd {
       if (pg.primary?.phase === "active")
         this.#renewLeases(membersOf(pg.primary.interval.mapping.acting));
     }
+    this.#verifier.tick();
     clock.after(TICK_MS, () => this.#tick());
   }
 
@@ -365,6 +369,8 @@ export class PgOsd {
       canExtendLogs: () => this.pgs.canExtendLogs(),
       isFailsafeFull: (osd) => this.failsafeFullOsds.has(osd),
       recordRecovery: () => {},
+      findVerifiedEnd: (maxAgeMs) => this.#verifier.findVerifiedEnd(maxAgeMs),
+      requestVerification: (maxAgeMs) => this.#verifier.requestPass(maxAgeMs),
       recordRepair: () => void this.repairs.add(1),
       reserve: async () => () => {},
       unregisterPg: (pg) => this.pgs.unregister(pg),

@@ -47,7 +47,13 @@ import { PrimaryChecker } from "./primary-checker.ts";
 
 const POOL = "data";
 /** Recovery and scrub requests to count in the run's summary line. */
-const COUNTED_REQUESTS = ["activate", "push", "backfillProgress", "scrub"] as const;
+const COUNTED_REQUESTS = [
+  "activate",
+  "push",
+  "backfillProgress",
+  "scrub",
+  "requestVerification",
+] as const;
 
 const SCRUB_INTERVAL_MS = 4_000;
 

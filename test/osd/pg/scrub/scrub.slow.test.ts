@@ -52,8 +52,9 @@ test("a scrub map fits in a message even with many long names", async () => {
   const store = await createMemoryObjectStore();
   const names = Array.from({ length: 2_500 }, (_, index) => `${index}`.padEnd(2_000, "x"));
   await Promise.all(names.map((name) => putObject(store, name, {})));
-  const all = { from: EMPTY_BYTES, until: undefined };
-  const objects = await buildScrubMap({ store }, new LocalPg({ pool: POOL, seed: 0 }), all, false);
+  const all = { from: EMPTY_BYTES, until: undefined, isDeep: false };
+  const host = { store, findVerifiedEnd: () => 0 };
+  const objects = await buildScrubMap(host, new LocalPg({ pool: POOL, seed: 0 }), all);
   const message = { type: "scrubbed", objects } as const;
   expect(messageSize(osdRegistry, { message })).toBeGreaterThan(2_000_000);
 });
@@ -193,7 +194,8 @@ describe("an interrupted deep scrub", () => {
     const cluster = await PgCluster.start({ osds: 2, size: 2 });
     for (const name of await putOmapObjects(cluster, 4))
       await tamper(cluster, cluster.acting[1] as OsdId, name, "bad");
-    await interrupt(cluster, 4);
+    // An inconsistent object takes four turns, so this stops after two objects.
+    await interrupt(cluster, 9);
     await resume(cluster);
     expect(pgStatus(cluster).scrubErrors).toBe(4);
   });
@@ -202,10 +204,10 @@ describe("an interrupted deep scrub", () => {
 test("a replica reads an omap once, even if that outlasts the request's timeout", async () => {
   const cluster = await PgCluster.start({ osds: 2, size: 2 });
   await putOmapObjects(cluster, 1);
-  const { store } = cluster.osd(cluster.acting[1] as OsdId);
-  const getRange = store.getRange.bind(store);
+  const { meta } = cluster.diskOf(cluster.acting[1] as OsdId);
+  const getRange = meta.getRange.bind(meta);
   const reads = vi
-    .spyOn(store, "getRange")
+    .spyOn(meta, "getRange")
     .mockImplementation((...args) => cluster.sleep(20_000).then(() => getRange(...args)));
   expect(await scrub(cluster, "deep-scrub")).toMatchObject({ inconsistentCount: 0 });
   expect(reads).toHaveBeenCalledTimes(1);
@@ -213,10 +215,11 @@ test("a replica reads an omap once, even if that outlasts the request's timeout"
 
 test.each([1, 8])("a deep scrub is charged for %i omaps and as many seeks", async (count) => {
   const cluster = await PgCluster.start({ osds: 3 });
-  for (const name of await putOmapObjects(cluster, count)) await cluster.put(`${name}.data`, "x");
+  for (const name of await putOmapObjects(cluster, count))
+    await cluster.put(`${name}.data`, "x".repeat(2_000));
   await scrub(cluster, "deep-scrub");
   const { chargedBytes } = cluster.osd(cluster.acting[0] as OsdId);
-  expect(chargedBytes).toBe(count * (1_001 + (64 << 10)));
+  expect(chargedBytes).toBe(count * 2 * (64 << 10));
 });
 
 const OBJECT: ObjectSpec = {
