@@ -26,6 +26,8 @@ import type { PgPeer } from "./pg-peer.ts";
 const WINDOW_BYTES = 16 << 20;
 /** Request an ack after this long without progress. */
 const ACK_TIMEOUT_MS = 1_000;
+/** If these requests were lost, and the resend too, each delays the next resend by one timeout. */
+const MAX_OUTDATED_REQUESTS = 8;
 /** Maximum estimated size of a batch of several writes. */
 const MAX_BATCH_BYTES = 256 << 10;
 /** Estimated encoded size of a write without its data, and of each omap entry or xattr in it. */
@@ -64,6 +66,10 @@ export class ReplicaStream {
   #sentCount = 0;
   #sentBytes = 0;
   #lastProgressAtMs = 0;
+  /** Unanswered ack requests. Progress resets both counts, because a request can be lost. */
+  #pendingRequests = 0;
+  /** Unanswered ack requests from before the last resend. Their acks report the same gap again. */
+  #outdatedRequests = 0;
 
   /**
    * `deliver` returns false if the transport cannot accept the batch now. `requestAck` returns false
@@ -112,7 +118,12 @@ export class ReplicaStream {
       this.#sentCount = 1;
       this.#sentBytes += estimateSize(this.#writes[0]);
     }
-    if (hasGap) this.#rewind(nowMs);
+    if (this.#outdatedRequests > 0) this.#outdatedRequests -= 1;
+    else {
+      this.#pendingRequests = Math.max(0, this.#pendingRequests - 1);
+      if (hasGap) this.#rewind(nowMs);
+    }
+    if (count > 0 && !hasGap) this.#pendingRequests = this.#outdatedRequests = 0;
     this.flush();
   }
 
@@ -120,7 +131,8 @@ export class ReplicaStream {
     const lastSent = this.#sentCount > 0 ? this.#writes[this.#sentCount - 1] : undefined;
     if (lastSent !== undefined && nowMs - this.#lastProgressAtMs >= ACK_TIMEOUT_MS) {
       this.#lastProgressAtMs = nowMs;
-      if (!this.#requestAck(lastSent.entry.version.number)) this.#rewind(nowMs);
+      if (this.#requestAck(lastSent.entry.version.number)) this.#pendingRequests += 1;
+      else this.#rewind(nowMs);
     }
     this.flush(true);
   }
@@ -152,6 +164,8 @@ export class ReplicaStream {
   }
 
   #rewind(nowMs: number): void {
+    this.#outdatedRequests = Math.min(this.#pendingRequests, MAX_OUTDATED_REQUESTS);
+    this.#pendingRequests = 0;
     this.#sentCount = 0;
     this.#sentBytes = 0;
     this.#lastProgressAtMs = nowMs;

@@ -245,4 +245,12 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     replace: "sentUpTo < 0",
     killedBy: { test: "test/osd/pg/replica.test.ts", title: "after losing the last" },
   },
+  {
+    name: "osd/resends-for-each-ack-request",
+    invariant: "One gap causes one resend.",
+    file: "osd/pg/backend/replication.ts",
+    find: "MAX_OUTDATED_REQUESTS = 8",
+    replace: "MAX_OUTDATED_REQUESTS = 0",
+    killedBy: { test: "test/osd/pg/backend/replication.test.ts", title: "resends once" },
+  },
 ];

@@ -243,6 +243,26 @@ describe("ReplicaStream", () => {
     expect(sent).toEqual([2, 3]);
   });
 
+  test("resends once for a gap that several queued requests report", () => {
+    const { stream, sent } = streamWithWrites(0, () => true);
+    for (const nowMs of [1_000, 2_000, 3_000]) stream.tick(nowMs);
+    for (const nowMs of [3_500, 4_500, 5_500]) {
+      stream.tick(nowMs);
+      stream.handleAck(ack(1, true), nowMs);
+    }
+    expect(sent.splice(0)).toEqual([1, 2, 3, 2, 3]);
+    // This answers a request that followed the resend, which was therefore lost too.
+    stream.handleAck(ack(1, true), 6_000);
+    expect(sent).toEqual([2, 3]);
+  });
+
+  test("lost requests do not delay the resend after a later gap", () => {
+    const { stream, sent } = streamWithWrites(0, () => true);
+    for (const nowMs of [1_000, 2_000, 3_000]) stream.tick(nowMs);
+    for (const each of [ack(1, true), ack(2), ack(2, true)]) stream.handleAck(each, 3_000);
+    expect(sent).toEqual([1, 2, 3, 2, 3, 3]);
+  });
+
   test("retries on the next tick if the transport rejects a write", () => {
     const sent: number[] = [];
     let isOpen = false;
