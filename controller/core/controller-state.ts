@@ -209,6 +209,8 @@ export interface LeaderState {
   readonly previews: PendingPreview[];
   /** Previews and rebuilds have their own jobs, so that at most one of each is ahead of a real change. */
   readonly plans: { [Kind in "change" | "preview" | "rebuild"]?: PlanJob | undefined };
+  /** The down OSDs that the most recently applied rebuild plan covers. */
+  plannedOuts?: OsdMap["osds"];
   /** Commands that wait for a plan, oldest first. Bounded by MAX_WAITING_COMMANDS. */
   readonly commands: PendingCommand[];
   readonly backfillRate: BackfillRate;

@@ -61,7 +61,8 @@ export function proposeDownsAndOuts(
 ): void {
   for (const due of decideDownsAndOuts(leader.membership, pendingViewOf(leader), nowMs)) {
     if (!hasCapacity(leader.pipeline)) return;
-    const map = withRebuildPlan(leader, pendingMapOf(leader.pipeline), due.map);
+    const before = pendingMapOf(leader.pipeline);
+    const map = withRebuildPlan(state, leader, { cause: "osdOut", before, after: due.map }, nowMs);
     propose(leader.pipeline, { ...due, map }, { author: state.name }, nowMs);
   }
 }

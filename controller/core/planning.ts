@@ -60,7 +60,7 @@ export function planChange(
 ): OsdMap | undefined {
   const { cause, before, after, deadlineMs } = request;
   if (PLANNED_CAUSES.has(cause) && isRebuild(before, after))
-    return withRebuildPlan(leader, before, after);
+    return withRebuildPlan(state, leader, request, nowMs);
   if (!needsPlan(state, leader, request)) return after;
   const pool = findNewPool(request);
   if (pool && pool.pgNum * pool.size <= MAX_INLINE_COPIES) {
@@ -74,10 +74,14 @@ export function planChange(
     leader.plans.change ??= startPlan(state, leader, request, nowMs);
     return undefined;
   }
-  const text = "the plan for a map change was late, too large or failed; using plain CRUSH";
+  logFallback(state, "a map change", nowMs);
+  return after;
+}
+
+function logFallback(state: ControllerState, change: string, nowMs: number): void {
+  const text = `the plan for ${change} was late, too large or failed; using plain CRUSH`;
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
   state.out.push({ type: "event", level: "warn", text, wallMs });
-  return after;
 }
 
 /** Keeps a plan ready for marking out all the OSDs that are down (invariant C35). */
@@ -104,12 +108,25 @@ export function prepareRebuild(state: ControllerState, leader: LeaderState, nowM
  * Adds the prepared plan to a mark-out, if it is ready and current. The plan may cover other down
  * OSDs too, whose items have no effect until those are out.
  */
-export function withRebuildPlan({ plans }: LeaderState, before: OsdMap, after: OsdMap): OsdMap {
-  const { rebuild } = plans;
-  if (typeof rebuild?.result !== "object" || !isRebuild(before, after)) return after;
-  if (!hasSamePlacement(rebuild.before, before)) return after;
-  const { pgUpmapItems } = withUpmapChanges(before, rebuild.result);
-  return keepUpmapTargets(before, { ...after, pgUpmapItems });
+export function withRebuildPlan(
+  state: ControllerState,
+  leader: LeaderState,
+  request: PlanRequest,
+  nowMs: number,
+): OsdMap {
+  const { before, after } = request;
+  const { rebuild } = leader.plans;
+  if (!isRebuild(before, after)) return after;
+  if (typeof rebuild?.result === "object" && hasSamePlacement(rebuild.before, before)) {
+    leader.plannedOuts = new Map(listReweighted(rebuild.before, rebuild.map));
+    const { pgUpmapItems } = withUpmapChanges(before, rebuild.result);
+    return keepUpmapTargets(before, { ...after, pgUpmapItems });
+  }
+  const wasPlanned = listReweighted(before, after).every(
+    ([osd, { upFrom }]) => leader.plannedOuts?.get(osd)?.upFrom === upFrom,
+  );
+  if (!wasPlanned && needsPlan(state, leader, request)) logFallback(state, "a rebuild", nowMs);
+  return after;
 }
 
 /** Whether the change only marks out OSDs that are down. */

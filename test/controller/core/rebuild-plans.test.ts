@@ -43,6 +43,7 @@ function fail(...osds: number[]): void {
 }
 
 const movedSince = (map: OsdMap) => countMoved(copiesOf(map), copiesOf(harness.map));
+const countFallbacks = () => harness.events.filter((text) => text.includes("CRUSH")).length;
 const listOutOsds = () => [...MAP.osds.keys()].filter((osd) => !isOsdIn(harness.map, osd));
 
 describe("a rebuild", () => {
@@ -73,6 +74,7 @@ describe("a rebuild", () => {
     harness.runFor(COUNTDOWN_MS);
     expect(movedSince(rebuilt(MAP, [3, 5].map(osdId)))).toBe(0);
     expect(movedSince(MAP)).toBe(2 * PGS_PER_OSD);
+    expect(countFallbacks()).toBe(0);
   });
 
   test("does not wait for its plan", () => {
@@ -80,10 +82,22 @@ describe("a rebuild", () => {
     fail(3);
     harness.runFor(COUNTDOWN_MS - 1_000);
     expect(listOutOsds()).toEqual([3]);
+    expect(countFallbacks()).toBe(1);
     const { pgUpmapItems } = harness.map;
     harness.finishPlan();
     harness.runFor(1_500);
     expect(harness.map.pgUpmapItems).toBe(pgUpmapItems);
+  });
+
+  test("logs the lack of a plan, although the OSD's previous failure had one", () => {
+    fail(3);
+    harness.force(REBUILD);
+    harness.holdsPlans = true;
+    harness.boot(3);
+    harness.publishAll();
+    fail(3);
+    harness.force(OUT);
+    expect(countFallbacks()).toBe(1);
   });
 
   test("ignores a plan from before another OSD failed", () => {

@@ -137,8 +137,8 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     name: "controller/applies-stale-rebuild-plan",
     invariant: "C35: a plan for another placement is not used.",
     file: "controller/core/planning.ts",
-    find: "if (!hasSamePlacement(rebuild.before, before)) return after;",
-    replace: "",
+    find: '"object" && hasSamePlacement(rebuild.before, before)',
+    replace: '"object"',
     killedBy: {
       test: "test/controller/core/rebuild-plans.test.ts",
       title: "ignores a plan from before",
