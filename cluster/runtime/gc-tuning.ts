@@ -77,7 +77,8 @@ class GcTuner {
    */
   adapt(): void {
     const { used_heap_size: usedBytes, external_memory: bufferBytes } = getHeapStatistics();
-    limitBuffers((bufferBytes * this.#percent) / 100, this.#target);
+    const flag = chooseBufferFlag((bufferBytes * this.#percent) / 100, this.#target);
+    if (flag !== undefined) setFlagsFromString(flag);
     const percent = growingPercent(usedBytes, this.#target);
     const isExcessive = overshootsTarget(this.#percent, percent);
     this.#setPercent(percent);
@@ -95,10 +96,10 @@ class GcTuner {
  * CPU time during large writes. Node 24 can count them towards the heap limit instead. The percentage
  * then also applies to live buffers, so a daemon that holds many of them returns to V8's rule.
  */
-function limitBuffers(growthBytes: number, { heapBytes }: HeapTarget): void {
-  if (!process.version.startsWith("v24.")) return;
-  const prefix = growthBytes <= MAX_BUFFER_GROWTH * heapBytes ? "" : "no-";
-  setFlagsFromString(`--${prefix}external-memory-accounted-in-global-limit`);
+export function chooseBufferFlag(growthBytes: number, target: HeapTarget, node = process.version) {
+  if (!node.startsWith("v24.")) return undefined;
+  const prefix = growthBytes <= MAX_BUFFER_GROWTH * target.heapBytes ? "" : "no-";
+  return `--${prefix}external-memory-accounted-in-global-limit`;
 }
 
 /** Returns the value for V8's --heap-growing-percent, given the live heap size. */

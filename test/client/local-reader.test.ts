@@ -1,9 +1,11 @@
 /** Reads from the replica on the client's host, with real PGs (invariant O20). */
+
+import fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { MAX_HEDGE_BURST } from "../../client/fragment-requests.ts";
 import { LocalReader } from "../../client/local-reader.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { osdId, peerName } from "../../cluster/base/ids.ts";
+import { epoch, osdId, peerName, poolId } from "../../cluster/base/ids.ts";
 import type { Principal } from "../../cluster/base/principal.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -146,4 +148,37 @@ test("a replica declines without reading while its disk has a backlog", async ()
   expect([await read(), readParts.mock.calls.length]).toEqual(["primary", 1]);
   latch.release();
   expect([await cluster.waitFor(first), await read()]).toEqual(["234", "234"]);
+});
+
+test("a replica answers arbitrary requests with the right bytes or none, and reports no damage", async () => {
+  const { cluster, request } = await start();
+  const mostly = <T>(valid: T, other: fc.Arbitrary<T>) =>
+    fc.oneof({ arbitrary: fc.constant(valid), weight: 4 }, other);
+  const number = fc.oneof(fc.nat(DATA.length + 1), fc.maxSafeNat());
+  const name = fc.oneof(fc.string({ unit: "binary" }), fc.constant("x".repeat(70_000)));
+  const bodies = fc.record({
+    pg: fc.record({ pool: mostly(cluster.pg.pool, fc.nat(9).map(poolId)), seed: fc.nat() }),
+    epoch: fc.nat(cluster.map.epoch).map(epoch),
+    object: mostly("stripe", name),
+    offset: number,
+    length: number,
+    size: mostly(DATA.length, number),
+  });
+  let servedBytes = 0;
+  const property = fc.asyncProperty(bodies, async (body) => {
+    const outbound = { message: { type: "readReplica", ...body } } as const;
+    const sending = request(peerName(`osd.${LOCAL}`), outbound, { timeoutMs: 1_000 });
+    const { message, payload } = await cluster.waitFor(sending);
+    if (message.type === "retarget") return;
+    expect(body).toMatchObject({
+      pg: { pool: cluster.pg.pool },
+      object: "stripe",
+      size: DATA.length,
+    });
+    expect(`${Buffer.from(payload)}`).toBe(DATA.slice(body.offset, body.offset + body.length));
+    servedBytes += payload.byteLength;
+  });
+  await fc.assert(property, { numRuns: 200 });
+  expect(servedBytes).toBeGreaterThan(0);
+  expect(cluster.osd(LOCAL).repairs.count).toBe(0);
 });

@@ -1,5 +1,7 @@
+import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import {
+  chooseBufferFlag,
   DEFAULT_HEAP_TARGET,
   growingPercent,
   overshootsTarget,
@@ -19,4 +21,19 @@ test("overshootsTarget detects a percentage that is stale after the live heap ha
   );
   expect(overshootsTarget(before ?? 0, muchLater ?? 0)).toBe(true);
   expect(overshootsTarget(later ?? 0, before ?? 0)).toBe(false);
+});
+
+test.each([
+  ["v24.1.0", 240, expect.stringMatching(/^--external/)],
+  ["v24.1.0", 241, expect.stringMatching(/^--no-external/)],
+  ["v22.1.0", 0, undefined],
+])("chooses how Node %s limits buffers that could grow by %i MiB", (node, growthMiB, flag) => {
+  expect(chooseBufferFlag(growthMiB << 20, DEFAULT_HEAP_TARGET, node)).toEqual(flag);
+});
+
+test("this version of Node accepts the buffer flags that it is given", () => {
+  const flags = [0, Infinity].flatMap(
+    (bytes) => chooseBufferFlag(bytes, DEFAULT_HEAP_TARGET) ?? [],
+  );
+  for (const flag of flags) expect(spawnSync(process.execPath, [flag, "-e", "0"]).status).toBe(0);
 });
