@@ -18,6 +18,7 @@ import {
   MAX_HOST_FILE_BYTES,
   MAX_HOST_ITEMS,
 } from "../../cluster/message/doctor.ts";
+import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
 import { storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { definitionOf, ipOf, listListeners, portOf } from "../layout/daemons.ts";
 import { DETACHED_LOG } from "../layout/data-directory.ts";
@@ -65,7 +66,6 @@ export class HostInspector {
 }
 
 async function describeSystem(directory: string, layout: Layout) {
-  const { readMaxOpenFiles } = await import("../../monitor/daemon/client-port.ts");
   const { bavail, bsize } = await statfs(directory);
   const args = ["show", "--property=NTPSynchronized", "--value"];
   const ntp = await attempt(promisify(execFile)("timedatectl", args, { timeout: STEP_TIMEOUT_MS }));

@@ -17,7 +17,6 @@
  *   the stream drains, so a client that keeps up generates few events.
  */
 
-import { readFile } from "node:fs/promises";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import {
@@ -503,13 +502,6 @@ export class ClientPort {
  * ports.
  */
 export const RESERVED_FILE_DESCRIPTORS = 1_400;
-
-/** Returns the soft limit, or undefined if it is unlimited or /proc is unavailable. */
-export async function readMaxOpenFiles(path = "/proc/self/limits"): Promise<number | undefined> {
-  const limits = await readFile(path, "utf8").catch(() => "");
-  const soft = /^Max open files +(\d+) /m.exec(limits)?.[1];
-  return soft === undefined ? undefined : Number(soft);
-}
 
 /** Caps a connection count to the unreserved descriptors, or half of all if the limit is low. */
 export function capConnections(maxOpenFiles: number | undefined, requestedCount: number): number {

@@ -30,6 +30,7 @@ import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts"
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
+import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
@@ -56,7 +57,7 @@ import type { TreeSettings } from "../tree/settings.ts";
 import type { Tree } from "../tree/state.ts";
 import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { createAdminServer } from "./admin-server.ts";
-import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from "./client-port.ts";
+import { ClientPort, capConnections, MAX_CONNECTIONS } from "./client-port.ts";
 import { ClientPortTlsPolicy, isExemptHost } from "./client-tls.ts";
 import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";

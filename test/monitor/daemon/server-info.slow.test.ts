@@ -2,14 +2,11 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
+import { readMaxOpenFiles } from "../../../cluster/runtime/open-files.ts";
 import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
-import {
-  capConnections,
-  RESERVED_FILE_DESCRIPTORS,
-  readMaxOpenFiles,
-} from "../../../monitor/daemon/client-port.ts";
+import { capConnections, RESERVED_FILE_DESCRIPTORS } from "../../../monitor/daemon/client-port.ts";
 import { ServerInfoCollector } from "../../../monitor/daemon/server-info.ts";
 import { addServerMetrics } from "../../../monitor/daemon/server-metrics.ts";
 import { becomeLeader } from "../../../monitor/paxos/leader.ts";
