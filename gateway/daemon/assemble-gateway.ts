@@ -45,6 +45,7 @@ import {
   addNotificationMetric,
   addReplicationMetrics,
 } from "./gateway-metrics.ts";
+import type { PrimaryLink } from "./primary-link.ts";
 import { findClassPool } from "./watch-config.ts";
 
 const MAX_REPORT_WAIT_MS = 1_000;
@@ -59,6 +60,8 @@ export interface AssemblyOptions {
   readonly keystone?: KeystoneConfig | undefined;
   readonly region: string;
   readonly dayMs: number;
+  /** Set in a worker process, which only serves the connections that its primary passes to it. */
+  readonly primary?: PrimaryLink | undefined;
   readonly log: Log;
   readonly shutdown: Shutdown;
 }
@@ -80,7 +83,7 @@ export function assembleGateway(
   endpoint: EndpointWatch,
 ) {
   const { keyring, domains, publicUrls, keystone, region, dayMs, log } = options;
-  const { name, client, pools, roots, users, config, metrics, dashboard, newId } = parts;
+  const { name, client, controller, pools, roots, users, config, metrics, newId } = parts;
   const clock = realClock;
   const index = { client: withRequestTimeout(client), pool: pools.index, ...roots };
   const stripes = { client: index.client, pool: pools.data };
@@ -88,8 +91,7 @@ export function assembleGateway(
   const notifier = startNotifier(options, webhooks, metrics);
   const features = () => client.map?.features;
   const seal = new TextSeal(deriveGatewaySecrets(keyring, "tempUrlKeys"), features);
-  const audit = (text: string, author = "gateway") =>
-    reportChange(parts.controller, log, text, author);
+  const audit = (text: string, author = "gateway") => reportChange(controller, log, text, author);
   const buckets = new Buckets({
     ...index,
     lister: client,
@@ -101,7 +103,8 @@ export function assembleGateway(
     onPending: createWaker(index, clock, name),
     audit,
   });
-  const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
+  const quotas = new Quotas(buckets, clock, options.primary);
+  const shared = { buckets, quotas, users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
   const reservations = new Reservations({ ...index, clock, log, newId });
   const close = async () => reservations.stop();
@@ -146,7 +149,7 @@ export function assembleGateway(
     websiteDomain: () => config.values.websiteDomain.toLowerCase(),
     publicUrls,
     dayMs,
-    dashboard,
+    dashboard: parts.dashboard,
     observe: addGatewayMetrics(metrics),
   };
   const sweepJob = createSweepJob(keyring, { ...index, client }, { clock, buckets, notifier });

@@ -12,7 +12,6 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { type PoolId, peerName } from "../../cluster/base/ids.ts";
-import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { FloatingIpWatch, openClientRecord } from "../../cluster/coordination/floating-address.ts";
 import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
@@ -31,6 +30,7 @@ import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenge
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { counter, Metrics } from "../../cluster/runtime/metrics.ts";
+import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -69,7 +69,6 @@ import type { GatewayConfig } from "./gateway-config.ts";
 import { addCertificateMetric, HISTORY_BYTES, WORKERS } from "./gateway-metrics.ts";
 import { matchLocalOsds } from "./local-osds.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
-import type { PrimaryLink } from "./primary-link.ts";
 import { watchConfig } from "./watch-config.ts";
 import { WorkerPool } from "./workers.ts";
 
@@ -134,7 +133,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   addCertificateMetric(metrics, certificate);
   const { accessLog, onAccessLine } = await openAccessLog(options, { config, metrics });
   const observe = addAdmissionMetrics(metrics);
-  const pool = new WorkerPool({ clock: realClock, log, metrics, onAccessLine });
+  const limits = { quotas: gateway.quotas.accounts, maxOpenFiles: await readMaxOpenFiles() };
+  const pool = new WorkerPool({ clock: realClock, log, metrics, onAccessLine, ...limits });
   const admission = new Admission({ clock: realClock, users, observe, ratePeers: primary ?? pool });
   const server = new S3Server({
     admission,
@@ -439,15 +439,11 @@ export const DROPPED_LINES = counter({
   help: "Access log lines dropped because the destination was slow or failed.",
 });
 
-interface AccessLogOptions {
+interface AccessLogOptions extends Pick<AssemblyOptions, "primary" | "log" | "shutdown"> {
   /** Turns the access log on, whatever the central configuration says. */
   readonly accessLog?: boolean | undefined;
   /** Defaults to standard output. */
   readonly accessLogFile?: string | undefined;
-  /** Set in a worker process, which only serves the connections that its primary passes to it. */
-  readonly primary?: PrimaryLink | undefined;
-  readonly log: Log;
-  readonly shutdown: Shutdown;
 }
 
 async function openAccessLog(

@@ -16,6 +16,7 @@ import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { SHUTDOWN_TIMEOUT_MS } from "../../cluster/runtime/shutdown.ts";
 import type { RatePeers, RateUsage } from "../http/rate-limiter.ts";
+import type { QuotaReservation, QuotaReserver } from "../store/quota-accounts.ts";
 import type { PrimaryMessage, Query, WorkerMessage } from "./primary-link.ts";
 
 /** Shorter than the agent's probe timeout, so that a hung worker moves no floating address. */
@@ -23,12 +24,18 @@ export const QUERY_TIMEOUT_MS = 1_000;
 /** Counting heartbeats instead of time spares the workers of a host that was paused. */
 export const MAX_MISSED_HEARTBEATS = 30;
 const STOP_TIMEOUT_MS = SHUTDOWN_TIMEOUT_MS - 1_000;
+/** The time that a surplus worker has to finish its transfers. */
+export const DRAIN_TIMEOUT_MS = 600_000;
+/** The part of the primary's file descriptors that the workers' connections may occupy. */
+const WORKER_DESCRIPTOR_SHARE = 0.25;
 
 interface WorkerPoolOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
   readonly onAccessLine: (line: string) => void;
+  readonly quotas: QuotaReserver;
+  readonly maxOpenFiles: number | undefined;
 }
 
 export class WorkerPool implements RatePeers {
@@ -36,6 +43,8 @@ export class WorkerPool implements RatePeers {
   readonly #workers = new Set<Worker>();
   readonly #totals = new MetricTotals();
   #onUsage: ((usage: RateUsage) => void) | undefined;
+  /** The sockets that a worker serves or is being offered. */
+  readonly #passed = new Set<Socket>();
   #turn = 0;
   #isStopped = false;
 
@@ -52,10 +61,11 @@ export class WorkerPool implements RatePeers {
     return [...this.#workers].filter(({ isReady }) => isReady).length;
   }
 
-  /** Starts or drains workers, one at a time. Throws if one exits before it responds. */
+  /** Starts workers one at a time, or drains some in the background. Throws if one cannot start. */
   async resize(count: number, fork: () => ChildProcess): Promise<void> {
-    for (const worker of [...this.#workers].slice(count)) await worker.stop();
-    for (let size = this.#workers.size; size < count && !this.#isStopped; size++) {
+    const serving = [...this.#workers].filter(({ isStopping }) => !isStopping);
+    for (const worker of serving.slice(count)) void worker.stop(DRAIN_TIMEOUT_MS);
+    for (let size = serving.length; size < count && !this.#isStopped; size++) {
       const worker: Worker = new Worker(fork(), this.#options, (message) => {
         if (message.type === "metrics") this.#totals.update(worker, message.text);
         if (message.type === "log") message.lines.forEach(this.#options.onAccessLine);
@@ -72,11 +82,17 @@ export class WorkerPool implements RatePeers {
 
   /** Passes an unread socket to a worker (invariant G54). Returns false on the primary's turn. */
   async handOff(socket: Socket): Promise<boolean> {
+    // The primary serves any further connections itself, where admission control can evict them.
+    const { maxOpenFiles = Infinity } = this.#options;
+    if (this.#passed.size >= WORKER_DESCRIPTOR_SHARE * maxOpenFiles) return false;
+    this.#passed.add(socket.once("close", () => this.#passed.delete(socket)));
     for (;;) {
       const worker = [...this.#workers][this.#turn++ % (this.#workers.size + 1)];
-      if (worker === undefined) return false;
+      if (worker === undefined) break;
       if (worker.isReady && (await worker.offer(socket))) return true;
     }
+    this.#passed.delete(socket);
+    return false;
   }
 
   publish(usage: RateUsage, source?: Worker): void {
@@ -92,7 +108,7 @@ export class WorkerPool implements RatePeers {
 
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await Promise.all(Array.from(this.#workers, (worker) => worker.stop()));
+    await Promise.all(Array.from(this.#workers, (worker) => worker.stop(STOP_TIMEOUT_MS)));
   }
 }
 
@@ -101,15 +117,17 @@ class Worker {
   /** Resolves with the reason. */
   readonly exited: Promise<string>;
   isReady = false;
+  isStopping = false;
   readonly #child: ChildProcess;
   readonly #options: WorkerPoolOptions;
   readonly #queries = new Map<Query, { response: Latch; done: Promise<void> }>();
   /** The primary keeps these open, so that its listeners still track and drain all clients. */
   readonly #sockets = new Map<number, Socket>();
+  readonly #reservations = new Map<number, QuotaReservation>();
   #nextSocketId = 0;
   #missedHeartbeats = 0;
   #heartbeat: Timer | undefined;
-  #isStopping = false;
+  #hasExited = false;
 
   constructor(child: ChildProcess, options: WorkerPoolOptions, relay: (_: WorkerMessage) => void) {
     this.#child = child;
@@ -120,10 +138,13 @@ class Worker {
       child.on("error", ({ message }) => resolve(message));
     });
     void this.exited.then((reason) => {
-      if (!this.#isStopping) options.log.error(`worker ${child.pid} exited with ${reason}`);
-      this.#isStopping = true;
+      if (!this.isStopping) options.log.error(`worker ${child.pid} exited with ${reason}`);
+      this.isStopping = true;
+      this.#hasExited = true;
       this.#heartbeat?.cancel();
       for (const socket of this.#sockets.values()) socket.destroy();
+      for (const reservation of this.#reservations.values()) reservation.release(false);
+      this.#reservations.clear();
     });
     this.#sendHeartbeat();
   }
@@ -149,7 +170,7 @@ class Worker {
   /** Passes the socket if the worker confirms that it is ready, and returns whether it did. */
   async offer(socket: Socket): Promise<boolean> {
     await this.query("status");
-    if (!this.isReady || this.#isStopping) return false;
+    if (!this.isReady || this.isStopping) return false;
     const id = this.#nextSocketId++;
     this.#sockets.set(id, socket);
     // With `server` set, closing the listener would no longer wait for the primary's connections.
@@ -157,11 +178,11 @@ class Worker {
     return true;
   }
 
-  async stop(): Promise<void> {
-    this.#isStopping = true;
+  async stop(timeoutMs: number): Promise<void> {
+    this.isStopping = true;
     if (this.started.isReleased) this.send({ type: "stop" });
     else this.#child.kill("SIGTERM");
-    const timer = this.#options.clock.after(STOP_TIMEOUT_MS, () => this.#child.kill("SIGKILL"));
+    const timer = this.#options.clock.after(timeoutMs, () => this.#child.kill("SIGKILL"));
     await this.exited.finally(() => timer.cancel());
   }
 
@@ -175,7 +196,23 @@ class Worker {
     } else if (message.type === "closed") {
       this.#sockets.get(message.id)?.destroy();
       this.#sockets.delete(message.id);
-    }
+    } else if (message.type === "release") {
+      this.#reservations.get(message.id)?.release(message.isRejected);
+      this.#reservations.delete(message.id);
+    } else if (message.type === "reserve") void this.#reserveQuota(message);
+  }
+
+  async #reserveQuota({ id, call, ...request }: Extract<WorkerMessage, { type: "reserve" }>) {
+    // Messages can arrive after the exit, which has released the worker's reservations.
+    if (this.#hasExited) return;
+    const { quotas, log } = this.#options;
+    const reservation = this.#reservations.get(id) ?? quotas.openReservation(request.holder.key);
+    this.#reservations.set(id, reservation);
+    const verdict = await reservation.update(request).catch((error: unknown) => {
+      log.warn(`cannot read the usage of ${request.holder.key}`, { error });
+      return "usage unknown" as const;
+    });
+    this.send({ type: "verdict", call, verdict });
   }
 
   #sendHeartbeat(): void {

@@ -4,7 +4,6 @@ import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
 import type { BucketsOptions } from "../store/buckets.ts";
-import { Quotas } from "../store/quotas.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { AccountStore } from "./account-store.ts";
 import { withPublicContainerGrant } from "./container-acl.ts";
@@ -15,8 +14,6 @@ import { TempUrlKeys } from "./temp-url-keys.ts";
 export interface SwiftServices extends ContainerAcls, Pick<SwiftOptions, "isEnabled" | "audit"> {
   readonly accounts: AccountStore;
   readonly keys: TempUrlKeys;
-  /** Account quotas, which apply in addition to those of users and buckets. */
-  readonly quotas: Quotas;
   readonly tempAuth: TempAuth;
   readonly keystone: Keystone | undefined;
 }
@@ -39,7 +36,7 @@ export interface SwiftOptions {
 }
 
 export function createSwiftServices(
-  { buckets, users, clock }: Pick<Gateway, "buckets" | "users" | "clock">,
+  { users, clock }: Pick<Gateway, "users" | "clock">,
   { index, secrets, seal, keystone, isEnabled, audit }: SwiftOptions,
 ): SwiftServices {
   return {
@@ -48,7 +45,6 @@ export function createSwiftServices(
     accounts: new AccountStore(new BucketCatalog(index).ownerLists, clock),
     keys: new TempUrlKeys(seal, users),
     audit,
-    quotas: new Quotas(buckets, clock),
     tempAuth: new TempAuth(secrets, users),
     keystone: keystone && new Keystone({ ...keystone, users, clock }),
   };

@@ -202,13 +202,12 @@ export async function storeObject(
   upload: Upload,
   beforeCommit?: () => Promise<void>,
 ) {
-  const { objects, swift } = call.gateway;
+  const { objects, swift, quotas } = call.gateway;
   const { bucket, key, headers, isExclusive, expiresAtMs, largeObject, encryption } = object;
   rejectNul(key);
   const guard = authorizeWrite(call, object);
   const quota = readSwiftQuota("account", await swift.accounts.get(bucket.owner));
-  const getAccount = () => ({ id: bucket.owner, quota });
-  return await swift.quotas.withReservation(getAccount, 1, async (reserve) => {
+  return await quotas.withAccountReservation({ id: bucket.owner, quota }, async (reserve) => {
     await reserve(upload.size ?? 0);
     const describe = async (): Promise<NewVersion> => {
       const { size, md5: etag } = await upload.source.finish();

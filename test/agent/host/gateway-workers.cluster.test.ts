@@ -127,6 +127,28 @@ describe("gateway workers", OPTIONS, () => {
     expect(performance.now() - startMs).toBeGreaterThan(4_000);
   });
 
+  test("share a quota", async () => {
+    await host.run("kelp bucket create limited; kelp bucket set limited --quota 1KiB");
+    const object = { Bucket: "limited", Body: Buffer.alloc(1 << 10) };
+    const put = (client: S3, index: number) =>
+      client.putObject({ ...object, Key: `${index}` }).then(
+        () => "stored",
+        ({ name }) => name,
+      );
+    const results = await Promise.all((await connectToEachProcess()).map(put));
+    expect(results.sort()).toEqual(["QuotaExceeded", "QuotaExceeded", "stored"]);
+  });
+
+  test("report their last requests when they are drained", async () => {
+    const clients = await connectToEachProcess();
+    const before = await readMetric("kelp_s3_requests_total");
+    await Promise.all(clients.map(identify));
+    await host.run("kelp config set gateway workers 1");
+    await expect.poll(listWorkers, POLL).toEqual([]);
+    await host.run("kelp config set gateway workers 3");
+    expect(await readMetric("kelp_s3_requests_total")).toBeGreaterThanOrEqual(before + 3);
+  });
+
   test("serve new clients, probes and scrapes while one is frozen", async () => {
     const frozen = assertDefined(listWorkers()[0], "a worker");
     process.kill(frozen, "SIGSTOP");

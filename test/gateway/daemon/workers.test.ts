@@ -1,23 +1,27 @@
 import type { ChildProcess } from "node:child_process";
-import { EventEmitter } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { Socket } from "node:net";
 import { setImmediate } from "node:timers/promises";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { gauge, Metrics } from "../../../cluster/runtime/metrics.ts";
 import { SHUTDOWN_TIMEOUT_MS } from "../../../cluster/runtime/shutdown.ts";
 import { CERTIFICATE_EXPIRY, GATEWAY_METRICS } from "../../../gateway/daemon/gateway-metrics.ts";
 import type { PrimaryMessage } from "../../../gateway/daemon/primary-link.ts";
 import {
+  DRAIN_TIMEOUT_MS,
   MAX_MISSED_HEARTBEATS,
   QUERY_TIMEOUT_MS,
   WorkerPool,
 } from "../../../gateway/daemon/workers.ts";
 import { RateLimiter } from "../../../gateway/http/rate-limiter.ts";
+import { QuotaAccounts } from "../../../gateway/store/quota-accounts.ts";
 import { FakeClock } from "../store/fake-cluster.ts";
 
 const MEMORY = gauge({ name: "process_resident_memory_bytes", help: "Memory." });
 const REQUESTS = 'kelp_s3_requests_total{operation="Get",status="200"}';
+const ALICE = { key: "user alice", scope: { owner: "alice" }, quota: { bytesMax: 10 } };
+const MAX_OPEN_FILES = 200;
 
 /** Returns the metrics of a process that has served one request. */
 function createMetrics(): Metrics {
@@ -36,6 +40,7 @@ class FakeWorker extends EventEmitter {
   connected = true;
   isHung = false;
   isReady = true;
+  hasTransfers = false;
 
   readonly fork = () => this as unknown as ChildProcess;
 
@@ -43,13 +48,20 @@ class FakeWorker extends EventEmitter {
     return this.#received.filter((each) => each === type).length;
   }
 
-  async send({ type }: PrimaryMessage): Promise<void> {
+  async reserve(id: number, bytes: number): Promise<string> {
+    this.emit("message", { type: "reserve", id, call: 0, holder: ALICE, objects: 1, bytes });
+    return (await once(this, "verdict"))[0];
+  }
+
+  async send(message: PrimaryMessage): Promise<void> {
+    const { type } = message;
+    if (type === "verdict") this.emit(type, message.verdict);
     this.#received.push(type);
     const { text } = await this.#metrics.expose();
     if (this.isHung) return;
     if (type === "status") this.emit("message", { type, isReady: this.isReady });
     if (type === "metrics") this.emit("message", { type, text });
-    if (type === "stop") this.kill();
+    if (type === "stop" && !this.hasTransfers) this.kill();
   }
 
   kill(signal?: string): void {
@@ -60,7 +72,10 @@ class FakeWorker extends EventEmitter {
 
 async function startPool() {
   const [clock, metrics] = [new FakeClock(), createMetrics()];
-  const pool = new WorkerPool({ clock, metrics, log: SILENT_LOG, onAccessLine: () => {} });
+  const totalUsage = vi.fn(async () => ({ objects: 0, bytes: 0, buckets: 0 }));
+  const quotas = new QuotaAccounts({ totalUsage, usage: vi.fn(), getIndex: vi.fn() }, clock);
+  const options = { clock, metrics, quotas, maxOpenFiles: MAX_OPEN_FILES };
+  const pool = new WorkerPool({ ...options, log: SILENT_LOG, onAccessLine: () => {} });
   const [first, second] = [new FakeWorker(), new FakeWorker()];
   await pool.resize(1, first.fork);
   await pool.resize(2, second.fork);
@@ -72,7 +87,7 @@ async function startPool() {
   const accept = (length: number) =>
     Promise.all(Array.from({ length }, () => pool.handOff(new Socket())));
   const scrape = async () => (await metrics.expose()).text.split("\n");
-  return { clock, pool, first, second, advance, accept, scrape };
+  return { clock, pool, first, second, advance, accept, scrape, totalUsage };
 }
 
 test("the primary and its workers share a burst of connections evenly", async () => {
@@ -152,4 +167,55 @@ test("shutdown ends in time despite a hung worker, and starts no further worker"
   await Promise.all([pool.stop(), advance(SHUTDOWN_TIMEOUT_MS - 1)]);
   await pool.resize(2, () => expect.unreachable());
   expect(pool.readyCount).toBe(0);
+});
+
+test("the workers' connections take at most a quarter of the primary's file descriptors", async () => {
+  const { first, second, accept, advance } = await startPool();
+  const countPassed = async () => (await accept(MAX_OPEN_FILES)).filter(Boolean).length;
+  expect([await countPassed(), await countPassed()]).toEqual([MAX_OPEN_FILES / 4, 0]);
+  for (const worker of [first, second]) worker.emit("message", { type: "closed", id: 0 });
+  await advance();
+  expect(await countPassed()).toBe(2);
+});
+
+test("workers share a quota, all of which one write may use", async () => {
+  const { first, second } = await startPool();
+  expect([await first.reserve(0, 6), await first.reserve(0, 10)]).toEqual(["admitted", "admitted"]);
+  expect(await second.reserve(0, 1)).toBe("exceeded");
+  first.emit("message", { type: "release", id: 0, isRejected: true });
+  expect(await second.reserve(0, 10)).toBe("admitted");
+  second.emit("message", { type: "release", id: 0, isRejected: false });
+  expect(await first.reserve(1, 1)).toBe("exceeded");
+});
+
+test("the writes of a worker that exits count only until the usage is next read", async () => {
+  const { first, second, advance, totalUsage } = await startPool();
+  await first.reserve(0, 4);
+  await advance(5_000);
+  totalUsage.mockReturnValueOnce(setImmediate({ objects: 0, bytes: 0, buckets: 0 }));
+  void first.reserve(1, 1);
+  first.kill("SIGKILL");
+  expect(await second.reserve(0, 7)).toBe("exceeded");
+  void first.reserve(2, 1);
+  await advance(5_000);
+  expect(await second.reserve(0, 10)).toBe("admitted");
+});
+
+test("a worker is told if the primary cannot read the usage", async () => {
+  const { first, totalUsage } = await startPool();
+  totalUsage.mockRejectedValueOnce(new Error("an index shard is missing"));
+  expect(await first.reserve(0, 1)).toBe("usage unknown");
+});
+
+test("a surplus worker gets time for its transfers, and does not delay a new worker", async () => {
+  const { pool, second, accept, advance } = await startPool();
+  const third = new FakeWorker();
+  second.hasTransfers = true;
+  await Promise.all([pool.resize(1, third.fork), advance(DRAIN_TIMEOUT_MS - 1)]);
+  await pool.resize(2, third.fork);
+  await accept(6);
+  expect([second.connected, second.count("connection")]).toEqual([true, 0]);
+  expect(third.count("connection")).toBeGreaterThan(0);
+  await advance(1);
+  expect(second.connected).toBe(false);
 });

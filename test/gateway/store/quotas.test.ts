@@ -148,3 +148,33 @@ test("refuses to store more than 8 KiB of headers", async () => {
   expect((await alice.put("/bucket/a", "", headers)).outcome).toBe("400 MetadataTooLarge");
   expect((await alice.post("/bucket/a?uploads", "", headers)).outcome).toBe("400 MetadataTooLarge");
 });
+
+test("a worker reserves in its primary, but only if there is a quota", async () => {
+  const { gateway, clock } = await startBucket();
+  const worker = new Quotas(gateway.buckets, clock, gateway.quotas.accounts);
+  const open = vi.spyOn(gateway.quotas.accounts, "openReservation");
+  const write = (quotas: Quotas, quota: Quota) =>
+    quotas.withReservation(
+      () => ({ id: "alice", quota }),
+      1,
+      (reserve) => reserve(10),
+    );
+  await write(worker, {});
+  expect(open).not.toHaveBeenCalled();
+  await write(worker, { bytesMax: 10 });
+  await expect(write(gateway.quotas, { bytesMax: 10 })).rejects.toMatchObject(EXCEEDED);
+});
+
+test("a write counts once in a Swift account and once for its user", async () => {
+  const { quotas } = (await startBucket()).gateway;
+  const alice = { id: "alice", quota: { bytesMax: 10 } };
+  const writing = quotas.withAccountReservation(alice, async (reserveInAccount) => {
+    await reserveInAccount(10);
+    await quotas.withReservation(
+      () => alice,
+      1,
+      (reserve) => reserve(10),
+    );
+  });
+  await expect(writing).resolves.toBeUndefined();
+});

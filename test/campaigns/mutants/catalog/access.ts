@@ -42,7 +42,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
   {
     name: "access/quota-not-reserved",
     invariant: "Writes in flight count against the quota.",
-    file: "gateway/store/quotas.ts",
+    file: "gateway/store/quota-accounts.ts",
     find: "add(add(baseline ?? NO_USAGE, account.finished), reserved)",
     replace: "add(add(baseline ?? NO_USAGE, account.finished), { objects, bytes })",
     killedBy: { scenario, seed: 9 },

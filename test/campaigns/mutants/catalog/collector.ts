@@ -179,7 +179,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
   {
     name: "collector/unknown-usage-taken-for-zero",
     invariant: "G10: unknown usage does not free the whole quota.",
-    file: "gateway/store/quotas.ts",
+    file: "gateway/store/quota-accounts.ts",
     find: "ALLOWANCE = 0.01",
     replace: "ALLOWANCE = 1",
     killedBy: {

@@ -27,8 +27,8 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
   {
     name: "history-space/no-allowance",
     invariant: "Writes fail beyond the allowance (H11).",
-    file: "gateway/store/quotas.ts",
-    find: "if (!exempt?.allowance) checkHistoryUsage(holder, baseline);",
+    file: "gateway/store/quota-accounts.ts",
+    find: 'if (!exempt?.allowance && exceedsAllowance(holder, baseline)) return "history full";',
     replace: "",
     killedBy: { test: SPACE, title: "beyond the allowance" },
   },
