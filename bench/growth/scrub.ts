@@ -1,5 +1,6 @@
 /** Deep scrubs on three modelled hard disks, each with its metadata on a fast disk. */
 import { spawnSync } from "node:child_process";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -30,7 +31,7 @@ interface Site extends Readonly<typeof SIZES.full> {
   readonly model: DiskModel;
 }
 
-const PARTS = { puts: measurePuts, idle: measureIdle, busy: measureBusy };
+const PARTS = { puts: measureScrubPuts, backfill: measureBackfillPuts, idle: measureIdle, busy: measureBusy };
 
 export const scrubBench: Bench = {
   name: "scrub",
@@ -73,7 +74,24 @@ async function addOsds(cluster: TestCluster): Promise<DiskModel> {
 }
 
 /** An operator's scrub is the worst case, because it seeks to every object. */
-async function measurePuts(site: Site): Promise<Measurement[]> {
+function measureScrubPuts(site: Site): Promise<Measurement[]> {
+  return measurePuts(site, "scrub", async (pool) => {
+    const client = await site.cluster.client();
+    for (const seed of SEEDS) await client.commandPg({ pool, seed }, "deep-scrub");
+  });
+}
+
+async function measureBackfillPuts(site: Site): Promise<Measurement[]> {
+  // A young PG would otherwise recover from its log.
+  await site.cluster.set("osd", "pg-log-entries", "50");
+  return await measurePuts(site, "backfill", async () => {
+    const osd = site.cluster.osd(2);
+    await osd.wipe();
+    await osd.start();
+  });
+}
+
+async function measurePuts(site: Site, work: string, start: (pool: PoolId) => Promise<void>) {
   const { endpoint, indexPool: pool } = await addGateway(site.cluster, PG_NUM);
   const url = new URL(`http://${endpoint.host}:${endpoint.port}`);
   const defaults = { region: "us-east-1", isTls: false, ca: undefined, sessionToken: undefined };
@@ -89,16 +107,15 @@ async function measurePuts(site: Site): Promise<Measurement[]> {
   await runLoad(() => put(retrying), 32, Number.POSITIVE_INFINITY, isFilled);
 
   site.model.setTiming(HARD_DISK);
-  const client = await site.cluster.client();
-  for (const seed of SEEDS) await client.commandPg({ pool, seed }, "deep-scrub");
+  await start(pool);
   let failed = 0;
   const puts: Promise<number>[] = [];
   for (const endMs = performance.now() + site.sampleMs; performance.now() < endMs; await delay(100))
     puts.push(elapsedMs(() => put(strict).catch(() => failed++)));
   const slowestMs = Math.max(...(await Promise.all(puts)));
   return [
-    { what: "3 kB PUTs, failed", value: (100 * failed) / puts.length, unit: "%", atMost: 0 },
-    { what: "3 kB PUTs, slowest", value: slowestMs, unit: "ms", atMost: 1_000 },
+    { what: `${work}, failed PUTs`, value: (100 * failed) / puts.length, unit: "%", atMost: 0 },
+    { what: `${work}, slowest PUT`, value: slowestMs, unit: "ms", atMost: 1_000 },
   ];
 }
 
