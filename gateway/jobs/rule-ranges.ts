@@ -1,11 +1,12 @@
 /** Restricts the scans of a bucket index to the keys that lifecycle rules can match. */
+import { MAX_KEY_SIZE } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   positionAfterPrefix,
   positionOfPrefix,
 } from "../../client/class/bucket-index/index-keys.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
-import { compareBytes } from "../../cluster/base/bytes.ts";
+import { compareBytes, utf8Size } from "../../cluster/base/bytes.ts";
 import type { LifecycleRule } from "../s3/protocol/lifecycle.ts";
 import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -20,6 +21,8 @@ export function listRuleRanges(rules: readonly LifecycleRule[]): PrefixRange[] {
   const ranges: PrefixRange[] = [];
   const prefixes = rules.flatMap(({ isEnabled, filter }) => (isEnabled ? filter.prefix || "" : []));
   for (const prefix of prefixes.sort()) {
+    // An overlong prefix matches no key, and the index cannot list it.
+    if (utf8Size(prefix) > MAX_KEY_SIZE) continue;
     const last = ranges.at(-1);
     if (last !== undefined && prefix.startsWith(last.prefix)) continue;
     ranges.push({ prefix, from: positionOfPrefix(prefix), to: positionAfterPrefix(prefix) });

@@ -410,3 +410,16 @@ test("lists only the prefixes of enabled rules, each once", async () => {
   const prefixes = listPage.mock.calls.map(([, { prefix }]) => prefix);
   expect(prefixes).toEqual(["c", "c", "\uff21", "\u{1f600}"]);
 });
+
+test("a prefix that is longer than any key does not affect the other rules", async () => {
+  const longestKey = "k".repeat(1_024);
+  const fixture = await startBucket(longestKey, "other");
+  const alice = fixture.caller();
+  const expiring = [`a${"é".repeat(512)}`, longestKey].map((prefix) =>
+    EXPIRES.replace("<Filter/>", `<Filter><Prefix>${prefix}</Prefix></Filter>`),
+  );
+  await alice.put("/bucket?lifecycle", rules(...expiring));
+  fixture.clock.advance(3 * DAY_MS);
+  await run(fixture);
+  expect((await alice.get("/bucket")).all("Key")).toEqual(["other"]);
+});

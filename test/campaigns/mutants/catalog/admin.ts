@@ -147,6 +147,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/jobs/lifecycle-run.test.ts", title: "webhook is overloaded" },
   },
   {
+    name: "admin/lists-overlong-prefix",
+    invariant: "G9: one bucket's rule cannot stop the lifecycle job.",
+    file: "gateway/jobs/rule-ranges.ts",
+    find: "utf8Size(prefix) >",
+    replace: "prefix.length >",
+    killedBy: { test: "test/gateway/jobs/lifecycle-run.test.ts", title: "longer than any key" },
+  },
+  {
     name: "admin/journal-removes-keys",
     invariant: "C13: the key store is always compared with its backup.",
     file: "admin/recovery/catalog-copier.ts",
