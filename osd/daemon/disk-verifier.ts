@@ -105,7 +105,7 @@ export class DiskVerifier {
       await this.#save({ startedWallMs: Math.floor(clock.wallMs()), remaining: { first, end } });
     const { map } = this.#host;
     const pools = [...map.pools.keys()].filter((pool) => !map.erasureProfiles.has(pool));
-    const takeTurn = async () => ({ ...(await admit("scrub")), untilMs: clock.nowMs() + TURN_MS });
+    const takeTurn = async () => ({ ...(await admit("verify")), untilMs: clock.nowMs() + TURN_MS });
     let turn = await takeTurn();
     for await (const { bytes, damaged, next } of store.scanner.verify(first, end, pools)) {
       // The fault must be durable before the progress is (invariant O22).

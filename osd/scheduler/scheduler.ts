@@ -16,7 +16,7 @@ import type { OsdSettings } from "../config/osd-config.ts";
  * Divides the length of a rest. "backfill" moves data that has all its copies, "recovery" restores
  * lost copies, and "critical" does so for data that would not survive another failure.
  */
-const WEIGHTS = { critical: 36, recovery: 6, backfill: 4, scrub: 1, trim: 1 } as const;
+const WEIGHTS = { critical: 36, recovery: 6, backfill: 4, verify: 2, scrub: 1, trim: 1 } as const;
 export type BackgroundKind = keyof typeof WEIGHTS;
 export const BACKGROUND_KINDS = Object.keys(WEIGHTS) as readonly BackgroundKind[];
 
@@ -32,6 +32,8 @@ export const MAX_TURNS = 8;
 export const MAX_TURN_MS = 3_000;
 /** A scrub may start a turn this late without losing any of its bandwidth. */
 const MAX_SCRUB_LATENESS_MS = 250;
+/** The kinds under `scrub-bandwidth-max`. Disk verification waits longer, so that repairs go first. */
+const CAP_DELAY_MS: Partial<Record<BackgroundKind, number>> = { scrub: 0, verify: 50 };
 
 export type SchedulerSettings = Pick<OsdSettings, "backgroundShare" | "scrubBandwidthMax">;
 
@@ -136,7 +138,8 @@ export class Scheduler {
       if (queue.running.size >= (hasClients ? 1 : MAX_TURNS)) return;
       // A rest ends early if the clients leave, so check the load again meanwhile.
       const restMs = hasClients ? Math.min(queue.restUntilMs - nowMs, LOAD_DECAY_MS) : 0;
-      const delayMs = Math.max(restMs, queue.kind === "scrub" ? this.#nextScrubAtMs - nowMs : 0);
+      const cappedUntilMs = this.#nextScrubAtMs + (CAP_DELAY_MS[queue.kind] ?? -Infinity);
+      const delayMs = Math.max(restMs, cappedUntilMs - nowMs);
       if (delayMs >= 1) {
         queue.wakeup = this.#clock.after(delayMs, () => this.#admitReady(queue));
         return;

@@ -51,13 +51,12 @@ export class ExtentWindow {
   advance(): boolean {
     this.current.clear();
     while (this.current.size === 0 && this.rest.first < this.rest.end) {
-      const start = groupOf(this.rest.first);
-      this.rest.first = Math.min(start + GROUP_NUMBERS, this.rest.end);
-      const rows = this.#take(start);
+      const base = groupOf(this.rest.first);
+      this.rest.first = Math.min(base + GROUP_NUMBERS, this.rest.end);
+      const rows = this.#take(base);
       for (const input = rows && new Reader(rows.finish()); input?.remaining; ) {
         const { slot, reference } = row.decode(input);
-        if (!reference || !this.current.has(start + slot))
-          this.current.set(start + slot, reference);
+        if (!reference || !this.current.has(base + slot)) this.current.set(base + slot, reference);
       }
     }
     return this.current.size > 0;

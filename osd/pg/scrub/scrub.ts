@@ -424,9 +424,7 @@ function combineDigests(digest: bigint, next: bigint): bigint {
   return BigInt.asUintN(64, digest * 0x9e37_79b9_7f4a_7c15n + next);
 }
 
-function hasCorruptCopy({ copies }: Difference): boolean {
-  return [...copies.values()].some((copy) => copy?.isCorrupt);
-}
+const hasCorruptCopy = ({ copies }: Difference) => [...copies].some(([, copy]) => copy?.isCorrupt);
 
 function byName(objects: readonly ScrubbedObject[]): Map<string, ScrubbedObject> {
   return new Map(objects.map((object) => [object.name, object]));
