@@ -10,6 +10,7 @@ import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readRackTolerance } from "../../cluster/coordination/rack-tolerance.ts";
 import { readRebuildLimit } from "../../cluster/coordination/rebuild-limit.ts";
 import { readActivity } from "../cluster/activity.ts";
 import { readIncidents } from "../incidents/operations.ts";
@@ -115,6 +116,7 @@ class LiveFeed {
       const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
       this.#publish("osds", df);
       this.#publish("rebuildLimit", { bytes: (await readRebuildLimit(context.zookeeper)).bytes });
+      this.#publish("rackTolerance", await readRackTolerance(context.zookeeper, status));
       this.#osds = { epoch: status.epoch, readAtMs: nowMs };
     }
     if (log?.cversion !== this.#logVersion) {
@@ -141,7 +143,7 @@ function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): 
 }
 
 const DESCRIPTION =
-  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, rebuildLimit, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, rebuildLimit, rackTolerance, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
 export function createEventsRoute(context: AdminContext) {
   const feed = new LiveFeed(context);

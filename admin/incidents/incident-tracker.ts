@@ -1,6 +1,7 @@
 /** Finds the causes of the health checks, and publishes them for clients and for the next controller. */
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { INCIDENTS_PATH, PATHS, RESTART_PATH } from "../../cluster/coordination/paths.ts";
+import { writeRackTolerance } from "../../cluster/coordination/rack-tolerance.ts";
 import { DEFAULT_GRACE_MS } from "../../cluster/jobs/job-runner.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
@@ -20,6 +21,7 @@ import {
 import { checkForecast, describeUsage } from "./capacity-checks.ts";
 import type { DiskChecks } from "./disk-checks.ts";
 import { type Fault, findOutages } from "./outages.ts";
+import { assessRacks } from "./rack-checks.ts";
 import type { ServerChecks } from "./server-checks.ts";
 
 /** A new controller raises most checks within this time. */
@@ -48,6 +50,11 @@ export class IncidentTracker {
       run: async (_, alerts) =>
         checkForecast(client, await this.#readStatus(), controller.state.leader, alerts),
     });
+    const run = async () => {
+      const status = await this.#readStatus();
+      await writeRackTolerance(client, assessRacks(controller.state, status, servers.listHosts()));
+    };
+    jobs.start({ name: "rack tolerance", deletesData: false, intervalMs: 10_000, run });
     jobs.start({
       name: "usage survey",
       isLongRunning: true,

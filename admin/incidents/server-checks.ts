@@ -79,7 +79,7 @@ export class ServerChecks {
     for (const [code, , host] of this.#findProblems()) yield { code, host };
     for (const { name } of monitors.filter(({ isInQuorum }) => !isInQuorum)) {
       const { host: ip } = parseAddress(name);
-      const [host] = [...this.#decodeHosts()].find(([, { address }]) => address === ip) ?? [];
+      const [host] = [...this.listHosts()].find(([, { address }]) => address === ip) ?? [];
       yield { code: "MON_DOWN", host };
     }
   }
@@ -106,7 +106,7 @@ export class ServerChecks {
 
   *#checkAddress(address: string): Generator<Problem> {
     const reports = this.#addressReports.members;
-    const candidates = describeCandidates(address, this.#decodeHosts(), reports);
+    const candidates = describeCandidates(address, this.listHosts(), reports);
     for (const { host, problem } of candidates) {
       if (problem && !this.#context.map()?.maintenance.has(host))
         yield ["ADDRESS_DEGRADED", `${host} cannot hold ${address}: ${problem}`, host];
@@ -120,7 +120,7 @@ export class ServerChecks {
   }
 
   /** Skips damaged records. */
-  #decodeHosts(): Hosts {
+  listHosts(): Hosts {
     const entries = [...this.#hosts.members].flatMap(([name, data]) => {
       const host = tryDecode(hostRecord, data);
       return host === undefined ? [] : [[name, host] as const];
@@ -145,7 +145,7 @@ export class ServerChecks {
     const running = SERVICE_ROLES.map(
       (role) => [role, listServerHosts(this.#servers[role].daemons)] as const,
     );
-    for (const [name, host] of this.#decodeHosts()) {
+    for (const [name, host] of this.listHosts()) {
       if (host.isLeaving || map?.maintenance.has(name)) continue;
       for (const [role, addresses] of running) {
         if (host.roles.includes(role) && !addresses.has(host.address))

@@ -40,7 +40,9 @@ import {
   storeToken,
   tokenIdOf,
 } from "../../cluster/coordination/join-tokens.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { checkRack } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
@@ -218,12 +220,13 @@ export const createJoinToken = defineOperation({
     lifetimeMs: json.integer({ minimum: 1, maximum: MAX_TOKEN_LIFETIME_MS }),
     uses: json.optional(json.integer({ minimum: 1 })),
     host: json.optional(text),
+    rack: json.optional(text),
   },
   output: "internal",
   run: (
     { session },
-    { roles, lifetimeMs, host, uses = roles?.includes("monitor") ? 1 : undefined },
-  ) => createToken(session, roles, lifetimeMs, uses, host),
+    { roles, lifetimeMs, host, rack, uses = roles?.includes("monitor") ? 1 : undefined },
+  ) => createToken(session, roles, lifetimeMs, uses, host, rack),
   audit: ({ host }, { id, roles }) =>
     `created join token ${id} for ${host ? `host ${host} with ` : ""}the roles ${roles.join(", ")}`,
 });
@@ -264,6 +267,7 @@ export async function createToken(
   lifetimeMs: number,
   uses?: number,
   hostName?: string,
+  rack?: string,
 ) {
   const running = await readRegistrations(client, "agent");
   const servers = [...(await readJoinedHosts(client))]
@@ -282,9 +286,12 @@ export async function createToken(
     throw refusalError(`the record of ${host.name} is not trusted during a key rotation`, hint);
   }
   const [roles, usesLeft] = host ? [host.roles, 1] : [wanted ?? DEFAULT_TOKEN_ROLES, uses];
+  const problem = !host && checkRack(await readLatestMap(client), rack, roles.includes("osd"));
+  if (problem) throw refusalError(problem, "List the racks with kelp osd tree.");
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
-  await storeToken({ client, keyring }, secret, { roles, expiresAtMs, usesLeft, hostId: host?.id });
+  const grant = { roles, expiresAtMs, usesLeft, hostId: host?.id, rack };
+  await storeToken({ client, keyring }, secret, grant);
   const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
   const token = formatToken({ authority, secret, roles, servers, host });
   return { id: tokenIdOf(secret), token, roles, expiresAtMs, usesLeft };

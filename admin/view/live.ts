@@ -11,6 +11,7 @@ export interface LiveTopics {
   readonly incidents: readonly Incident[];
   readonly osds: OsdDf;
   readonly rebuildLimit: { readonly bytes: number | undefined };
+  readonly rackTolerance: readonly string[];
   readonly pgs: PgMap;
   readonly activity: Activity;
   /** The most recent events, oldest first. */

@@ -12,7 +12,11 @@ import {
 } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { s3UrlOf, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
-import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import {
+  enrollOsd,
+  executeCommand,
+  issueDaemonCredential,
+} from "../../cluster/coordination/host-osds.ts";
 import {
   createHost,
   type HostRecord,
@@ -31,8 +35,9 @@ import {
 } from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
+import { checkRack } from "../../cluster/map/osd-hosts.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { DEFAULT_ROOT } from "../../controller/edit/crush-location.ts";
+import { DEFAULT_ROOT, planHost } from "../../controller/edit/crush-location.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import {
   type Applicant,
@@ -58,12 +63,20 @@ export async function handleJoin(
     const token = await checkToken(context, request, source);
     if (typeof token === "string") return { type: "refused", message: token };
     const result = await admitHost(context, request, request.token, token.hostId);
+    if (result.type === "granted" && token.rack) await placeHost(context, request.name, token.rack);
     if (result.type === "granted") await auditJoin(context, request);
     return result;
   } catch (error) {
     if (!isExpected(error)) throw error;
     return { type: "failed", message: error.message };
   }
+}
+
+/** A repeated join does not move the host, whichever token it presents (invariant S5). */
+async function placeHost(access: ControllerAccess, host: string, rack: string): Promise<void> {
+  const { crush } = await readLatestMap(access.client);
+  if (findIdByName(crush.itemNames, host) !== undefined) return;
+  for (const step of planHost(crush, host, "rack", rack)) await executeCommand(access, host, step);
 }
 
 /** If this throws, the host gets no keys and must repeat its request (invariant A2). */
@@ -93,6 +106,10 @@ async function checkToken(
   const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;
+  if (request.name === token.rack) return `${token.rack} is the rack's name; choose another --name`;
+  const addsOsds = request.disks > 0 && token.hostId === undefined;
+  const problem = checkRack(await readLatestMap(client), token.rack, addsOsds);
+  if (problem !== undefined) return problem;
   // The address goes into the servers' certificates, so it must be the source of the request.
   if (request.address === source) return token;
   return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;

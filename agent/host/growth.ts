@@ -16,20 +16,24 @@ export interface MonitorChange {
 /**
  * Decides the next membership change. Two voters tolerate no failure and have twice the chance of
  * one, so a single monitor stays alone until two more can join together. `running` names the hosts
- * whose agent is up. A member without a host record was added by hand, and is left alone.
+ * whose agent is up. Members added by hand are left alone. Racks without a monitor are preferred.
  */
 export function planMonitors(
   hosts: Hosts,
   running: Pick<ReadonlySet<string>, "has">,
   members: readonly number[],
+  rackOf: (host: string) => string | undefined = () => undefined,
 ): MonitorChange {
   const records = [...hosts.values()];
   const leaving = members.filter((id) => records.some((host) => host.id === id && host.isLeaving));
   const stayingCount = members.length - leaving.length;
+  const staying = [...hosts].filter(([, { id, isLeaving }]) => members.includes(id) && !isLeaving);
+  const usedRacks = [undefined, ...staying.map(([name]) => rackOf(name))];
+  const rankOf = (name: string) => Number(usedRacks.includes(rackOf(name)));
   const candidates = [...hosts]
+    .toSorted((left, right) => rankOf(left[0]) - rankOf(right[0]) || left[1].id - right[1].id)
     .filter(([name, host]) => running.has(name) && host.roles.includes("monitor"))
-    .flatMap(([, host]) => (host.isLeaving || members.includes(host.id) ? [] : [host]))
-    .toSorted((left, right) => left.id - right.id);
+    .flatMap(([, host]) => (host.isLeaving || members.includes(host.id) ? [] : [host]));
   const target = stayingCount + candidates.length >= MONITOR_COUNT ? MONITOR_COUNT : 1;
   const joining = candidates.slice(0, Math.max(0, target - stayingCount));
   return { joining, leaving: stayingCount + joining.length > 0 ? leaving : [] };

@@ -38,6 +38,7 @@ import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { findAncestor } from "../../controller/edit/crush-ancestry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
@@ -483,7 +484,10 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const [hosts, running] = [this.#hosts, this.#running];
     if (this.options.keyring.hasClusterKey && (hosts === undefined || running === undefined))
       return;
-    const { joining, leaving } = planMonitors(hosts ?? new Map(), running ?? new Set(), members);
+    const inputs = [hosts ?? new Map(), running ?? new Set<string>(), members] as const;
+    const map = planMonitors(...inputs).joining[0] && (await readLatestMap(client));
+    const rackOf = (host: string) => map && findAncestor(map.crush, host, "rack");
+    const { joining, leaving } = planMonitors(...inputs, rackOf);
     const lines = decodeUtf8Lossy(config)
       .split("\n")
       .filter((line) => line.startsWith("server."));

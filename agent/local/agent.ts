@@ -13,7 +13,7 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
-import { emptiestHost, isUsableAsHost } from "../../cluster/map/osd-hosts.ts";
+import { emptiestHost, isUsableAsBucket } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -135,7 +135,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
       return refuse(`invalid host name "${host}"; use letters, digits, ".", "_" and "-"`);
     }
     // The controller would reject the OSD's boot, and the OSD would be restarted forever.
-    if (map !== undefined && !isUsableAsHost(map.crush, host)) {
+    if (map !== undefined && !isUsableAsBucket(map.crush, host)) {
       return refuse(`CRUSH item "${host}" is not a host; choose another host name`);
     }
     const layout = withOsd(this.layout, host);

@@ -43,6 +43,7 @@ export const tokenRecord = extendedRecord(
   { usesLeft: optional(u53) },
   /** Set if the token lets this host rejoin, instead of admitting new hosts (invariant S14). */
   { hostId: optional(u32) },
+  { rack: optional(str) },
 );
 export type TokenGrant = Omit<TypeOf<typeof tokenRecord>, "hash">;
 
@@ -53,7 +54,7 @@ export function hashSecret(secret: Uint8Array): Uint8Array {
 
 /** Keyed, so that a token which an earlier cluster key has stored or widened is invalid (invariant S9). */
 function signSecret(keyring: Keyring, secret: Uint8Array, grant: TokenGrant): Uint8Array {
-  const scope = JSON.stringify([grant.roles, grant.expiresAtMs, grant.hostId]);
+  const scope = JSON.stringify([grant.roles, grant.expiresAtMs, grant.hostId]) + (grant.rack ?? "");
   return createHmac("sha256", keyring.secret("joinTokens")).update(secret).update(scope).digest();
 }
 

@@ -57,6 +57,7 @@
  *   /kelp/mutes               muted health checks
  *   /kelp/incidents           the causes of the current health checks
  *   /kelp/usage-history       daily samples for the capacity forecast
+ *   /kelp/rack-tolerance      whether a rack may fail
  *   /kelp/rebuild-limit       how much can be stored so that a failed disk can be rebuilt
  *   /kelp/restart             "<daemon> <host>", while a rolling restart waits for that daemon
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
@@ -129,6 +130,7 @@ export const REPAIR_LOCK_PATH = `${KELP}/repair`;
 export const REPLACE_LOCK_PATH = `${KELP}/replace`;
 export const INCIDENTS_PATH = `${KELP}/incidents`;
 export const USAGE_HISTORY_PATH = `${KELP}/usage-history`;
+export const RACK_TOLERANCE_PATH = `${KELP}/rack-tolerance`;
 export const REBUILD_LIMIT_PATH = `${KELP}/rebuild-limit`;
 export const HISTORY_CLOCK_PATH = `${KELP}/history-clock`;
 export const HISTORY_IDLE_PATH = `${KELP}/history-idle`;

@@ -5,6 +5,7 @@ import { findIdByName } from "../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId } from "../base/ids.ts";
 import type { OsdMap } from "./osd-map.ts";
+import { readPoolLayout } from "./pool-layout.ts";
 
 /** The OSDs that last booted on one of the hosts and are not destroyed. */
 export function listHostOsds({ osds }: OsdMap, hosts: ReadonlySet<string>): OsdId[] {
@@ -52,7 +53,19 @@ export function listEmptyHosts(crush: CrushMap): string[] {
 }
 
 /** Returns false if the name belongs to a device or to a bucket of another type. */
-export function isUsableAsHost(crush: CrushMap, name: string): boolean {
+export function isUsableAsBucket(crush: CrushMap, name: string, type = "host"): boolean {
   const id = findIdByName(crush.itemNames, name);
-  return id === undefined || crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === "host";
+  return id === undefined || crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === type;
+}
+
+/** Returns why a host cannot join this rack. An OSD outside all racks would leave PGs undersized. */
+export function checkRack(map: OsdMap, rack: string | undefined, hasOsds: boolean) {
+  const type = findIdByName(map.crush.typeNames, "rack") ?? -1;
+  const isUsed = [...map.pools.keys()].some((id) => readPoolLayout(map, id)?.domainType === type);
+  if (rack === undefined)
+    return hasOsds && isUsed ? "pools are spread over racks; use kelp host add --rack" : undefined;
+  if (!map.features.has("large-stores")) return "cannot name a rack until the upgrade has finished";
+  if (!/^(?!osd\.)\w[\w.-]{0,62}$/.test(rack))
+    return `invalid rack name ${JSON.stringify(rack)}: use letters, digits, "-", "_" and "."`;
+  return isUsableAsBucket(map.crush, rack, "rack") ? undefined : `${rack} is not a rack`;
 }

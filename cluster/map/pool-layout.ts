@@ -37,6 +37,10 @@ export function readLayout(steps: readonly RuleStep[]): PoolLayout | undefined {
   return take && outer && { root: take.arg1, domainType: outer.arg2, perDomain: inner?.arg1 ?? 1 };
 }
 
+export function readPoolLayout(map: OsdMap, pool: PoolId): PoolLayout | undefined {
+  return readLayout(map.crush.rules[poolRuleIdOf(map, pool) ?? -1]?.steps ?? []);
+}
+
 export function hasSameSteps(left: readonly RuleStep[], right: readonly RuleStep[]): boolean {
   const format = ({ op, arg1, arg2 }: RuleStep) => [op, arg1, arg2];
   return left.map(format).join() === right.map(format).join();

@@ -6,7 +6,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import { bucketOf, type CrushBucket, type CrushMap } from "../../crush/map/types.ts";
-import { itemNameOf } from "../edit/crush-ancestry.ts";
+import { itemNameOf, parentsOf as parentIdsOf } from "../edit/crush-ancestry.ts";
 import { type Rejection, rejected } from "../edit/edit.ts";
 import { formatChoices, isRejection } from "./format.ts";
 
@@ -68,10 +68,7 @@ export function findBucket(crush: CrushMap, name: string): CrushBucket | Rejecti
 
 /** The buckets that contain the item, excluding shadow buckets. */
 export function parentsOf(crush: CrushMap, item: number): CrushBucket[] {
-  const shadowIds = shadowIdsOf(crush);
-  return crush.buckets
-    .filter((bucket) => bucket !== undefined)
-    .filter(({ id, items }) => items.includes(item) && !shadowIds.has(id));
+  return parentIdsOf(crush, item).flatMap((id) => bucketOf(crush, id) ?? []);
 }
 
 export function rejectUnknownRule(crush: CrushMap, name: string): Rejection {

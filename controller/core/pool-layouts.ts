@@ -41,7 +41,7 @@ const CHECK_INTERVAL_MS = 10_000;
 const FIRST_START_MS = 60_000;
 const INCOMPLETE_STATES = pgState("undersized", "stale");
 /** An erasure-coded pool that already survives the loss of a domain must keep this share of its capacity. */
-const MIN_CAPACITY_SHARE = 0.8;
+export const MIN_CAPACITY_SHARE = 0.8;
 
 interface PoolContext {
   readonly map: OsdMap;
@@ -169,8 +169,8 @@ function planFragmentMove(
  * Whether the pool's OSDs under the new layout are up, and have room once every pool has finished
  * moving. Records the pool as blocked if they do not have room.
  */
-function checkRoom(
-  { map, pool, leader, summary }: PoolContext,
+export function checkRoom(
+  { map, pool, leader, summary }: Omit<PoolContext, "settings">,
   moved: OsdMap,
   minCapacityShare = 0,
 ): boolean {

@@ -108,7 +108,7 @@ export const controllerConfig = defineConfig({
     runtime: true,
   }),
   autoscalerPgSizeMin: size({
-    about: "The autoscaler does not split a pool into PGs that would hold less data than this.",
+    about: "The autoscaler does not split a data pool into PGs that would hold less than this.",
     default: "8MiB",
     min: "1KiB",
     max: "1TiB",

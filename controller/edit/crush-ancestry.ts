@@ -3,9 +3,8 @@
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { shadowIdsOf } from "../../crush/map/classes.ts";
+import { findIdByName } from "../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../crush/map/types.ts";
-
-const HOST = "host";
 
 const parents = new WeakMap<CrushMap, ReadonlyMap<number, readonly number[]>>();
 
@@ -22,11 +21,15 @@ export function itemNameOf(crush: CrushMap, item: number): string {
 
 /** The OSD's host bucket, or the host name it reported if it has none. */
 export function hostOf({ crush, osds }: OsdMap, osd: OsdId): string {
-  for (const id of ancestorsOf(crush, osd)) {
-    const type = crush.typeNames.get(bucketOf(crush, id)?.type ?? 0);
-    if (type === HOST) return crush.itemNames.get(id) ?? String(id);
-  }
-  return osds.get(osd)?.host ?? "";
+  return findAncestor(crush, osd, "host") ?? osds.get(osd)?.host ?? "";
+}
+
+/** The name of the nearest bucket of a type above an item, which is given by its ID or name. */
+export function findAncestor(crush: CrushMap, item: number | string, type: string) {
+  const start = typeof item === "number" ? item : findIdByName(crush.itemNames, item);
+  for (const id of start === undefined ? [] : ancestorsOf(crush, start))
+    if (crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === type) return itemNameOf(crush, id);
+  return undefined;
 }
 
 /**

@@ -6,6 +6,7 @@
  */
 
 import type { OsdId } from "../../cluster/base/ids.ts";
+import type { Command } from "../../cluster/message/command.ts";
 import { addBucket, addDevice, moveItem, setDeviceClass } from "../../crush/map/builder.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
@@ -122,4 +123,27 @@ function withoutName(crush: CrushMap, osd: OsdId): CrushMap {
   const itemNames = new Map(crush.itemNames);
   itemNames.delete(osd);
   return { ...crush, itemNames };
+}
+
+/** Every command is idempotent, so OSDs of one host or zone can run the plan concurrently. */
+export function planHost(crush: CrushMap, host: string, type: string, domain: string | undefined) {
+  const findId = (name: string) => findIdByName(crush.itemNames, name);
+  // For an existing bucket, the command only checks the type.
+  const ensure = (name: string, bucketType: string, parent: string): Command => ({
+    type: "crushAddBucket",
+    name,
+    bucketType,
+    parent: findId(name) === undefined ? parent : undefined,
+  });
+  const hostId = findId(host);
+  const ensureHost = ensure(host, "host", domain ?? DEFAULT_ROOT);
+  if (domain === undefined) return [ensureHost];
+  const ensureDomain = ensure(domain, type, DEFAULT_ROOT);
+  if (hostId === undefined) return [ensureDomain, ensureHost];
+  const isMovable = parentsOf(crush, hostId).every(
+    (id) =>
+      id === findId(DEFAULT_ROOT) || crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === type,
+  );
+  const move = { type: "crushMove", item: host, parent: domain } as const;
+  return isMovable ? [ensureHost, ensureDomain, move] : [ensureHost];
 }

@@ -4,9 +4,8 @@ import { findKeys } from "../../cluster/base/find-keys.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
 import { erasureProfileOf, type PoolSettings } from "../../cluster/map/pool-info.ts";
-import { layoutSettingsOf, readLayout } from "../../cluster/map/pool-layout.ts";
+import { layoutSettingsOf, readPoolLayout } from "../../cluster/map/pool-layout.ts";
 import type { HealthCheck } from "../../cluster/message/query.ts";
 import { ratio } from "../stats/osd-df.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
@@ -83,8 +82,7 @@ function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
     "POOL_UNEVEN_HOSTS",
     "would stop I/O without one host",
     (id, { name, size, minSize }) => {
-      const steps = map.crush.rules[poolRuleIdOf(map, id) ?? -1]?.steps ?? [];
-      const perDomain = readLayout(steps)?.perDomain ?? 1;
+      const perDomain = readPoolLayout(map, id)?.perDomain ?? 1;
       return isAutomatic(id) && perDomain > 1 && size - perDomain < minSize
         ? `pool '${name}' has ${perDomain} of ${size} replicas on one host, and min_size ${minSize}`
         : undefined;

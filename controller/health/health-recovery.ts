@@ -2,9 +2,9 @@
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { isWorking } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { placementOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { pgState } from "../../cluster/map/pg-state.ts";
-import { countPlaces, readLayout } from "../../cluster/map/pool-layout.ts";
+import { countPlaces, readPoolLayout } from "../../cluster/map/pool-layout.ts";
 import { groupByItem } from "../../cluster/map/rule-constraints.ts";
 import type { HealthCheck } from "../../cluster/message/query.ts";
 import { countOsds } from "../commands/pool-hazards.ts";
@@ -51,8 +51,7 @@ function* findObstacles(input: HealthInput): Generator<Obstacle> {
 function* findPlacementObstacle(input: HealthInput, pool: PoolId): Generator<Obstacle> {
   const { map, pgStats, osdStats, nowMs } = input;
   const { name, size = 0 } = map.poolSettings.get(pool) ?? {};
-  const steps = map.crush.rules[poolRuleIdOf(map, pool) ?? -1]?.steps ?? [];
-  const { domainType = 0, perDomain } = readLayout(steps) ?? {};
+  const { domainType = 0, perDomain } = readPoolLayout(map, pool) ?? {};
   const domain = map.crush.typeNames.get(domainType);
   const places = countWorkingPlaces(map, pool) ?? size;
   const unit = perDomain === 1 ? `${domain}s` : `OSDs (${perDomain} per ${domain})`;

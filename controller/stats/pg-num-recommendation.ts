@@ -3,14 +3,14 @@
  * divided among its pools in proportion to their data.
  *
  * PGs cannot be merged, so the result is rounded down to a power of two, and a pool with little
- * data does not get its full share.
+ * data does not get its full share. A metadata pool is small but busy, so it gets a PG per OSD.
  */
 
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
 import { fragmentShare, scalingOf } from "../../cluster/map/pool-info.ts";
-import { OPCODE } from "../../crush/map/types.ts";
+import { readPoolLayout } from "../../cluster/map/pool-layout.ts";
+import { isMetadataPool } from "../edit/pool-overrides.ts";
 import { ratio } from "./osd-df.ts";
 import type { PgSummary } from "./pg-stats.ts";
 import { osdFractions } from "./pool-df.ts";
@@ -24,7 +24,7 @@ export interface PgNumRecommendation {
   /** The pool's pg_num once pending splits have finished. */
   readonly pgNum: number;
   readonly target: number;
-  /** Whether pg_num differs from `target` by more than a factor of three. */
+  /** Whether pg_num differs from `target` more than threefold, or must grow to span the OSDs. */
   readonly exceedsThreshold: boolean;
   /** Whether the OSDs under the root exceed the target PG count, across all pools. */
   readonly isRootOverTarget: boolean;
@@ -46,7 +46,11 @@ export function recommendPgNum(
   const isEnabled = autoscaler === "on";
   const bytesOf = ({ id }: RootPool): number =>
     (pools.get(id)?.sums.bytes ?? 0) * fragmentShare(map, id);
-  const reservedOf = ({ pgNum }: RootPool): number => Math.min(pgNum, RESERVED_PG_NUM);
+  const reservedOf = ({ id, name, pgNum }: RootPool): number => {
+    const spread = Math.min(osdFractions(map, id).size, pools.get(id)?.sums.objects ?? 0);
+    const isWide = spread > RESERVED_PG_NUM && isMetadataPool(map, name);
+    return isWide ? 2 ** Math.ceil(Math.log2(spread)) : Math.min(pgNum, RESERVED_PG_NUM);
+  };
   for (const members of groupPoolsByRoot(map).values()) {
     const budget = countOsds(map, members) * PGS_PER_OSD;
     if (budget === 0) continue;
@@ -60,9 +64,9 @@ export function recommendPgNum(
       const share = reservedOf(pool) + unreserved * ratio(bytesOf(pool), totalBytes);
       const ideal = Math.min(share, bytesOf(pool) / autoscalerPgSizeMin);
       const target = Math.max(2 ** Math.floor(Math.log2(ideal)), reservedOf(pool));
-      const exceedsThreshold =
-        target > pgNum * THRESHOLD_FACTOR || target < pgNum / THRESHOLD_FACTOR;
       const isAutoscaled = isEnabled && scalingOf(map, id).autoscale;
+      const isFarOff = target > pgNum * THRESHOLD_FACTOR || target < pgNum / THRESHOLD_FACTOR;
+      const exceedsThreshold = isFarOff || (isAutoscaled && pgNum < reservedOf(pool));
       recommendations.set(id, { pgNum, target, exceedsThreshold, isRootOverTarget, isAutoscaled });
     }
   }
@@ -71,6 +75,7 @@ export function recommendPgNum(
 
 interface RootPool {
   readonly id: PoolId;
+  readonly name: string;
   readonly pgNum: number;
   readonly size: number;
 }
@@ -78,14 +83,12 @@ interface RootPool {
 /** Groups pools by the first bucket that their rule takes. Shadow roots count separately. */
 function groupPoolsByRoot(map: OsdMap): Map<number, RootPool[]> {
   const roots = new Map<number, RootPool[]>();
-  for (const [id, settings] of map.poolSettings) {
-    const ruleId = poolRuleIdOf(map, id);
-    const steps = ruleId === undefined ? [] : (map.crush.rules[ruleId]?.steps ?? []);
-    const root = steps.find(({ op }) => op === OPCODE.take)?.arg1;
+  for (const [id, { name, size }] of map.poolSettings) {
+    const root = readPoolLayout(map, id)?.root;
     if (root === undefined) continue;
     const members = roots.get(root) ?? [];
     roots.set(root, members);
-    members.push({ id, pgNum: scalingOf(map, id).pgNumTarget, size: settings.size });
+    members.push({ id, name, pgNum: scalingOf(map, id).pgNumTarget, size });
   }
   return roots;
 }

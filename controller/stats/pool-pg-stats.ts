@@ -66,6 +66,8 @@ export interface PoolPgStats extends Readonly<Record<ToleranceField, Uint8Array>
   readonly holders: Map<number, readonly OsdId[]>;
   /** `PgStat.unverified` by seed. */
   readonly unverified: Map<number, readonly OsdId[]>;
+  /** The members with a complete copy when each PG was last active, by seed. */
+  readonly complete: Map<number, readonly OsdId[]>;
   /** PGs per state. Zero counts are removed. */
   readonly counts: Map<PgState, number>;
   readonly sums: PgSums;
@@ -108,6 +110,7 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     transfers: new Map(),
     holders: new Map(),
     unverified: new Map(),
+    complete: new Map(),
     counts: new Map(pgNum === 0 ? [] : [[UNKNOWN, pgNum]]),
     sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
@@ -118,7 +121,7 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
 /** Returns the statistics after a split. The children are unknown until they are reported. */
 export function growPoolPgStats(old: PoolPgStats, pgNum: number, nowMs: number): PoolPgStats {
   assert(pgNum > old.pgNum, "pg_num must not decrease");
-  const { pool, transfers, holders, unverified, sums, reportedCount } = old;
+  const { pool, transfers, holders, unverified, complete, sums, reportedCount } = old;
   const counts = new Map(old.counts);
   counts.set(UNKNOWN, (counts.get(UNKNOWN) ?? 0) + pgNum - old.pgNum);
   const grown = {
@@ -126,6 +129,7 @@ export function growPoolPgStats(old: PoolPgStats, pgNum: number, nowMs: number):
     transfers,
     holders,
     unverified,
+    complete,
     counts,
     sums,
     reportedCount,
@@ -202,9 +206,11 @@ export function updatePg(
 /** Runs for each report, so that a status query only has to find the minimum of each column. */
 export function recordTolerance(stats: PoolPgStats, map: OsdMap, stat: PgStat): void {
   const { pg, acting, transfers, unverified, unfound } = stat;
-  const hosts = acting
-    .filter((osd) => !transfers.some(({ to }) => to === osd) && !unverified?.includes(osd))
-    .map((osd) => map.osds.get(osd)?.host);
+  const complete = acting.filter(
+    (osd) => !transfers.some(({ to }) => to === osd) && !unverified?.includes(osd),
+  );
+  stats.complete.set(pg.seed, unfound > 0 ? [] : complete);
+  const hosts = complete.map((osd) => map.osds.get(osd)?.host);
   const loads = Array.from(new Set(hosts), (host) => hosts.filter((each) => each === host).length);
   const countSpare = (required = 1) => (unfound > 0 ? 0 : Math.max(0, hosts.length - required));
   const forService = countSpare(map.poolSettings.get(pg.pool)?.minSize);

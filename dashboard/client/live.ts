@@ -18,6 +18,7 @@ const createTopic = <Name extends keyof LiveTopics>() =>
 export const live = {
   status: createTopic<"status">(),
   incidents: createTopic<"incidents">(),
+  rackTolerance: createTopic<"rackTolerance">(),
   rebuildLimit: createTopic<"rebuildLimit">(),
   osds: createTopic<"osds">(),
   pgs: createTopic<"pgs">(),

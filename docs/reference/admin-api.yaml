@@ -10920,9 +10920,9 @@ paths:
       summary: Follow the cluster's state
       description: "Each event holds the latest value of one topic: status (as
         /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs,
-        activity, rebuildLimit, log (the end of /v1/log) or heartbeat. A
-        heartbeat with a problem means that the other values are stale. The role
-        user receives only heartbeats."
+        activity, rebuildLimit, rackTolerance, log (the end of /v1/log) or
+        heartbeat. A heartbeat with a problem means that the other values are
+        stale. The role user receives only heartbeats."
       x-audience: user
       responses:
         "200":

@@ -8,14 +8,10 @@ import { changeMap } from "../../../admin/cluster/cluster.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
-import { parentsOf } from "../../../controller/edit/crush-ancestry.ts";
-import { DEFAULT_ROOT } from "../../../controller/edit/crush-location.ts";
+import { planHost } from "../../../controller/edit/crush-location.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
-import { findIdByName } from "../../../crush/map/map-draft.ts";
-import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { addForceOptions, withContext } from "../../connect/controller.ts";
@@ -199,20 +195,22 @@ function toWeightPairs(list: readonly number[]): [device: number, weight: number
 
 function registerAddHost(crush: Command): void {
   const labelHelp = "in a Kubernetes pod: take the zone from this label of the host's Node, if set";
-  addForceOptions(subcommand(crush, "add-host", "add a host and its zone, unless they exist"))
+  addForceOptions(subcommand(crush, "add-host", "place a host in a rack or zone"))
     .description(
-      "Add a host bucket and its zone to the CRUSH map, unless they exist. A host that is " +
-        "directly in the default root or in another zone moves to the zone. A host in any " +
+      "Add a host bucket and its rack or zone to the CRUSH map, unless they exist. A host " +
+        "directly in the default root or in another bucket of that type moves. A host in any " +
         "other bucket stays there. Can safely run before every start of an OSD.",
     )
     .argument("<host>", "host name, as in kelp osd run --host")
     .option("--zone <name>", "zone of the host")
     .addOption(new Option("--zone-label <label>", labelHelp).conflicts("zone"))
+    .addOption(new Option("--rack <name>", "rack of the host").conflicts(["zone", "zoneLabel"]))
     .action(async (host, flags) => {
-      const { zoneLabel, force } = flags;
+      const { zoneLabel, rack, force } = flags;
       const zone = zoneLabel === undefined ? flags.zone : await readNodeLabel(host, zoneLabel);
       await withContext(flags, async (context) => {
-        const commands = planHost((await context.map()).crush, host, zone);
+        const { crush } = await context.map();
+        const commands = planHost(crush, host, rack === undefined ? "zone" : "rack", rack ?? zone);
         if (flags.dryRun === true) {
           await printDryRun(flags, await context.preview({ commands, force }));
           return;
@@ -226,27 +224,4 @@ function registerAddHost(crush: Command): void {
         await print(flags, results, () => lines);
       });
     });
-}
-
-/** Every command is idempotent, so OSDs of one host or zone can run the plan concurrently. */
-function planHost(crush: CrushMap, host: string, zone: string | undefined): ControllerCommand[] {
-  const findId = (name: string) => findIdByName(crush.itemNames, name);
-  // For an existing bucket, the command only checks the type.
-  const ensure = (name: string, bucketType: string, parent: string): ControllerCommand => ({
-    type: "crushAddBucket",
-    name,
-    bucketType,
-    parent: findId(name) === undefined ? parent : undefined,
-  });
-  const hostId = findId(host);
-  const ensureHost = ensure(host, "host", zone ?? DEFAULT_ROOT);
-  if (zone === undefined) return [ensureHost];
-  const ensureZone = ensure(zone, "zone", DEFAULT_ROOT);
-  if (hostId === undefined) return [ensureZone, ensureHost];
-  const isMovable = parentsOf(crush, hostId).every(
-    (id) =>
-      id === findId(DEFAULT_ROOT) || crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === "zone",
-  );
-  const move = { type: "crushMove", item: host, parent: zone } as const;
-  return isMovable ? [ensureHost, ensureZone, move] : [ensureHost];
 }

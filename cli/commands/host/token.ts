@@ -39,6 +39,7 @@ export function registerHostAdd(parent: Command): void {
   addQueryOptions(subcommand(parent, "add", "print the command with which another host joins"))
     .option("--token-only", "print only the token, for scripts")
     .option("--roles <list>", "roles of the new host", parseRoles)
+    .option("--rack <name>", "rack of the new host")
     .option("--lifetime <duration>", "how long the token is valid (default: 24h)", parseLifetime)
     .option(
       "--uses <n>",
@@ -49,7 +50,7 @@ export function registerHostAdd(parent: Command): void {
       new Option(
         "--host <name>",
         "let this existing host rejoin, with its roles and OSDs",
-      ).conflicts("uses"),
+      ).conflicts(["uses", "rack"]),
     )
     .addHelpText("after", ADD_HELP)
     .action(({ lifetime: lifetimeMs = DEFAULT_TOKEN_LIFETIME_MS, uses, host, ...flags }) =>
@@ -57,7 +58,7 @@ export function registerHostAdd(parent: Command): void {
         // The monitor role grants the cluster key, so scripts and reusable tokens must ask for it.
         const isExplicit = flags.roles || flags.tokenOnly || flags.json || host || uses;
         const roles = isExplicit ? flags.roles : await suggestHostRoles(context.session.client);
-        const input = { roles, lifetimeMs, uses, host };
+        const input = { roles, lifetimeMs, uses, host, rack: flags.rack };
         const created = await runOperation(context, createJoinToken, input);
         await print(flags, created, () =>
           flags.tokenOnly ? [`${created.token}\n`] : formatJoinSteps(created, host),
@@ -98,15 +99,15 @@ function list(flags: MapFlags): Promise<void> {
   return withCluster(flags, async ({ client }) => {
     const names = new Map([...(await readJoinedHosts(client))].map(([name, { id }]) => [id, name]));
     const tokens = [...(await listTokens(client))]
-      .map(([id, { roles, expiresAtMs, usesLeft, hostId }]) => {
+      .map(([id, { roles, expiresAtMs, usesLeft, hostId, rack }]) => {
         const host = hostId === undefined ? undefined : (names.get(hostId) ?? "a removed host");
-        return { id, roles, expiresAtMs, usesLeft, host };
+        return { id, roles, expiresAtMs, usesLeft, host, rack };
       })
       .filter(({ expiresAtMs }) => expiresAtMs > Date.now());
     const columns = ["ID", "ROLES", "USES LEFT", "EXPIRES (UTC)"].map((title) => ({ title }));
-    const rows = tokens.map((each) => [
+    const rows = tokens.map(({ host, roles, rack, ...each }) => [
       each.id,
-      each.host ? `rejoin of ${each.host}` : each.roles.join(),
+      host ? `rejoin of ${host}` : roles.join() + (rack ? ` in ${rack}` : ""),
       `${each.usesLeft ?? "any"}`,
       formatTime(each.expiresAtMs),
     ]);

@@ -54,16 +54,19 @@ export function registerMonitor(program: Command): void {
     .option("--json", "print the new members as JSON")
     .action((names, flags) => {
       parseRemovals(names);
-      return changeMembers(flags, (context) => runOperation(context, removeMonitors, { names }));
+      const run = (context: OperationContext) => runOperation(context, removeMonitors, { names });
+      return changeMembers(flags, run, names.length === 1);
     });
 }
 
 async function changeMembers(
   flags: MapFlags,
   change: (context: OperationContext) => Promise<MembershipChange>,
+  removesOne = false,
 ): Promise<void> {
   const location = resolveCluster(flags);
-  if (location.host !== undefined) {
+  const isManaged = location.host !== undefined;
+  if (isManaged && !(removesOne && location.coordinator.split(",").length > 2)) {
     const hint = "Use kelp join and kelp host rm; the agents keep three monitors running.";
     throw errorWithHint("INVALID", "the agents manage this cluster's monitors", hint);
   }
@@ -76,15 +79,16 @@ async function changeMembers(
   const result = await withSession({ ...location, keyring }, (client) =>
     withContextOn({ ...location, client, keyring }, flags, change),
   );
-  await writeOut(process.stdout, [formatResult(result, flags.json === true)]);
+  await writeOut(process.stdout, [formatResult(result, flags.json === true, isManaged)]);
 }
 
-function formatResult({ config, isChanged }: MembershipChange, isJson: boolean): string {
+function formatResult({ config, isChanged }: MembershipChange, isJson: boolean, isManaged = false) {
   const { version, servers } = readEnsembleConfig(config);
   const lines = decodeUtf8Lossy(config)
     .split("\n")
     .filter((line) => line.startsWith("server."));
   if (isJson) return `${JSON.stringify({ isChanged, version, servers, lines }, null, 2)}\n`;
+  if (isManaged) return "removed; the agents add a monitor, if possible in a rack without one\n";
   const heading = isChanged
     ? "The membership has changed. Put these lines in every monitor's zoo.cfg:"
     : "Nothing to change. The members are:";

@@ -53,6 +53,7 @@ export interface Snapshot extends ClusterState {
   readonly nbdServers?: readonly string[];
   readonly iscsiPortals?: readonly string[];
   readonly nfsServers?: readonly NfsServerEntry[];
+  readonly rackTolerance?: readonly string[];
   readonly rebuildLimitBytes?: number | undefined;
 }
 
@@ -148,12 +149,14 @@ function formatTitle(
   return `${paint(HEALTH_STYLE[health.status], health.status)}${note}${text && gap + end}\n`;
 }
 
-function listDataFields({ status, activity }: Snapshot, columns: number, paint: Paint): Field[] {
+function listDataFields(snapshot: Snapshot, columns: number, paint: Paint): Field[] {
+  const { status, activity, rackTolerance = [] } = snapshot;
   const load = activity.load && describeLoad(activity.load);
   return [
     ["data", [formatData(status, paint)]],
     ["erasure", formatErasurePools(status, columns - NAME_WIDTH, paint)],
     ["tolerance", status.pgCount > 0 ? [describeTolerance(status.tolerance)] : []],
+    ["", rackTolerance.map((line) => sanitize(line))],
     ["client", [formatClientIo(status)]],
     ["demo load", load ? [paint(load.tone, sanitize(load.text))] : []],
     ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],

@@ -15,6 +15,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { readRackTolerance } from "../../../cluster/coordination/rack-tolerance.ts";
 import { readRebuildLimit } from "../../../cluster/coordination/rebuild-limit.ts";
 import { listPortals, readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { readSecurityLog } from "../../../cluster/coordination/security-log.ts";
@@ -155,11 +156,14 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
     if (flags.json === true) {
       const response = await context.request({ type: "queryStatus" }, "status");
       const incidents = await readIncidents(context, response.status);
-      await printJson({ ...response.status, incidents, ...extras });
+      const rackTolerance = await readRackTolerance(client, response.status);
+      await printJson({ ...response.status, incidents, rackTolerance, ...extras });
       return;
     }
     const cluster = await readClusterState(context);
-    const snapshot = { ...cluster, ...extras, events: await readClusterLog(client, EVENTS_SHOWN) };
+    const rackTolerance = await readRackTolerance(client, cluster.status);
+    const events = await readClusterLog(client, EVENTS_SHOWN);
+    const snapshot = { ...cluster, ...extras, rackTolerance, events };
     const topRight = `cluster ${cluster.status.clusterId}, epoch ${cluster.status.epoch}`;
     const columns = process.stdout.columns || undefined;
     const { paint } = terminalOptions();

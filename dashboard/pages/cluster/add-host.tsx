@@ -38,7 +38,7 @@ function JoinSteps({ hosts }: { hosts: readonly HostView[] }) {
       <li>
         <p>
           On <strong>{server?.name ?? "a monitor's host"}</strong>, run this as root. It prints a
-          join command with a secret token.
+          join command with a secret token. If you use racks, append <code>--rack NAME</code>.
         </p>
         <Copyable text="kelp host add" label="Copy the command" />
       </li>

@@ -190,6 +190,7 @@ function Step(props: { title: string; text: string; children: ComponentChildren 
 
 function HealthCard() {
   const { health, tolerance } = useStore(live.status) ?? {};
+  const racks = useStore(live.rackTolerance) ?? [];
   const incidents = useStore(live.incidents) ?? [];
   const isStale = useStore(staleness) !== undefined;
   if (health === undefined) return <Loading />;
@@ -203,6 +204,11 @@ function HealthCard() {
           <h2>{isStale ? `Last known health: ${label}` : label}</h2>
           {incidents.length === 0 && <p class="muted">All health checks pass.</p>}
           <p class="muted">Failure tolerance: {describeTolerance(tolerance)}.</p>
+          {racks.map((line) => (
+            <p key={line} class="muted">
+              {line.startsWith("kelp ") ? <code>{line}</code> : line}
+            </p>
+          ))}
         </div>
         <a class="button" href={linkTo("cluster")}>
           View cluster

@@ -27,3 +27,17 @@ test.each([
   const plan = planMonitors(hosts, { has: (name) => !name.startsWith("d") }, members);
   expect([plan.joining.map(({ id }) => id), plan.leaving]).toEqual([joining, leaving]);
 });
+
+test("a vacancy goes to a rack without a monitor", () => {
+  const rest = {
+    roles: ["monitor"],
+    address: "",
+    secretHash: "",
+    stores: [],
+    isLeaving: false,
+  } as const;
+  const hosts = new Map(
+    ["a1", "a2", "b1", "b2", "c1"].map((name, at) => [name, { id: at + 1, ...rest }]),
+  );
+  expect(planMonitors(hosts, hosts, [1, 3], (name) => name[0]).joining).toMatchObject([{ id: 5 }]);
+});

@@ -39,10 +39,13 @@ import {
   parseToken,
   storeToken,
   tokenIdOf,
+  tokenRecord,
 } from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, SERVICE_ROLES, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { findAncestor } from "../../../controller/edit/crush-ancestry.ts";
 import { runInProcess, unwrap } from "../../cli/kelp-command.ts";
 import { forgeCertificate } from "../../cluster/auth/forged-certificate.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
@@ -71,8 +74,9 @@ function newApplicant(fields: Partial<Applicant> = {}): Applicant {
 async function newToken(
   roles: readonly HostRole[] = HOST_ROLES,
   uses?: number,
+  rack?: string,
 ): Promise<JoinToken> {
-  const { token } = await createToken(cluster.owner, roles, 600_000, uses);
+  const { token } = await createToken(cluster.owner, roles, 600_000, uses, undefined, rack);
   return { ...assertDefined(parseToken(token), "a token"), servers: [FIRST] };
 }
 
@@ -509,4 +513,41 @@ test("S14: recovery needs --force while a monitor's host is unreachable", async 
   const hosts: Hosts = new Map([["host2", { ...host, roles: ["monitor"] }]]);
   await expect(requireStoppedMonitors(hosts)).rejects.toMatchObject({ code: "REJECTED" });
   await requireStoppedMonitors(hosts, true);
+});
+
+describe("a token with a rack", () => {
+  const tokenFor = (rack: string) => newToken(["osd"], undefined, rack);
+  const admit = ({ secret }: JoinToken, applicant: Applicant) =>
+    handleJoin(context(), { ...applicant, token: secret }, applicant.address);
+
+  test("places its host once", async () => {
+    const applicant = newApplicant();
+    for (const rack of ["r1", "r2"]) {
+      expect((await admit(await tokenFor(rack), applicant)).type).toBe("granted");
+      expect(findAncestor(cluster.map.crush, applicant.name, "rack")).toBe("r1");
+    }
+  });
+
+  test("is invalid once its record names another", async () => {
+    const [token, { client }] = [await tokenFor("r1"), cluster.owner];
+    const path = `${TOKENS_PATH}/${tokenIdOf(token.secret)}`;
+    const stored = decode(tokenRecord, (await client.getData(path)).data);
+    await client.setData(path, encode(tokenRecord, { ...stored, rack: "r2" }));
+    expect((await admit(token, newApplicant())).type).toBe("refused");
+  });
+
+  test("needs a name that nothing else has", async () => {
+    for (const rack of ["", "a b", "default", "osd.900"])
+      await expect(tokenFor(rack)).rejects.toMatchObject({ code: "REJECTED" });
+    expect((await admit(await tokenFor("r9"), newApplicant({ name: "r9" }))).type).toBe("refused");
+  });
+
+  test("is required for disks once a pool separates racks", async () => {
+    const earlier = await newToken();
+    await kelp("crush", "rule", "create-replicated", "racks", "default", "rack");
+    expect((await kelp("pool", "create", "spread", "1", "--rule", "racks")).exitCode).toBe(0);
+    await expect(newToken()).rejects.toMatchObject({ code: "REJECTED" });
+    expect((await admit(earlier, newApplicant())).type).toBe("refused");
+    expect((await admit(await tokenFor("r1"), newApplicant())).type).toBe("granted");
+  });
 });

@@ -130,6 +130,7 @@ describe("znodes", () => {
     "off-site-results": [OWNERS, OWNERS],
     oidc: [GATEWAYS, OWNERS],
     osd: [OSDS, OSDS],
+    "rack-tolerance": [OWNERS, OWNERS],
     "rebuild-limit": [OWNERS, OWNERS],
     recoveries: [EVERYONE, OWNERS],
     repair: [OWNERS, OWNERS],

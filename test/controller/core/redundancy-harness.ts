@@ -24,6 +24,7 @@ export const set = (given: Partial<CommandOf<"poolSet">>): Command => ({
 export class Cluster extends ControllerHarness {
   pgStat: Partial<PgStat> = {};
   osdStat: Partial<OsdStat> = {};
+  diskScaleOf: ((osd: number) => number) | undefined;
 
   constructor(hosts: readonly number[] | OsdMap, settings: Partial<ControllerSettings> = {}) {
     super({
@@ -52,8 +53,9 @@ export class Cluster extends ControllerHarness {
       const acting = membersOf(placementOf(this.map).pgToActing(pg));
       return { acting, objects: 1, bytes: 1, sequence: this.nowMs, ...this.pgStat };
     });
-    const stat = osdStat({ totalBytes: 10_000, usedBytes: 500, ...this.osdStat });
     for (const osd of isReported ? this.map.osds.keys() : []) {
+      const totalBytes = 10_000 * (this.diskScaleOf?.(osd) ?? 1);
+      const stat = osdStat({ totalBytes, usedBytes: 500, ...this.osdStat });
       const pgs = reports.find((each) => each.osd === osd)?.pgs ?? [];
       this.send(`osd.${osd}`, { type: "stats", ...report(this.map, osd, { pgs, stat }) });
     }

@@ -177,6 +177,27 @@ function recommend(
   return recommendPgNum(map, summarizePgs(pgs, map), { autoscaler: "on", autoscalerPgSizeMin: 10 });
 }
 
+test.each([
+  { osds: 32, pgNum: 32, objects: 10_000, target: 32 },
+  { osds: 1000, pgNum: 32, objects: 10, target: 32 },
+  { osds: 1000, pgNum: 32, objects: 10_000, target: 1024 },
+  { osds: 1000, pgNum: 512, objects: 10_000, target: 1024 },
+])("an index of $objects objects in $pgNum PGs on $osds OSDs gets $target PGs", (given) => {
+  const { osds, pgNum, objects, target } = given;
+  const tree = { racks: 1, hosts: osds / 8, osds: 8 };
+  const map = osdMap({ tree, pools: { 1: { name: "gateway.index", pgNum }, 2: {} } });
+  const pgs = createPgStats();
+  const reports = fullReports(map, ({ pool, seed }) => ({
+    objects: seed === 0 ? objects : 0,
+    bytes: pool === 1 ? 1 : 2 ** 40,
+  }));
+  for (const one of reports) recordPgStats(pgs, map, one, 0);
+  const settings = { autoscaler: "on", autoscalerPgSizeMin: 10 } as const;
+  const [index, data] = recommendPgNum(map, summarizePgs(pgs, map), settings).values();
+  expect(index).toMatchObject({ target, exceedsThreshold: target > pgNum });
+  expect(3 * (target + (data?.target ?? Infinity))).toBeLessThanOrEqual(100 * osds);
+});
+
 describe("a pool", () => {
   test.each<[string, number, number, number, boolean]>([
     // 1000 PG replicas, divided by the pool size of 3 and rounded down.

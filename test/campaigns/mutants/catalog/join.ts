@@ -7,6 +7,14 @@ const CLIENT = "agent/host/join-client.ts";
 
 export const JOIN_MUTANTS: readonly Mutant[] = [
   {
+    name: "join/repeat-changes-rack",
+    invariant: "S5: repeating a join does not change the rack.",
+    file: "agent/host/admission.ts",
+    find: "if (findIdByName(crush.itemNames, host) !== undefined) return;",
+    replace: "",
+    killedBy: { test: "test/agent/host/join.critical.test.ts", title: "places its host once" },
+  },
+  {
     name: "join/authority-unpinned",
     invariant: "A joining host sends its token only to the cluster that the token pins.",
     file: CLIENT,
