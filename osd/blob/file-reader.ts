@@ -7,9 +7,6 @@ import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
 import type { BlobSlice } from "./blob-store.ts";
 
-/** Maximum number of files that one reader keeps open between reads. */
-export const MAX_OPEN_FILES = 256;
-
 /** Maximum bytes that one batch reads for several callers. An encrypted stripe fits. */
 const MAX_BATCH_BYTES = 5 << 20;
 const MAX_UNSPLIT_BYTES = 3 << 20;
@@ -35,6 +32,8 @@ interface OpenFile {
 }
 
 export class FileReader {
+  /** Maximum number of files that stay open between reads. */
+  maxOpenFiles = 256;
   /** Least recently used first. */
   readonly #files = new Map<string, OpenFile>();
   readonly #slots: Semaphore;
@@ -91,7 +90,7 @@ export class FileReader {
     file.references += 1;
     this.#files.delete(path);
     this.#files.set(path, file);
-    if (this.#files.size > MAX_OPEN_FILES) {
+    if (this.#files.size > this.maxOpenFiles) {
       const [oldest = path] = this.#files.keys();
       void this.#evict(oldest);
     }

@@ -266,10 +266,9 @@ export class Osd {
     const mayMoveIndex = this.#upgrade && this.#maps.map.features.has("large-stores");
     if (mayMoveIndex && nowMs >= this.#nextIndexCheckAtMs) {
       this.#nextIndexCheckAtMs = nowMs + INDEX_CHECK_MS;
-      const { store, log } = this.#options;
       // The upgrade also rewrites osd.json, so it must finish first.
-      const move = this.#upgrade?.then(store.relocateIndex);
-      move?.catch((error) => log.warn("cannot move the partition index", { error }));
+      const move = this.#upgrade?.then(this.#options.store.relocateIndex);
+      move?.catch((error) => this.#options.log.warn("cannot move the partition index", { error }));
     }
     if (this.isUp) this.#verifier.tick();
     this.#lastTickAtMs = nowMs;

@@ -58,6 +58,7 @@ const REBUILD_FILE = "rebuild-index";
 const MAX_OPEN_ATTEMPTS = 4;
 /** Leaves one of Node's four I/O threads free, so that journal writes do not queue behind seeks. */
 const MAX_HDD_READS = 3;
+const RESERVED_DESCRIPTORS = 8192;
 /** Table indexes per database that a start waits for. The rest are verified in the background. */
 const MAX_STARTUP_CHECKS = 16;
 
@@ -222,12 +223,13 @@ class StoreOpener {
   async #openPartitions(): Promise<PartitionedBlobStore> {
     const { directory, create, verifyAll, onRepair, isLegacyFormat, log } = this.#options;
     const { vfs, openDatabase, detectDeviceClass, maxPartitionBytes } = this.#platform;
+    const isHdd = (await detectDeviceClass(directory)) === "hdd";
     const options = {
       vfs,
       openDatabase,
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory, vfs).choosePartitionBytes(maxPartitionBytes),
-      maxReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
+      maxReads: isHdd ? MAX_HDD_READS : undefined,
       create,
       verifyAll,
       isLegacyFormat,
@@ -251,7 +253,11 @@ class StoreOpener {
     const index = this.index ?? (await openIndexDatabase(indexOptions));
     if (!(index instanceof MovableIndex)) this.databases.push(index);
     await removeDirectory(unpartitioned, vfs);
-    return this.#track(await PartitionedBlobStore.open(index, options));
+    const store = this.#track(await PartitionedBlobStore.open(index, options));
+    // Reopening a table takes up to three seeks once the kernel has evicted its inode and directory.
+    const limit = isHdd || this.index ? await this.#platform.readMaxOpenFiles?.() : undefined;
+    store.files.maxOpenFiles += Math.max(0, (limit ?? 0) - RESERVED_DESCRIPTORS);
+    return store;
   }
 
   async #openSegments(extents: PartitionedBlobStore): Promise<SegmentConverter | undefined> {

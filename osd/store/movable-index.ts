@@ -20,7 +20,6 @@ const MOVE_IN_RATIO = 0.7;
 const MOVE_OUT_RATIO = 0.8;
 const MAX_DATA_DEVICE_RATIO = 0.95;
 const RECORDS_PER_BATCH = 1024;
-const DURABLE = { durable: true };
 
 export class MovableIndex implements KvStore {
   /** The current copy. Its parent directory is `options.directory` or the metadata directory. */
@@ -43,11 +42,10 @@ export class MovableIndex implements KvStore {
 
   static async open(options: PartitionOptions, metadata: string): Promise<MovableIndex> {
     const { directory, vfs } = options;
-    const isMoved = await exists(join(directory, MARKER), vfs);
+    const parent = (await exists(join(directory, MARKER), vfs)) ? metadata : directory;
     // The previous process may have died before it synced the marker.
     await ignoreMissing(syncDirectory(directory, vfs));
-    const database = await openIndexDatabase(options, isMoved ? metadata : directory);
-    return new MovableIndex(database, options, metadata);
+    return new MovableIndex(await openIndexDatabase(options, parent), options, metadata);
   }
 
   get isMoved(): boolean {
@@ -71,7 +69,7 @@ export class MovableIndex implements KvStore {
   batch(writes: readonly Write[]): Promise<void> {
     return this.#writes.run(async () => {
       this.#stopped.signal.throwIfAborted();
-      await this.database.batch(writes, DURABLE);
+      await this.database.batch(writes, { durable: true });
       for (const write of writes) this.#missed?.set(keyToString(write.key), write);
     });
   }
@@ -124,10 +122,10 @@ export class MovableIndex implements KvStore {
       if (records.push({ type: "put", key, value }) < RECORDS_PER_BATCH) continue;
       // Other OSDs may be moving to the same device.
       if (this.#stopped.signal.aborted || !(await this.#shouldMove(0))) return;
-      await copy.batch(records.splice(0), DURABLE);
+      await copy.batch(records.splice(0), { durable: true });
     }
     await this.#writes.run(async () => {
-      await copy.batch([...records, ...missed.values()], DURABLE);
+      await copy.batch([...records, ...missed.values()], { durable: true });
       const marker = join(directory, MARKER);
       try {
         await (this.isMoved ? vfs.rm(marker) : vfs.writeFile(marker, "", { flush: true }));

@@ -4,6 +4,7 @@ import { hostname } from "node:os";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { type OpenDatabase, openLevelStore } from "../../cluster/kv/level-store.ts";
 import { nodeVfs, type Vfs } from "../../cluster/kv/vfs.ts";
+import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { type DeviceClass, detectDeviceClass } from "./device-class.ts";
 import { probeDirectory } from "./disk-probe.ts";
@@ -16,6 +17,7 @@ export interface StorePlatform {
   readonly detectDeviceClass: (directory: string) => Promise<DeviceClass | undefined>;
   readonly probeDirectory: (directory: string) => Promise<number>;
   readonly identifyDisk: (directory: string) => Promise<string>;
+  readonly readMaxOpenFiles?: () => Promise<number | undefined>;
   /** Size of a new journal. */
   readonly journalBytes: number;
   readonly maxPartitionBytes: number;
@@ -28,6 +30,7 @@ export const nodePlatform: StorePlatform = {
   detectDeviceClass,
   probeDirectory,
   identifyDisk,
+  readMaxOpenFiles,
   // Much larger than the data that is normally waiting to be applied.
   journalBytes: 16 << 20,
   maxPartitionBytes: MAX_PARTITION_BYTES,

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { NO_DISK_FAULTS } from "../../sim/engine/disk.ts";
-import type { FileStoreHost } from "./file-store-host.ts";
+import { FileStoreHost } from "./file-store-host.ts";
 import {
   BLOB_BYTES,
   blobOf,
@@ -82,6 +82,28 @@ describe("file I/O budgets", () => {
       const costs = await measure(host, () => host.startComponents());
       expect(costs).toMatchObject({ bytesRead: BLOCK_BYTES, bytesWritten: 0 });
     }));
+
+  test.each([
+    ["hdd", 1_048_576, 0],
+    ["hdd", 4096, 300],
+    ["ssd", 1_048_576, 300],
+  ] as const)("an %s with %i descriptors reopens %i of 300 tables", async (type, limit, count) => {
+    const platform = { detectDeviceClass: async () => type, readMaxOpenFiles: async () => limit };
+    const host = new FileStoreHost(1, platform);
+    const { files } = await host.waitFor(createPartitions(host));
+    const [vfs, paths] = [
+      host.disk.files.mount(),
+      Array.from({ length: 300 }, (_, at) => `/${at}`),
+    ];
+    const forAll = <T>(work: (path: string) => Promise<T>) =>
+      host.waitFor(Promise.allSettled(paths.map(work)));
+    await forAll((path) => vfs.writeFile(path, "x"));
+    await forAll((path) => files.read(path, 0, 1));
+    // Only a file that is still open can be read after its removal.
+    await forAll((path) => vfs.rm(path));
+    const results = await forAll((path) => files.read(path, 0, 1));
+    expect(results.filter(({ status }) => status === "rejected")).toHaveLength(count);
+  });
 
   test("cleaning reads only live blobs, and takes eight syncs", () =>
     simulate(async (host) => {
