@@ -88,7 +88,8 @@ export class FileReader {
       references: 1,
     };
     file.references += 1;
-    this.#files.delete(path);
+    // The open can fail while its reader waits for a slot, which must not be an unhandled rejection.
+    if (!this.#files.delete(path)) file.descriptor.catch(() => undefined);
     this.#files.set(path, file);
     if (this.#files.size > this.maxOpenFiles) {
       const [oldest = path] = this.#files.keys();

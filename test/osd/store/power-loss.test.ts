@@ -1,5 +1,5 @@
 /** Durability and I/O budgets of the on-disk store, on the simulated file system. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { NO_DISK_FAULTS } from "../../sim/engine/disk.ts";
@@ -99,10 +99,14 @@ describe("file I/O budgets", () => {
       host.waitFor(Promise.allSettled(paths.map(work)));
     await forAll((path) => vfs.writeFile(path, "x"));
     await forAll((path) => files.read(path, 0, 1));
+    const onUnhandled = vi.fn();
+    process.on("unhandledRejection", onUnhandled);
+    onTestFinished(() => void process.off("unhandledRejection", onUnhandled));
     // Only a file that is still open can be read after its removal.
     await forAll((path) => vfs.rm(path));
     const results = await forAll((path) => files.read(path, 0, 1));
     expect(results.filter(({ status }) => status === "rejected")).toHaveLength(count);
+    expect(onUnhandled).not.toHaveBeenCalled();
   });
 
   test("cleaning reads only live blobs, and takes eight syncs", () =>

@@ -176,6 +176,14 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/incidents/rack-checks.test.ts", title: "no commands" },
   },
   {
+    name: "disk/open-failure-unhandled",
+    invariant: "R8: a missing table fails its reads, not the process.",
+    file: "osd/blob/file-reader.ts",
+    find: "file.descriptor.catch(() => undefined);",
+    replace: "void file;",
+    killedBy: { test: "test/osd/store/power-loss.test.ts", title: "descriptors reopens" },
+  },
+  {
     name: "disk/fills-metadata-device",
     invariant: "R10: the limit applies to both devices.",
     file: "osd/daemon/failsafe.ts",
