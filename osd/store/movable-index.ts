@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { exists, ignoreMissing, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { keyToString } from "../../cluster/kv/level-manifest.ts";
 import type { LevelDatabase } from "../../cluster/kv/level-store.ts";
 import type { KvStore, ScanOptions, Write } from "../../cluster/kv/store.ts";
@@ -128,7 +129,7 @@ export class MovableIndex implements KvStore {
       await copy.batch([...records, ...missed.values()], { durable: true });
       const marker = join(directory, MARKER);
       try {
-        await (this.isMoved ? vfs.rm(marker) : vfs.writeFile(marker, "", { flush: true }));
+        await (this.isMoved ? vfs.rm(marker) : writeDurableFile(marker, "", { vfs }));
         await syncDirectory(directory, vfs);
       } catch (error) {
         this.#stopped.abort(error);
