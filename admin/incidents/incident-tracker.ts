@@ -8,6 +8,7 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { baseMapOf } from "../../controller/core/pending-map.ts";
+import { assessRacks } from "../../controller/core/rack-checks.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { TOO_MANY_REPAIRS } from "../../controller/health/health-osd.ts";
 import { forecastMarkOuts } from "../../controller/membership/membership.ts";
@@ -21,7 +22,6 @@ import {
 import { checkForecast, describeUsage } from "./capacity-checks.ts";
 import type { DiskChecks } from "./disk-checks.ts";
 import { type Fault, findOutages } from "./outages.ts";
-import { assessRacks } from "./rack-checks.ts";
 import type { ServerChecks } from "./server-checks.ts";
 
 /** A new controller raises most checks within this time. */

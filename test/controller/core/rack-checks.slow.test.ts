@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { create } from "../../controller/commands/erasure-fixture.ts";
-import { CREATE } from "../../controller/core/redundancy-harness.ts";
+import { create } from "../commands/erasure-fixture.ts";
 import { RackCluster } from "./rack-cluster.ts";
+import { CREATE } from "./redundancy-harness.ts";
 
 test("after the advice, no PG of 1,000 OSDs stops when one of five racks fails", {
   timeout: 120_000,

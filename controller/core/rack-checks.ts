@@ -6,17 +6,17 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { readPoolLayout } from "../../cluster/map/pool-layout.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
-import { crushCreateRule } from "../../controller/commands/crush-map.ts";
-import { countPlaced } from "../../controller/commands/layout-rules.ts";
-import { poolSet } from "../../controller/commands/pool.ts";
-import { suitsTemplate, surveyHardware } from "../../controller/commands/replication.ts";
-import type { ControllerState, LeaderState } from "../../controller/core/controller-state.ts";
-import { checkRoom, MIN_CAPACITY_SHARE } from "../../controller/core/pool-layouts.ts";
-import { findAncestor, hostOf } from "../../controller/edit/crush-ancestry.ts";
-import { DEFAULT_ROOT, hasLocation } from "../../controller/edit/crush-location.ts";
-import { withAutomatic } from "../../controller/edit/pool-overrides.ts";
-import { summarizePgs } from "../../controller/stats/pg-stats.ts";
-import { osdFractions } from "../../controller/stats/pool-df.ts";
+import { crushCreateRule } from "../commands/crush-map.ts";
+import { countPlaced } from "../commands/layout-rules.ts";
+import { poolSet } from "../commands/pool.ts";
+import { suitsTemplate, surveyHardware } from "../commands/replication.ts";
+import { findAncestor, hostOf } from "../edit/crush-ancestry.ts";
+import { DEFAULT_ROOT, hasLocation } from "../edit/crush-location.ts";
+import { withAutomatic } from "../edit/pool-overrides.ts";
+import { summarizePgs } from "../stats/pg-stats.ts";
+import { osdFractions } from "../stats/pool-df.ts";
+import type { ControllerState, LeaderState } from "./controller-state.ts";
+import { checkRoom, MIN_CAPACITY_SHARE } from "./pool-layouts.ts";
 
 export function assessRacks(
   { leader, settings }: ControllerState,

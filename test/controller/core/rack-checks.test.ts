@@ -5,9 +5,9 @@ import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import type { Tree } from "../../cluster/map/placement-fixture.ts";
-import { create } from "../../controller/commands/erasure-fixture.ts";
-import { set } from "../../controller/core/redundancy-harness.ts";
+import { create } from "../commands/erasure-fixture.ts";
 import { RackCluster } from "./rack-cluster.ts";
+import { set } from "./redundancy-harness.ts";
 
 const TREE = { racks: 3, hosts: 3, osds: 1 };
 

@@ -1,15 +1,15 @@
 /** A controller whose hosts are in racks, and whose pools at first separate only hosts. */
 import { expect } from "vitest";
-import { assessRacks } from "../../../admin/incidents/rack-checks.ts";
 import { POOL_SETTINGS } from "../../../cli/commands/pool/pool.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import type { HostRecord } from "../../../cluster/coordination/host-store.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
+import { assessRacks } from "../../../controller/core/rack-checks.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { rackOf, type Tree } from "../../cluster/map/placement-fixture.ts";
-import { OPERATOR } from "../../controller/core/controller-harness.ts";
-import { Cluster, set } from "../../controller/core/redundancy-harness.ts";
+import { OPERATOR } from "./controller-harness.ts";
+import { Cluster, set } from "./redundancy-harness.ts";
 
 export class RackCluster extends Cluster {
   readonly #tree: Tree;
