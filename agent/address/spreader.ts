@@ -16,6 +16,9 @@ export class Spreader {
   #holdDownMs = MIN_HOLD_DOWN_MS;
   #healthySinceMs: number | undefined;
   #claimedAtMs: number | undefined;
+  /** The address of the latest claim, and whether the previous poll still made that claim. */
+  #claimed: string | undefined;
+  #isClaiming = false;
 
   constructor(host: string) {
     this.#host = host;
@@ -28,19 +31,31 @@ export class Spreader {
     const doubledMs = Math.min(2 * this.#holdDownMs, MAX_HOLD_DOWN_MS);
     this.#holdDownMs = isFlapping ? doubledMs : MIN_HOLD_DOWN_MS;
     this.#claimedAtMs = undefined;
+    this.#claimed = undefined;
   }
 
   /** Returns the address that this host should take from its holder now, if any. */
   chooseClaim(addresses: readonly string[], candidates: readonly CandidateStatus[], nowMs: number) {
     this.#healthySinceMs ??= nowMs;
     if (nowMs - this.#healthySinceMs < this.#holdDownMs) return undefined;
+    const address = this.#chooseAddress(addresses, candidates);
+    const isRepeated = !this.#isClaiming && address === this.#claimed;
+    this.#isClaiming = address !== undefined;
+    if (address === undefined) return undefined;
+    // The claim has failed, for example because the holder gets no advertisements from this host.
+    if (isRepeated) return void this.recordProblem(nowMs);
+    this.#claimed = address;
+    this.#claimedAtMs = nowMs;
+    return address;
+  }
+
+  #chooseAddress(addresses: readonly string[], candidates: readonly CandidateStatus[]) {
     // The counts are unreliable while an address is moving.
     if (addresses.some((each) => listHolders(each, candidates).length !== 1)) return undefined;
     const byCount = candidates.toSorted((left, right) => left.held.length - right.held.length);
     const [taker, donor] = [byCount.find(({ problem }) => !problem), byCount.at(-1)];
     if (taker?.host !== this.#host || donor === undefined) return undefined;
     if (donor.held.length - taker.held.length < 2) return undefined;
-    this.#claimedAtMs = nowMs;
     return donor.held.find((address) => address !== addresses[0]);
   }
 }

@@ -68,3 +68,20 @@ test("S25: the hold-down grows while a host keeps failing, and shrinks once it i
   nowMs += MAX_HOLD_DOWN_MS;
   expect(failAndMeasure()).toBe(30);
 });
+
+test("a host backs off if the holder ignores its claims", () => {
+  const spreader = new Spreader("taker");
+  const holder = { host: "holder", isHolder: true, held: ["a", "b"], problem: undefined };
+  const poll = (held: string[], nowMs: number) => {
+    const taker = { host: "taker", isHolder: false, held, problem: undefined };
+    return spreader.chooseClaim(["a", "b"], [holder, taker], nowMs);
+  };
+  let attempts = 0;
+  for (let nowMs = 0; nowMs < MAX_HOLD_DOWN_MS; nowMs += 1_000) {
+    if (poll([], nowMs) === undefined) continue;
+    attempts += 1;
+    // The claim lasts until both hosts have the address, and then this one yields again.
+    expect([poll([], nowMs), poll(["b"], nowMs)]).toEqual(["b", undefined]);
+  }
+  expect(attempts).toBe(4);
+});

@@ -102,4 +102,12 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
     replace: "all[0]",
     killedBy: { test: "test/admin/cluster/endpoint.slow.test.ts", title: "keep their first" },
   },
+  {
+    name: "address/repeats-failed-claim",
+    invariant: "S25: a failed claim is repeated only after a hold-down.",
+    file: "agent/address/spreader.ts",
+    find: "if (isRepeated) return void this.recordProblem(nowMs);",
+    replace: "void isRepeated;",
+    killedBy: { test: "test/agent/address/spreader.test.ts", title: "ignores its claims" },
+  },
 ];
