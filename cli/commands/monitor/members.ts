@@ -71,7 +71,7 @@ async function changeMembers(
     throw errorWithHint("INVALID", "the agents manage this cluster's monitors", hint);
   }
   // `kelp up` regenerates the server lines, possibly with other ports, on every start.
-  if (location.remedy !== undefined) {
+  if (!isManaged && location.remedy !== undefined) {
     const hint = "Pass --coordinator and --key-file to change an ensemble that you run yourself.";
     throw errorWithHint("INVALID", "cannot change the monitors of a kelp up cluster", hint);
   }
