@@ -1,15 +1,17 @@
-/** How memory use, balance and recovery hold up as a bucket grows. */
+/** How memory use, balance and recovery hold up as a bucket grows, and what terabytes cost. */
 
 import { storeUsage } from "../../admin/cluster/osds.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
+import { formatCosts } from "../growth/sizes/meter.ts";
+import { canModelLargeDisks, measureSizes } from "../growth/sizes/sizes.ts";
 import { anonymousMiB, sampleDuring } from "../load/processes.ts";
 import { addGateway, type S3Cluster } from "../load/s3-cluster.ts";
 import { LoadGenerator, workloadName } from "../s3-load/load-generator.ts";
-import type { Bench, Measurement, Progress } from "../support/bench.ts";
+import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 
-const { BENCH_OBJECTS = "100000" } = process.env;
+const { BENCH_OBJECTS = "100000", BENCH_PARTS } = process.env;
 
 const SIZES = {
   full: { objectCount: Number(BENCH_OBJECTS), normalMs: 15_000, pgNum: 32 },
@@ -26,12 +28,21 @@ const FILL_CONCURRENCY = 128;
 
 export const growthBench: Bench = {
   name: "growth",
-  about: "memory, balance and recovery with many objects in one bucket",
+  about: "recovery with many objects in one bucket, and costs on fabricated OSDs of up to 5.5 TB",
+  skippedParts: () =>
+    canModelLargeDisks() ? [] : ["sizes: needs root, loop devices, cgroups and a C compiler"],
+  format: formatCosts,
   async run(scale, progress) {
     if (!/^[1-9]\d+$/.test(BENCH_OBJECTS)) {
       throw new Error(`BENCH_OBJECTS must be an integer of at least 10, got "${BENCH_OBJECTS}"`);
     }
-    return await measureRecovery(SIZES[scale], progress);
+    const parts = {
+      recovery: () => measureRecovery(SIZES[scale], progress),
+      sizes: () => (canModelLargeDisks() ? measureSizes(scale, progress) : []),
+    };
+    const measurements: Measurement[] = [];
+    for (const part of selectCases(parts, BENCH_PARTS)) measurements.push(...(await part()));
+    return measurements;
   },
 };
 

@@ -16,7 +16,15 @@ export async function withLocalContext<T>(
   body: (context: OperationContext) => Promise<T>,
 ): Promise<T> {
   const coordinator = connectStringOf(assertDefined(readLayout(directory), "the cluster's layout"));
-  const keyring = await openKeyring(keyPath(directory));
+  return await withContext({ coordinator, keyFile: keyPath(directory) }, body);
+}
+
+/** Like `withLocalContext`, for any cluster. */
+export async function withContext<T>(
+  { coordinator, keyFile }: { readonly coordinator: string; readonly keyFile: string },
+  body: (context: OperationContext) => Promise<T>,
+): Promise<T> {
+  const keyring = await openKeyring(keyFile);
   const client = openCoordinator({
     ...DEFAULT_MACHINE,
     coordinator,

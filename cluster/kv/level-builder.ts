@@ -8,7 +8,7 @@ export const U32_SIZE = 4;
 /** LevelDB never compacts the tables of its last level by itself. */
 const LAST_LEVEL = 6;
 const FULL_RECORD = 1;
-const EDIT_TAG = { log: 2, nextFile: 3, lastSequence: 4, newFile: 7 } as const;
+export const EDIT_TAG = { log: 2, nextFile: 3, lastSequence: 4, newFile: 7 } as const;
 
 export interface IndexEntry extends BlockHandle {
   /** At least the last key of the block, and less than the first key of the next one. */
@@ -73,7 +73,7 @@ export function encodeManifest(table: OnlyTable): Uint8Array {
   return concatBytes(header, checked);
 }
 
-function encodeVarints(...numbers: number[]): number[] {
+export function encodeVarints(...numbers: number[]): number[] {
   const bytes: number[] = [];
   for (let number of numbers) {
     for (; number >= 0x80; number = Math.floor(number / 0x80)) bytes.push(0x80 + (number % 0x80));

@@ -14,6 +14,7 @@
 
 import { execFile } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -28,6 +29,7 @@ import {
   portOf,
 } from "../../../agent/layout/daemons.ts";
 import { writeConfigFiles } from "../../../agent/layout/data-directory.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import {
   type DaemonEntry,
   LOOPBACK,
@@ -148,6 +150,8 @@ export interface TestClusterOptions {
   readonly timeoutMs?: number;
   /** The `kelp` command of another build, which then runs the daemons. */
   readonly script?: string | undefined;
+  /** A directory that `close` keeps. If it already has a cluster, that cluster starts again. */
+  readonly directory?: string;
 }
 
 export interface OsdOptions {
@@ -156,6 +160,8 @@ export interface OsdOptions {
   /** Additional flags of `kelp osd run`. */
   readonly flags?: readonly string[];
   readonly env?: NodeJS.ProcessEnv;
+  /** Called for each process of the OSD, as soon as it exists. */
+  readonly onSpawn?: (pid: number) => void;
 }
 
 export interface PoolOptions {
@@ -167,7 +173,7 @@ export interface PoolOptions {
 }
 
 export class TestCluster {
-  readonly id = randomUUID();
+  id: string = randomUUID();
   /** Holds the key file and all data. Removed by `close`. */
   readonly directory: string;
   readonly keyFile: string;
@@ -207,8 +213,11 @@ export class TestCluster {
 
   /** Resolves when all OSDs are serving. */
   static async start(options: TestClusterOptions = {}): Promise<TestCluster> {
-    const directory = await mkdtemp(join(tmpdir(), "kelp-cluster-"));
-    const keyring = new Keyring(await createKeyFile(join(directory, "key")));
+    const directory = options.directory ?? (await mkdtemp(join(tmpdir(), "kelp-cluster-")));
+    const keyFile = join(directory, "key");
+    const keyring = existsSync(keyFile)
+      ? await openKeyring(keyFile)
+      : new Keyring(await createKeyFile(keyFile));
     const { coordinator, close } =
       options.coordinator === undefined
         ? await startMonitors(directory, options)
@@ -225,7 +234,7 @@ export class TestCluster {
   }
 
   async #initialize(): Promise<void> {
-    await initCluster(this.#session, { id: this.id, wallMs: Date.now() });
+    this.id = (await initCluster(this.#session, { id: this.id, wallMs: Date.now() })).cluster.id;
     const subscription = new MapSubscription({
       client: this.#session,
       log: SILENT_LOG,
@@ -241,7 +250,8 @@ export class TestCluster {
 
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0).reverse()) await cleanup();
-    await rm(this.directory, { recursive: true, force: true });
+    if (this.#options.directory === undefined)
+      await rm(this.directory, { recursive: true, force: true });
   }
 
   /** The latest map that this process has received. */
@@ -254,12 +264,16 @@ export class TestCluster {
   }
 
   /** Starts an OSD with the next id and waits until it is serving. */
-  async addOsd({ host, flags = [], env }: OsdOptions = {}): Promise<OsdProcess> {
+  async addOsd({ host, flags = [], env, onSpawn }: OsdOptions = {}): Promise<OsdProcess> {
     const id = osdId(this.osds.size);
     const directory = osdDirectory(this.directory, id);
     const entry = { name: `osd.${id}`, host: host?.namespace ?? `host${id}` };
     const args = [...this.#argsOf(entry, { "log-level": "warn" }), ...flags];
-    const osd = new OsdProcess(this, id, directory, () => this.spawn(args, host, env));
+    const osd = new OsdProcess(this, id, directory, () => {
+      const daemon = this.spawn(args, host, env);
+      onSpawn?.(daemon.pid);
+      return daemon;
+    });
     this.osds.set(id, osd);
     await osd.provision();
     await osd.start();
