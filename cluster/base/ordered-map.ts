@@ -205,7 +205,7 @@ function findChunk<V>(chunks: readonly Chunk<V>[], key: Uint8Array): number {
 }
 
 /** Binary search: returns the length of the prefix of `items` for which `isLeft` holds. */
-export function partitionPoint<T>(items: readonly T[], isLeft: (item: T) => boolean): number {
+export function partitionPoint<T>(items: ArrayLike<T>, isLeft: (item: T) => boolean): number {
   let low = 0;
   let high = items.length;
   while (low < high) {

@@ -35,6 +35,7 @@ import {
   toProblem,
 } from "./scan.ts";
 import { findRevertibleBuckets, rebuildDirectory } from "./shards.ts";
+import { StripeListing } from "./stripe-listing.ts";
 
 /** Returns undefined if no gateway has started in this cluster yet. */
 export async function openS3Checker({
@@ -55,6 +56,7 @@ export class S3Checker implements Checker {
   #lostEntries: readonly OmapEntry[] | undefined;
   /** Shares one listing of the pool among the checks of all buckets. */
   #revertibleBuckets: ReadonlySet<string> | undefined;
+  #stripes = new StripeListing();
   #deleted: readonly DeletedRef[] | undefined;
   /** The buckets whose copies have been tried, and are therefore not offered again. */
   readonly #tried = new Set<string>();
@@ -64,6 +66,8 @@ export class S3Checker implements Checker {
   }
 
   async *listSubjects(context: CheckContext): AsyncGenerator<Subject> {
+    // A pass clears earlier reports of damage, so its listing must be newer than those.
+    this.#stripes = new StripeListing();
     yield* ROOT_OBJECTS.map(rootSubject);
     const seen = new Set<string>();
     for await (const object of this.#listCandidates(startScan(this.#options, context))) {
@@ -76,7 +80,10 @@ export class S3Checker implements Checker {
 
   async check(subject: Subject, context: CheckContext): Promise<void> {
     const copies = this.#tried.has(subject.name) ? undefined : this.#options.copies;
-    const scan = startScan({ ...this.#options, copies }, context);
+    const scan: Scan = {
+      ...startScan({ ...this.#options, copies }, context),
+      isListed: (stripe, size) => this.#stripes.has(context, stripe, size),
+    };
     const report = (problem: Problem | undefined) =>
       problem && context.report({ subject, location: { type: "all" }, ...problem });
     try {

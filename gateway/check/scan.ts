@@ -1,5 +1,6 @@
 /** Pool access and error handling for the S3 checker. */
 
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { type CheckContext, isUnavailable, type Problem } from "../../client/damage.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -42,6 +43,8 @@ export interface Scan
     Pick<S3CheckerOptions, "clock" | "keyring" | "randomBytes" | "copies"> {
   /** Makes a check of versions replace their damaged data from `copies`. */
   readonly repairsData?: boolean;
+  /** Whether a listing of this pass has shown the stripe with this size. */
+  readonly isListed?: (stripe: ObjectAddress, size: number) => Promise<boolean>;
   readonly context: CheckContext;
   readonly dataPool: PoolId;
   readonly listing: PoolListing;

@@ -127,6 +127,7 @@ export class VersionCheck {
   }
 
   async #checkStripe(address: ObjectAddress, size: number): Promise<Problem | undefined> {
+    if (await this.#scan.isListed?.(address, size)) return await this.#checkFragments(address);
     const [stat] = (await operateIfExists(this.#scan.client, address, [{ type: "stat" }])) ?? [];
     if (stat?.type === "stat" && stat.size >= size) return await this.#checkFragments(address);
     return {
