@@ -166,6 +166,8 @@ export interface StoreScanner {
   findSettledEnd(): Promise<number>;
   /** Verifies the pools' settled extents in a range, in disk order. Calls must not overlap. */
   verify(first: number, end: number, pools: readonly PoolId[]): AsyncIterable<VerifyStep>;
+  /** Looks up heads in one batch. Omits all of them if one is unreadable. */
+  readHeads(listed: readonly ListedObject[]): Promise<(ObjectHead | undefined)[]>;
   /** Digests the stored checksums of each object. A corrupt object has no digest. */
   digestObjects(query: DigestQuery): AsyncIterable<DigestedObject & { digest: bigint | undefined }>;
 }

@@ -14,9 +14,9 @@ import type { ExtentStore } from "./extent-store.ts";
 import { ExtentWindow } from "./extent-window.ts";
 import { decodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
 import { readAllocatorState } from "./id-allocator.ts";
-import { headRange, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
+import { headRange, objectKey, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
 import { createExtent, type Extent, NO_DATA, type ObjectData } from "./object-data.ts";
-import type { DigestQuery, OpenObject, StoreScanner, VerifyStep } from "./object-store.ts";
+import type { DigestQuery, ListedObject, OpenObject, StoreScanner, VerifyStep } from "./object-store.ts";
 import { type OmapRange, toKeyRange } from "./omap-store.ts";
 import { referencedExtent } from "./omap-values.ts";
 import { decodePosition } from "./position.ts";
@@ -64,6 +64,12 @@ export class KvStoreScanner implements StoreScanner {
     } finally {
       this.#window = undefined;
     }
+  }
+
+  async readHeads(listed: readonly ListedObject[]) {
+    const keys = listed.map(({ key, position }) => objectKey(key.pool, position));
+    const records = await this.#store.meta.getMany(keys).catch(ignoreReadError);
+    return (records ?? []).map((record) => record && decodeHead(record));
   }
 
   async *digestObjects(query: DigestQuery) {

@@ -103,8 +103,11 @@ export class ErasureBackend implements PgBackend {
 
   async withObjectSizes(listed: readonly ListedObject[]): Promise<readonly ListedObject[]> {
     const sized: ListedObject[] = [];
-    for (const object of listed) {
-      const stored = await readFragment(this.#context.host.store, object.key, HEADER_ONLY);
+    const { store } = this.#context.host;
+    const heads = await store.scanner.readHeads(listed);
+    for (const [at, object] of listed.entries()) {
+      const head = heads[at];
+      const stored = head ? parseFragmentHead(head) : await readFragment(store, object.key, HEADER_ONLY);
       sized.push({ ...object, size: typeof stored === "object" ? stored.header.size : 0 });
     }
     return sized;

@@ -279,9 +279,14 @@ export async function buildScrubMap(
 ): Promise<ScrubbedObject[]> {
   const range = { pool, from, until, limit: MAX_SCAN_OBJECTS };
   async function* summarizeContents() {
-    for (const each of await host.store.list(range)) {
+    const listed = await host.store.list(range);
+    // Opening each object would be slower, and would evict the clients' objects from the cache.
+    // Unlike the listing, the lookups also reveal a damaged Bloom filter.
+    const heads = isDeep ? [] : await host.store.scanner.readHeads(listed);
+    for (const [at, each] of listed.entries()) {
       if (isDeep && each.size + each.omapBytes > 0) onRead?.(each.size + each.omapBytes);
-      yield await scrubObject(host.store, each, isDeep, info.fragmentPosition);
+      yield summarizeHead(each, heads[at], info.fragmentPosition) ??
+        (await scrubObject(host.store, each, isDeep, info.fragmentPosition));
     }
   }
   async function* summarizeChecksums() {
@@ -309,6 +314,20 @@ export async function buildScrubMap(
 const NO_HEAD = { version: VERSION_ZERO, size: 0, attributes: undefined };
 const READ_BYTES = 1 << 20;
 const OMAP_PAGE = { limit: 1_000, maxBytes: 4 << 20 } as const;
+
+/** Returns the result of a shallow `scrubObject`, unless the head is damaged or has changed. */
+function summarizeHead(
+  { key: { name, hash }, version }: ListedObject,
+  head: ObjectHead | undefined,
+  fragmentPosition: number | undefined,
+): ScrubbedObject | undefined {
+  if (head === undefined || !isSameVersion(head.version, version)) return undefined;
+  const digests =
+    fragmentPosition === undefined
+      ? { metadataDigest: digestAttributes(head.attributes) }
+      : digestFragment(head, fragmentPosition, undefined);
+  return digests && { name, hash, version, size: head.size, isCorrupt: false, ...digests };
+}
 
 /** Summarizes one object. A deep scrub also reads and checksums its data and omap. */
 export async function scrubObject(
