@@ -44,7 +44,6 @@ export class Meter {
       const value = (after[cost] - before[cost]) / items;
       this.measurements.push({ what: `${name}: ${cost}`, value, unit: UNITS[cost] });
     }
-    if (process.env["TRACE"]) console.error(new Date().toISOString().slice(11, 19), name.padEnd(28), this.measurements.slice(-9).map(({ value }) => String(+value.toPrecision(3)).padStart(9)).join("")); // TRACE
   }
 
   #readTotals(): Costs {

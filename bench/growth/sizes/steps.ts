@@ -287,7 +287,6 @@ async function measureCompaction(run: Run): Promise<void> {
         });
         puts += WRITES_PER_PAUSE;
         if (findLog() !== log) remaining -= 1;
-        if (process.env["TRACE"] && findLog() !== log) console.error("flush", puts, writtenBytes(site.cluster.osd(0).pid) / 1e6); // TRACE
         await waitUntilSettled(site);
       } while (remaining > 0);
       return puts;

@@ -35,6 +35,7 @@ import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
+import { GROWTH_MUTANTS } from "./catalog/growth.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
@@ -119,6 +120,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ENCRYPTION_MUTANTS,
   ...ERASURE_MUTANTS,
   ...FEATURE_MUTANTS,
+  ...GROWTH_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,

@@ -38,7 +38,6 @@ type Costs = Record<"operations" | "seeks" | "bytes", number>;
 
 test("no cost per item doubles over a hundredfold growth", { timeout: 120_000 }, async () => {
   const [small, large] = [await measureCosts(SMALL), await measureCosts(LARGE)];
-  console.table(Object.fromEntries([...small].flatMap(([k, v]) => [[k, v], [`${k} L`, large.get(k)]]))); // TRACE
   for (const [work, costs] of small) {
     expect(costs.operations, work).toBeGreaterThan(0);
     for (const name of ["operations", "seeks", "bytes"] as const) {
