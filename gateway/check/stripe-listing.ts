@@ -34,7 +34,11 @@ export class StripeListing {
   }
 
   /** Whether the stripe was listed with exactly this size. */
-  async has(context: CheckContext, { pool, object }: ObjectAddress, size: number): Promise<boolean> {
+  async has(
+    context: CheckContext,
+    { pool, object }: ObjectAddress,
+    size: number,
+  ): Promise<boolean> {
     const state = this.#pools.get(pool) ?? { lookups: 0 };
     this.#pools.set(pool, state);
     if (++state.lookups <= LOOKUPS_BEFORE_LISTING) return false;

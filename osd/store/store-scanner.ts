@@ -16,7 +16,13 @@ import { decodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
 import { readAllocatorState } from "./id-allocator.ts";
 import { headRange, objectKey, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
 import { createExtent, type Extent, NO_DATA, type ObjectData } from "./object-data.ts";
-import type { DigestQuery, ListedObject, OpenObject, StoreScanner, VerifyStep } from "./object-store.ts";
+import type {
+  DigestQuery,
+  ListedObject,
+  OpenObject,
+  StoreScanner,
+  VerifyStep,
+} from "./object-store.ts";
 import { type OmapRange, toKeyRange } from "./omap-store.ts";
 import { referencedExtent } from "./omap-values.ts";
 import { decodePosition } from "./position.ts";

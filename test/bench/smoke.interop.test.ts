@@ -22,7 +22,8 @@ describe.each(BENCHES)("bench $name", (bench) => {
     expect(steps).not.toEqual([]);
     for (const { what, value, unit, spread } of measurements) {
       // Only a count of events can be zero. Linux counts CPU time in ticks of 10 ms.
-      const isCount = /^(?:\/request|events|ms\/op)$|\/item$/.test(unit) || what.startsWith("idle CPU");
+      const isCount =
+        /^(?:\/request|events|ms\/op)$|\/item$/.test(unit) || what.startsWith("idle CPU");
       if (!isCount || value !== 0) expect(value, what).toBeGreaterThan(0);
       expect(value, what).toBeLessThan(Number.POSITIVE_INFINITY);
       expect(unit, what).not.toBe("");

@@ -4,8 +4,18 @@
  */
 import { storedChange } from "../../../client/class/bucket-index/history-class.ts";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { omapKey, positionOfKey, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
-import { detailsCodec, type IndexedVersion, type ShardHeader, shardHeader, type VersionDetails } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  omapKey,
+  positionOfKey,
+  sequenceSuffix,
+} from "../../../client/class/bucket-index/index-keys.ts";
+import {
+  detailsCodec,
+  type IndexedVersion,
+  type ShardHeader,
+  shardHeader,
+  type VersionDetails,
+} from "../../../client/class/bucket-index/index-values.ts";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
@@ -18,7 +28,11 @@ import { readBucket } from "../../../gateway/store/bucket-record.ts";
 import { callIndex, removeObject } from "../../../gateway/store/operation.ts";
 import type { GatewayPools } from "../../../gateway/store/pools.ts";
 import { reservedStripeId } from "../../../gateway/store/reservations.ts";
-import { firstShardName, ShardDirectory, shardNamePrefix } from "../../../gateway/store/shard-directory.ts";
+import {
+  firstShardName,
+  ShardDirectory,
+  shardNamePrefix,
+} from "../../../gateway/store/shard-directory.ts";
 import { readHeader } from "../../../gateway/store/shard-locator.ts";
 import { stripeOwner } from "../../../gateway/store/stripes.ts";
 import { entryCodec } from "../../../osd/class/bucket-index/key-versions.ts";
@@ -66,8 +80,12 @@ export async function prepareBucket(
 
   const count = Math.ceil(keyCount / KEYS_PER_SHARD);
   const nameOf = (shard: number) => shardNamePrefix(id) + shard;
-  const startOf = (shard: number) => (shard ? positionOfKey(keyOf(shard * KEYS_PER_SHARD)) : EMPTY_BYTES);
-  const ranges = Array.from({ length: count }, (_, at) => ({ object: nameOf(at), from: startOf(at) }));
+  const startOf = (shard: number) =>
+    shard ? positionOfKey(keyOf(shard * KEYS_PER_SHARD)) : EMPTY_BYTES;
+  const ranges = Array.from({ length: count }, (_, at) => ({
+    object: nameOf(at),
+    from: startOf(at),
+  }));
   await new ShardDirectory({ ...index, clock: realClock, bucket: id }).rebuild(ranges);
   const shards: ObjectSeries = {
     pool: pools.index,
@@ -75,7 +93,11 @@ export async function prepareBucket(
     nameOf,
     contentsOf(shard) {
       const first = shard * KEYS_PER_SHARD;
-      const { header, entries } = fillShard(template, first, Math.min(KEYS_PER_SHARD, keyCount - first));
+      const { header, entries } = fillShard(
+        template,
+        first,
+        Math.min(KEYS_PER_SHARD, keyCount - first),
+      );
       const next = ranges[shard + 1];
       const range = { from: startOf(shard), to: next?.from, next: next?.object };
       const attributes = new Map([
@@ -87,7 +109,9 @@ export async function prepareBucket(
     },
   };
   // Only the sweep of a reservation reads the owner, so its key need not be the right one.
-  const owner = new Map([["owner", encode(stripeOwner, { bucket: { id, ...BUCKET }, key: keyOf(0) })]]);
+  const owner = new Map([
+    ["owner", encode(stripeOwner, { bucket: { id, ...BUCKET }, key: keyOf(0) })],
+  ]);
   const stripes: ObjectSeries = {
     pool: pools.data,
     count: keyCount * STRIPES_PER_KEY,

@@ -77,7 +77,12 @@ export async function withMetadata<T>(directory: string, body: (store: KvStore) 
 }
 
 function openDatabase(directory: string): Promise<LevelStore> {
-  return openLevelStore({ directory, compression: false, writeBufferBytes: 64 << 20, tableBytes: 32 << 20 });
+  return openLevelStore({
+    directory,
+    compression: false,
+    writeBufferBytes: 64 << 20,
+    tableBytes: 32 << 20,
+  });
 }
 
 async function replaceDatabase(directory: string, writer: TableWriter): Promise<void> {
@@ -87,7 +92,10 @@ async function replaceDatabase(directory: string, writer: TableWriter): Promise<
   await rm(directory, { recursive: true });
   await rename(`${directory}.new`, directory);
   // Unlike `openLevelStore`, this accepts a database that has no log yet.
-  const level = new Level<Uint8Array, Uint8Array>(directory, { keyEncoding: "view", valueEncoding: "view" });
+  const level = new Level<Uint8Array, Uint8Array>(directory, {
+    keyEncoding: "view",
+    valueEncoding: "view",
+  });
   await level.batch(records.map(([key, value]) => ({ type: "put", key, value })));
   await level.close();
 }

@@ -3,14 +3,35 @@ import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { hashName } from "../../../fs/core/directories.ts";
 import { commitRepair } from "../../../fs/store/journal.ts";
-import { codecOf, dataAddress, encodeKey, entryTable, extentTable, INODES_PER_SHARD, type Inode, inodeTable, type Layout, ROOT_INO, shardAddress, type Table } from "../../../fs/store/schema.ts";
+import {
+  codecOf,
+  dataAddress,
+  encodeKey,
+  entryTable,
+  extentTable,
+  INODES_PER_SHARD,
+  type Inode,
+  inodeTable,
+  type Layout,
+  ROOT_INO,
+  shardAddress,
+  type Table,
+} from "../../../fs/store/schema.ts";
 import { OBJECT_BYTES, type ObjectSeries } from "./store-builder.ts";
 
 export const FILE_SYSTEM = "files";
 export const FILES_PER_DIRECTORY = 100;
 const FIRST_INO = ROOT_INO + 1;
 const GROUP_INODES = FILES_PER_DIRECTORY + 1;
-const COMMON = { mode: 0o755, uid: 0, gid: 0, atimeNs: 0n, mtimeNs: 0n, ctimeNs: 0n, isTrimming: false };
+const COMMON = {
+  mode: 0o755,
+  uid: 0,
+  gid: 0,
+  atimeNs: 0n,
+  mtimeNs: 0n,
+  ctimeNs: 0n,
+  isTrimming: false,
+};
 
 const nameOf = (ino: number) => `item-${ino}`;
 const directoryIno = (directory: number) => FIRST_INO + directory * GROUP_INODES;
@@ -46,7 +67,10 @@ export async function prepareFileSystem(
         .filter((ino) => ino >= ROOT_INO && ino < nextIno)
         .flatMap((ino) => listItems(ino, directoryCount))
         .sort((left, right) => left.table - right.table || left.key - right.key)
-        .map(({ table, key, item }) => ({ key: encodeKey(table, key), value: encode(codecOf(table), item) })),
+        .map(({ table, key, item }) => ({
+          key: encodeKey(table, key),
+          value: encode(codecOf(table), item),
+        })),
     }),
   };
   const data: ObjectSeries = {
@@ -70,7 +94,15 @@ function listItems(ino: number, directoryCount: number) {
 
 function listDirectoryItems(ino: number, size: number, childAt: (at: number) => number) {
   const nlink = ino === ROOT_INO ? 2 + size : 2;
-  const inode: Inode = { ino, type: "directory", nlink, size, usedBytes: 0, parent: ROOT_INO, ...COMMON };
+  const inode: Inode = {
+    ino,
+    type: "directory",
+    nlink,
+    size,
+    usedBytes: 0,
+    parent: ROOT_INO,
+    ...COMMON,
+  };
   const entries = Array.from({ length: size }, (_, at) => {
     const name = nameOf(childAt(at));
     return placeItem(entryTable(ino), hashName(name), { name, ino: childAt(at) });

@@ -6,7 +6,13 @@ import { FS_POOL_NAME, GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { expectStatus, S3Connection } from "../../s3-load/connection.ts";
 import type { Progress } from "../../support/bench.ts";
-import { BUCKET, HISTORY_PERIOD_MS, prepareBucket, STRIPES_PER_KEY, TEMPLATE_KEY } from "./bucket.ts";
+import {
+  BUCKET,
+  HISTORY_PERIOD_MS,
+  prepareBucket,
+  STRIPES_PER_KEY,
+  TEMPLATE_KEY,
+} from "./bucket.ts";
 import { FILE_SYSTEM, FILES_PER_DIRECTORY, prepareFileSystem } from "./file-system.ts";
 import { Site, USER } from "./site.ts";
 import { fabricateObjects, OBJECT_DATA } from "./store-builder.ts";
@@ -53,7 +59,8 @@ export async function buildFixture(
 async function createCluster(site: Site): Promise<void> {
   const { cluster } = site;
   for (const name of ["autoscaler", "balancer"]) await cluster.set("controller", name, "off");
-  for (const name of ["scrub-interval", "deep-scrub-interval"]) await cluster.set("osd", name, "0s");
+  for (const name of ["scrub-interval", "deep-scrub-interval"])
+    await cluster.set("osd", name, "0s");
   await cluster.set("gateway", "default-history", `${HISTORY_PERIOD_MS}ms`);
   await cluster.runCommand({ type: "flagSet", flags: ["noout"] });
   await site.mountDisks();

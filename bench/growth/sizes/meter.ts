@@ -1,9 +1,9 @@
 /** Measures what a piece of work costs osd.0, per item. */
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
-import { table } from "../../support/report.ts";
 import { HARD_DISK } from "../../disk/disk-model.ts";
 import { cpuSeconds, totalCpuSeconds } from "../../load/processes.ts";
 import type { Measurement, Progress } from "../../support/bench.ts";
+import { table } from "../../support/report.ts";
 import type { OsdDisks, Site } from "./site.ts";
 
 const UNITS = {
@@ -77,7 +77,11 @@ export function formatCosts(measurements: readonly Measurement[]): string {
   for (const each of measurements) {
     const [work = ""] = each.what.split(": ");
     if (!each.unit.includes("item")) others.push(each);
-    else rows.set(work, [...(rows.get(work) ?? []), `${Number(Number(each.value.toPrecision(3)).toFixed(3))}`]);
+    else
+      rows.set(work, [
+        ...(rows.get(work) ?? []),
+        `${Number(Number(each.value.toPrecision(3)).toFixed(3))}`,
+      ]);
   }
   if (rows.size === 0) return table(others);
   const formatRow = (cells: readonly string[]) => cells.map((cell) => cell.padStart(8)).join(" ");

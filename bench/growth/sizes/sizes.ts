@@ -4,21 +4,31 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { openIndex } from "../../../admin/s3/gateway.ts";
+import { FEATURES } from "../../../cluster/map/features.ts";
 import { listMarked } from "../../../gateway/store/marks.ts";
 import { waitFor } from "../../../test/harness/cluster/wait.ts";
-import { FEATURES } from "../../../cluster/map/features.ts";
 import { HARD_DISK } from "../../disk/disk-model.ts";
 import { MemoryLimit } from "../../disk/memory-limit.ts";
 import { findBaselineScript } from "../../load/local-kelp.ts";
 import { anonymousMiB } from "../../load/processes.ts";
-import { type Measurement, type Progress, type Scale, selectCases, withDirectory } from "../../support/bench.ts";
+import {
+  type Measurement,
+  type Progress,
+  type Scale,
+  selectCases,
+  withDirectory,
+} from "../../support/bench.ts";
 import { buildFixture, countItems } from "./fixture.ts";
 import { Meter } from "./meter.ts";
 import { OSD_MEMORY_BYTES, Site, TIMEOUT_MS } from "./site.ts";
 import { type Sampling, STEPS, waitUntilSettled } from "./steps.ts";
 
 const { BENCH_FIXTURES, BENCH_SIDES, BENCH_STEPS } = process.env;
-const { BENCH_SIZES = "250000,2500000,25000000", BENCH_SECONDS = "300", BENCH_ROUNDS = "6" } = process.env;
+const {
+  BENCH_SIZES = "250000,2500000,25000000",
+  BENCH_SECONDS = "300",
+  BENCH_ROUNDS = "6",
+} = process.env;
 const SCALES = {
   full: {
     sizes: BENCH_SIZES.split(",").map(Number),
@@ -41,24 +51,35 @@ export function canModelLargeDisks(): boolean {
 export async function measureSizes(scale: Scale, progress: Progress): Promise<Measurement[]> {
   const { sizes, ...sampling } = SCALES[scale];
   if (!sizes.every((size) => Number.isInteger(size) && size >= MIN_OBJECTS))
-    throw new Error(`BENCH_SIZES must be integers of at least ${MIN_OBJECTS}, got "${BENCH_SIZES}"`);
+    throw new Error(
+      `BENCH_SIZES must be integers of at least ${MIN_OBJECTS}, got "${BENCH_SIZES}"`,
+    );
   const baseline = findBaselineScript();
   const builds = {
     kelp: { name: "", script: undefined },
     ...(baseline && { baseline: { name: "baseline, ", script: baseline } }),
   };
-  const sides = selectCases<{ name: string; script: string | undefined }>(builds, BENCH_SIDES, "BENCH_SIDES");
+  const sides = selectCases<{ name: string; script: string | undefined }>(
+    builds,
+    BENCH_SIDES,
+    "BENCH_SIDES",
+  );
   const selected = selectCases(STEPS, BENCH_STEPS, "BENCH_STEPS");
   const steps = Object.values(STEPS).filter((step) => selected.includes(step));
   const measurements: Measurement[] = [];
   for (const objects of sizes) {
     await withDirectory("kelp-bench-", async (temporary) => {
-      const fixture = resolve(BENCH_FIXTURES ?? temporary, `${objects}${baseline ? "-baseline" : ""}`);
+      const fixture = resolve(
+        BENCH_FIXTURES ?? temporary,
+        `${objects}${baseline ? "-baseline" : ""}`,
+      );
       if (!existsSync(fixture)) await buildFixture(fixture, objects, baseline, progress);
       for (const { name, script } of sides) {
         const label = `${name}${objects} objects`;
         const plan = { ...sampling, ...countItems(objects), steps, script };
-        for (const each of await measureCopy(fixture, plan, (step) => progress(`${label}, ${step}`)))
+        for (const each of await measureCopy(fixture, plan, (step) =>
+          progress(`${label}, ${step}`),
+        ))
           measurements.push({ ...each, what: `${label}, ${each.what}` });
       }
     });
@@ -88,11 +109,17 @@ async function finishFirstStart(site: Site, { script }: Plan): Promise<void> {
   await site.startOsd();
   await site.startGateway();
   if (script === undefined)
-    await site.cluster.until("all features are enabled", ({ features }) => FEATURES.every((name) => features.has(name)));
+    await site.cluster.until("all features are enabled", ({ features }) =>
+      FEATURES.every((name) => features.has(name)),
+    );
   await site.withContext(async (context) => {
     const { client, pools } = await openIndex(context);
-    const isReported = async () => (await listMarked({ client, pool: pools.index }, "usage").next()).done;
-    await waitFor("the usage is reported", isReported, { timeoutMs: TIMEOUT_MS, intervalMs: 1_000 });
+    const isReported = async () =>
+      (await listMarked({ client, pool: pools.index }, "usage").next()).done;
+    await waitFor("the usage is reported", isReported, {
+      timeoutMs: TIMEOUT_MS,
+      intervalMs: 1_000,
+    });
   });
   await waitUntilSettled(site);
 }

@@ -7,11 +7,11 @@ import { checkData } from "../../../admin/check/operations.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { openIndex } from "../../../admin/s3/gateway.ts";
+import { expirySlackOf } from "../../../client/class/bucket-index/index-values.ts";
+import type { Finding } from "../../../client/damage.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
-import { expirySlackOf } from "../../../client/class/bucket-index/index-values.ts";
-import type { Finding } from "../../../client/damage.ts";
 import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { ANONYMOUS_STATEID } from "../../../fs/nfs4/protocol.ts";
@@ -27,7 +27,14 @@ import { COUNT_ONLY, HARD_DISK } from "../../disk/disk-model.ts";
 import { runLoad } from "../../load/closed-loop.ts";
 import { writtenBytes } from "../../load/processes.ts";
 import { expectStatus, type LoadEndpoint, S3Connection } from "../../s3-load/connection.ts";
-import { BUCKET, HISTORY_PERIOD_MS, HISTORY_START_MS, keyOf, STRIPES_PER_KEY, stripeNameOf } from "./bucket.ts";
+import {
+  BUCKET,
+  HISTORY_PERIOD_MS,
+  HISTORY_START_MS,
+  keyOf,
+  STRIPES_PER_KEY,
+  stripeNameOf,
+} from "./bucket.ts";
 import { FILE_SYSTEM, pathOf } from "./file-system.ts";
 import { type countItems, PG_NUMS } from "./fixture.ts";
 import type { Meter } from "./meter.ts";
@@ -57,7 +64,16 @@ const MAX_WRITTEN_OBJECTS = 5_000;
 const SMALL_STRIPE = Buffer.alloc(17_000);
 const WRITES_PER_PAUSE = 1_000;
 const MAX_DELETES = 16_000;
-const DASHBOARD_ROUTES = ["s3/usage", "reminders", "pools", "placement", "protection", "buckets", `buckets/${BUCKET.name}`, "file-systems"];
+const DASHBOARD_ROUTES = [
+  "s3/usage",
+  "reminders",
+  "pools",
+  "placement",
+  "protection",
+  "buckets",
+  `buckets/${BUCKET.name}`,
+  "file-systems",
+];
 
 /** The order matters: `reads` needs the stripes that later steps delete, and `rebuild` never ends. */
 export const STEPS = {
@@ -85,10 +101,20 @@ export async function waitUntilSettled({ cluster }: Site): Promise<void> {
   await waitFor("the OSD has stopped writing", isSettled, POLLING);
 }
 
-function sample({ meter, sampleMs }: Run, name: string, request: () => Promise<unknown>, maxCount = Infinity) {
+function sample(
+  { meter, sampleMs }: Run,
+  name: string,
+  request: () => Promise<unknown>,
+  maxCount = Infinity,
+) {
   return meter.measure(name, async () => {
     let count = 0;
-    await runLoad(() => request().then(() => count++), IN_FLIGHT, sampleMs, () => count >= maxCount);
+    await runLoad(
+      () => request().then(() => count++),
+      IN_FLIGHT,
+      sampleMs,
+      () => count >= maxCount,
+    );
     return count;
   });
 }
@@ -134,8 +160,15 @@ const newKey = (run: Run) => `${randomKey(run)}.${randomInt(2 ** 32)}`;
 function measureRequests(run: Run): Promise<void> {
   return withBucket(run, async (send) => {
     await sample(run, "GET", () => send("GET", `/${randomKey(run)}`, undefined, OBJECT_DATA));
-    await sample(run, "LIST", () => send("GET", `?marker=${encodeURIComponent(randomKey(run))}&max-keys=100`));
-    await sample(run, "PUT", () => send("PUT", `/${newKey(run)}`, OBJECT_DATA), MAX_WRITTEN_OBJECTS);
+    await sample(run, "LIST", () =>
+      send("GET", `?marker=${encodeURIComponent(randomKey(run))}&max-keys=100`),
+    );
+    await sample(
+      run,
+      "PUT",
+      () => send("PUT", `/${newKey(run)}`, OBJECT_DATA),
+      MAX_WRITTEN_OBJECTS,
+    );
   });
 }
 
@@ -157,7 +190,8 @@ async function measureFiles(run: Run): Promise<void> {
 
 async function measureDashboard({ site, meter, adminUrl }: Run): Promise<void> {
   const key = await site.cluster.kelp("user", "api-key", "create", USER.accessKey, "--json");
-  const get = (route: string) => fetch(`${adminUrl}/v1/${route}`, { headers: basicHeader(JSON.parse(key)) });
+  const get = (route: string) =>
+    fetch(`${adminUrl}/v1/${route}`, { headers: basicHeader(JSON.parse(key)) });
   await waitFor("the API key works", async () => (await get("session")).ok);
   await meter.measure("dashboard request", async () => {
     for (const route of DASHBOARD_ROUTES) {
@@ -171,7 +205,11 @@ async function measureDashboard({ site, meter, adminUrl }: Run): Promise<void> {
 /** Also proves that the fixture is consistent. The items of a bucket are versions and listed stripes. */
 async function measureCheck({ meter, context, sampleMs, files }: Run): Promise<void> {
   const findings: Finding[] = [];
-  const reporter = { report: (each: Finding) => void findings.push(each), onResume() {}, onProgress() {} };
+  const reporter = {
+    report: (each: Finding) => void findings.push(each),
+    onResume() {},
+    onProgress() {},
+  };
   await meter.measure("check of a bucket", async () => {
     const stop = new AbortController();
     let endMs = 0;
@@ -183,9 +221,11 @@ async function measureCheck({ meter, context, sampleMs, files }: Run): Promise<v
       if (items > 0 && (!isBucket || performance.now() > endMs)) stop.abort();
     };
     const { signal } = stop;
-    await runOperation(context, checkData, {}, { ...reporter, onProgress, signal }).catch((error) => {
-      if (!signal.aborted) throw error;
-    });
+    await runOperation(context, checkData, {}, { ...reporter, onProgress, signal }).catch(
+      (error) => {
+        if (!signal.aborted) throw error;
+      },
+    );
     return items;
   });
   await meter.measure("check of a file", async () => {
@@ -215,7 +255,8 @@ async function measureScrub({ meter, context, sampleMs, keys }: Run): Promise<vo
 /** Measures the periodic deep scrub, which scans the metadata before it reads data. */
 async function measureDeepScrub({ site, meter, sampleMs }: Run): Promise<void> {
   const { cluster, model } = site;
-  const countRead = () => assertDefined(model.readCounters()[0], "the disk").readBytes / OBJECT_BYTES;
+  const countRead = () =>
+    assertDefined(model.readCounters()[0], "the disk").readBytes / OBJECT_BYTES;
   await meter.measure("deep scrub, until it reads data", async () => {
     const before = countRead();
     await cluster.set("osd", "deep-scrub-interval", "10s");
@@ -244,7 +285,10 @@ async function measureExpiry({ meter, context }: Run): Promise<void> {
   const historyClock = { runningMs: HISTORY_PERIOD_MS, steps: [{ runningMs: 0, wallMs }] };
   await meter.measure("history expiry", async () => {
     const alerts = new JobAlerts();
-    await expireHistory({ ...index, buckets, historyClock, alerts }, AbortSignal.timeout(TIMEOUT_MS));
+    await expireHistory(
+      { ...index, buckets, historyClock, alerts },
+      AbortSignal.timeout(TIMEOUT_MS),
+    );
     assert(alerts.all.length === 0, `history expiry failed: ${JSON.stringify(alerts.all)}`);
     let versions = 0;
     await collectUnpinned({ ...collector, onDeleted: () => versions++ }, async () => new Set());
@@ -260,7 +304,9 @@ async function measureDeletes({ site, meter, context, keys }: Run): Promise<void
   const total = Math.min(keys, MAX_DELETES);
   await meter.measure("object deletion", async () => {
     for (let done = 0; done < total; done += WRITES_PER_PAUSE) {
-      await repeat(Math.min(WRITES_PER_PAUSE, total - done), (at) => remove(scatter(done + at, keys)));
+      await repeat(Math.min(WRITES_PER_PAUSE, total - done), (at) =>
+        remove(scatter(done + at, keys)),
+      );
       await waitUntilSettled(site);
     }
     return total;
@@ -283,7 +329,10 @@ async function measureCompaction(run: Run): Promise<void> {
         const log = findLog();
         await repeat(WRITES_PER_PAUSE, async () => {
           await send("PUT", `/${newKey(run)}`, SMALL_STRIPE);
-          await objectExists(client, { pool: pools.data, object: stripeNameOf(randomInt(run.keys) * STRIPES_PER_KEY) });
+          await objectExists(client, {
+            pool: pools.data,
+            object: stripeNameOf(randomInt(run.keys) * STRIPES_PER_KEY),
+          });
         });
         puts += WRITES_PER_PAUSE;
         if (findLog() !== log) remaining -= 1;
@@ -304,7 +353,8 @@ async function measureRebuild({ site, meter, sampleMs, objects }: Run): Promise<
   await cluster.runCommand({ type: "flagSet", flags: ["norebalance"] });
   await site.mountDisks();
   meter.otherPids.push((await site.startOsd()).pid);
-  const countCopied = () => assertDefined(model.readCounters()[1], "the disk").writtenBytes / OBJECT_BYTES;
+  const countCopied = () =>
+    assertDefined(model.readCounters()[1], "the disk").writtenBytes / OBJECT_BYTES;
   await cluster.kelp("pool", "set", GATEWAY_POOL_NAMES.data, "size", "2", "--yes", "--force");
   await waitFor("the rebuild has started", () => countCopied() > 100, POLLING);
   const max = Math.min(MAX_WRITTEN_OBJECTS, objects / 2);

@@ -9,15 +9,18 @@ import { join } from "node:path";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
+import { partitionPoint } from "../../../cluster/base/ordered-map.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { nodeVfs } from "../../../cluster/kv/vfs.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { hashRangeOf, objectHashOf, pgOfHash, reverseBits } from "../../../cluster/map/pool.ts";
+import type { PoolInfo } from "../../../cluster/map/pool-info.ts";
 import { MARKS_BY_XATTR } from "../../../cluster/message/object-mark.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../../cluster/message/osd-op.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
+import { encode, u53 } from "../../../cluster/wire/codec.ts";
 import { BULK_TABLE } from "../../../osd/blob/bulk-table.ts";
 import { createPartitionName, numberOfName } from "../../../osd/blob/partition-files.ts";
 import { PartitionIndex } from "../../../osd/blob/partition-index.ts";
@@ -35,9 +38,6 @@ import { computePartCrcs, selectPartChecksumPools } from "../../../osd/store/par
 import { positionOf } from "../../../osd/store/position.ts";
 import type { Progress } from "../../support/bench.ts";
 import { BulkLoader, withMetadata } from "./bulk-loader.ts";
-import { partitionPoint } from "../../../cluster/base/ordered-map.ts";
-import type { PoolInfo } from "../../../cluster/map/pool-info.ts";
-import { encode, u53 } from "../../../cluster/wire/codec.ts";
 
 export const OBJECT_BYTES = 220_000;
 export const OBJECT_DATA = Buffer.alloc(OBJECT_BYTES);
@@ -91,7 +91,10 @@ export async function fabricateObjects(
     }
     loader.endRange();
   }
-  await loader.finish([...builder.writes, putAllocatorState({ ...allocator, nextId, lowWaterMark })]);
+  await loader.finish([
+    ...builder.writes,
+    putAllocatorState({ ...allocator, nextId, lowWaterMark }),
+  ]);
   progress("creating partitions");
   await createPartitions(directory, metadata, allocator.lowWaterMark, lowWaterMark);
 }
@@ -165,7 +168,10 @@ class StoreBuilder {
   }
 
   #findPg(pool: PoolId, seed: number): LocalPg {
-    return assertDefined(this.#pgs.find(({ pg }) => pg.pool === pool && pg.seed === seed), "the PG");
+    return assertDefined(
+      this.#pgs.find(({ pg }) => pg.pool === pool && pg.seed === seed),
+      "the PG",
+    );
   }
 
   #logCreation(local: LocalPg, object: string, hash: number, sizeDelta: number) {
@@ -179,7 +185,8 @@ class StoreBuilder {
     const { objects, bytes } = local.info.counts;
     const counts = { objects: objects + count, bytes: bytes + count * OBJECT_BYTES };
     const version = { epoch: this.#map.epoch, number: local.log.head.number + count };
-    for (const write of local.reset({ version, lastBackfill: undefined, counts })) this.#addPgRecord(write);
+    for (const write of local.reset({ version, lastBackfill: undefined, counts }))
+      this.#addPgRecord(write);
   }
 
   #addPgRecord(write: Write): void {
@@ -196,7 +203,8 @@ function sortByPosition({ count, nameOf }: Series, pool: PoolInfo): BigUint64Arr
   for (let index = 0; index < count; index++)
     order[index] = (BigInt(reverseBits(objectHashOf(pool, nameOf(index)))) << 32n) | BigInt(index);
   order.sort();
-  const byName = (left: bigint, right: bigint) => nameOf(indexOf(left)) < nameOf(indexOf(right)) ? -1 : 1;
+  const byName = (left: bigint, right: bigint) =>
+    nameOf(indexOf(left)) < nameOf(indexOf(right)) ? -1 : 1;
   for (let start = 0, end = 1; start < count; start = end++) {
     while (end < count && reversedHashOf(order[end]) === reversedHashOf(order[start])) end++;
     if (end - start > 1) order.subarray(start, end).sort(byName);
@@ -211,7 +219,9 @@ function createHeadEncoder(map: OsdMap, { pool, attributes = NO_ATTRIBUTES }: Da
   if (selectPartChecksumPools(map).has(pool)) extent.partCrcs = computePartCrcs(OBJECT_DATA);
   const version = { epoch: map.epoch, number: placeholder };
   const data = { extentMap: [[{ offset: 0, length: OBJECT_BYTES, extent }]] };
-  const head = Buffer.from(encodeHead({ version, attributes, size: OBJECT_BYTES, omap: NO_OMAP, omapBytes: 0, data }));
+  const head = Buffer.from(
+    encodeHead({ version, attributes, size: OBJECT_BYTES, omap: NO_OMAP, omapBytes: 0, data }),
+  );
   const encoded = encode(u53, placeholder);
   const [versionAt, extentAt] = [head.indexOf(encoded), head.lastIndexOf(encoded)];
   return (versionNumber: number, extentNumber: number): Uint8Array => {

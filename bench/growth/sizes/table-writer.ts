@@ -52,11 +52,16 @@ export class TableWriter {
     let shared = 0;
     while (shared < this.#keyLength && key[shared] === record[shared]) shared++;
     const isAscending = shared === this.#keyLength || (key[shared] ?? 0) < (record[shared] ?? 0);
-    assert(isAscending && shared < keyLength && keyLength <= MAX_KEY_BYTES, "a key is out of order or too long");
+    assert(
+      isAscending && shared < keyLength && keyLength <= MAX_KEY_BYTES,
+      "a key is out of order or too long",
+    );
     if (this.#end >= TABLE_BYTES) this.endTable();
     else if (this.#end - this.#blockStart >= BLOCK_BYTES) {
       // A proper prefix of the new key separates the two blocks.
-      this.#endDataBlock(shared + 1 < keyLength ? toInternalKey(record, shared + 1) : this.#lastKey);
+      this.#endDataBlock(
+        shared + 1 < keyLength ? toInternalKey(record, shared + 1) : this.#lastKey,
+      );
     }
     if (this.#keyHashes.length % RESTART_INTERVAL === 0) {
       this.#restarts.push(this.#end - this.#blockStart);
@@ -187,8 +192,12 @@ function hashKey(key: Buffer, length: number): number {
 function* encodeLogRecord(bytes: readonly number[]): Generator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += LOG_FRAGMENT_BYTES) {
     const fragment = bytes.slice(at, at + LOG_FRAGMENT_BYTES);
-    const [ending, continued] = at === 0 ? [LOG_TYPE.full, LOG_TYPE.first] : [LOG_TYPE.last, LOG_TYPE.middle];
-    const checked = Buffer.from([at + fragment.length === bytes.length ? ending : continued, ...fragment]);
+    const [ending, continued] =
+      at === 0 ? [LOG_TYPE.full, LOG_TYPE.first] : [LOG_TYPE.last, LOG_TYPE.middle];
+    const checked = Buffer.from([
+      at + fragment.length === bytes.length ? ending : continued,
+      ...fragment,
+    ]);
     const header = Buffer.alloc(6);
     header.writeUInt16LE(fragment.length, header.writeUInt32LE(maskCrc(crc32c(checked))));
     yield* [header, checked];

@@ -107,7 +107,9 @@ export class ErasureBackend implements PgBackend {
     const heads = await store.scanner.readHeads(listed);
     for (const [at, object] of listed.entries()) {
       const head = heads[at];
-      const stored = head ? parseFragmentHead(head) : await readFragment(store, object.key, HEADER_ONLY);
+      const stored = head
+        ? parseFragmentHead(head)
+        : await readFragment(store, object.key, HEADER_ONLY);
       sized.push({ ...object, size: typeof stored === "object" ? stored.header.size : 0 });
     }
     return sized;

@@ -16,7 +16,8 @@ test("a large check looks up only the stripes that its own listing does not conf
   const listStripes = async () => (await client.list(DATA_POOL)).objects.map(({ name }) => name);
   for (const key of ["y", "z"]) await alice.put(`/bucket/${key}`, BODY);
   const [lost = "", truncated = ""] = await listStripes();
-  for (let key = 0; key < LOOKUPS_BEFORE_LISTING + 20; key++) await alice.put(`/bucket/${key}`, BODY);
+  for (let key = 0; key < LOOKUPS_BEFORE_LISTING + 20; key++)
+    await alice.put(`/bucket/${key}`, BODY);
   const checker = new S3Checker({
     client,
     pools: { index: INDEX_POOL, data: DATA_POOL },
@@ -34,7 +35,8 @@ test("a large check looks up only the stripes that its own listing does not conf
         return client.operate(address, steps);
       },
     });
-    for await (const subject of checker.listSubjects(context)) await checker.check(subject, context);
+    for await (const subject of checker.listSubjects(context))
+      await checker.check(subject, context);
     return { lookups, damaged: context.findings.map(({ location }) => location) };
   };
   expect(await runPass()).toEqual({ lookups: LOOKUPS_BEFORE_LISTING, damaged: [] });

@@ -16,7 +16,12 @@ import { expireHistory } from "../../../gateway/history/expiry.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import type { GatewayPools } from "../../../gateway/store/pools.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
-import { assembleGateway, callerTo, createUserIndex, KEYRING } from "../../gateway/http/assembled-gateway.ts";
+import {
+  assembleGateway,
+  callerTo,
+  createUserIndex,
+  KEYRING,
+} from "../../gateway/http/assembled-gateway.ts";
 import { createMemoryMarker } from "../../gateway/store/fake-cluster.ts";
 import { createCheckContext } from "../../harness/check-context.ts";
 import { STORE_PATH, simPlatform } from "../../osd/store/sim-platform.ts";
@@ -24,7 +29,12 @@ import { connectZooKeeper, poolCreateCommand, sendCommand } from "../controller/
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import { runSimulation, type Simulation, type Workload } from "../engine/simulation.ts";
 import { connect, waitForPool } from "./client.ts";
-import { CONTROLLER_SETTINGS, type OsdNode, SINGLE_MONITOR, startSingleMonitorCluster } from "./daemons.ts";
+import {
+  CONTROLLER_SETTINGS,
+  type OsdNode,
+  SINGLE_MONITOR,
+  startSingleMonitorCluster,
+} from "./daemons.ts";
 import { createPools } from "./operator.ts";
 
 const SMALL = 10;
@@ -65,10 +75,16 @@ async function measureCosts(count: number): Promise<Map<string, Costs>> {
 async function runWorkload(env: SimEnv<never>, cluster: MeteredCluster, count: number) {
   const { clock, log } = env;
   await sleep(env, 5_000);
-  const commands = ["index", "data"].map((name) => ({ ...poolCreateCommand(name, 1, 1), minSize: 1 }));
+  const commands = ["index", "data"].map((name) => ({
+    ...poolCreateCommand(name, 1, 1),
+    minSize: 1,
+  }));
   await createPools(env, SINGLE_MONITOR, commands);
   const client = connect(env, SINGLE_MONITOR);
-  const pools = { index: await waitForPool(env, client, "index"), data: await waitForPool(env, client, "data") };
+  const pools = {
+    index: await waitForPool(env, client, "index"),
+    data: await waitForPool(env, client, "data"),
+  };
   const parts = { client, clock, log, pools, pool: pools.index, marker: createMemoryMarker() };
   const gateway = assembleGateway({
     ...parts,
@@ -80,13 +96,20 @@ async function runWorkload(env: SimEnv<never>, cluster: MeteredCluster, count: n
   const alice = callerTo(gateway, "alice");
   const keys = Array.from({ length: count }, (_, at) => `${LARGE + at}`);
   const sample = keys.filter((_, at) => at % (count / SMALL) === 0);
-  const send = (some: string[], inFlight: number, request: (key: string) => ReturnType<typeof alice.get>) =>
+  const send = (
+    some: string[],
+    inFlight: number,
+    request: (key: string) => ReturnType<typeof alice.get>,
+  ) =>
     forEachConcurrently(some, new Semaphore(inFlight), async (key) => {
       expect((await request(key)).outcome).toMatch(/^20/);
     });
   const put = (key: string) => alice.put(`/bucket/${key}`, BODY);
   const expire = async (): Promise<number> => {
-    const historyClock = { runningMs: HISTORY_MS, steps: [{ runningMs: 0, wallMs: Math.floor(clock.wallMs()) }] };
+    const historyClock = {
+      runningMs: HISTORY_MS,
+      steps: [{ runningMs: 0, wallMs: Math.floor(clock.wallMs()) }],
+    };
     const options = { ...gateway, ...parts, historyClock, alerts: new JobAlerts() };
     await expireHistory(options, new AbortController().signal);
     let versions = 0;
@@ -111,8 +134,12 @@ async function runWorkload(env: SimEnv<never>, cluster: MeteredCluster, count: n
     await waitForPgs(isClean);
   });
   const shuffled = sample.toReversed();
-  await cluster.measure("GET", SMALL, () => send(shuffled, 1, (key) => alice.get(`/bucket/${key}`)));
-  await cluster.measure("LIST", SMALL, () => send(shuffled, 1, (key) => alice.get(`/bucket?marker=${key}&max-keys=2`)));
+  await cluster.measure("GET", SMALL, () =>
+    send(shuffled, 1, (key) => alice.get(`/bucket/${key}`)),
+  );
+  await cluster.measure("LIST", SMALL, () =>
+    send(shuffled, 1, (key) => alice.get(`/bucket?marker=${key}&max-keys=2`)),
+  );
   await cluster.measure("PUT", SMALL, () => send(shuffled, 1, put));
   await sleep(env, 2 * HISTORY_MS);
   await cluster.measure("history expiry", SMALL, async () => expect(await expire()).toBe(SMALL));
@@ -120,7 +147,8 @@ async function runWorkload(env: SimEnv<never>, cluster: MeteredCluster, count: n
   await cluster.measure("check", count, async () => {
     const context = createCheckContext(client);
     const checker = new S3Checker({ ...parts, keyring: KEYRING, randomBytes });
-    for await (const subject of checker.listSubjects(context)) await checker.check(subject, context);
+    for await (const subject of checker.listSubjects(context))
+      await checker.check(subject, context);
     expect(context.findings).toEqual([]);
   });
   for (const command of ["scrub", "deep-scrub"] as const) {
@@ -132,10 +160,18 @@ async function runWorkload(env: SimEnv<never>, cluster: MeteredCluster, count: n
   await cluster.measure("rebuild", count, async () => {
     const zookeeper = connectZooKeeper(env, SINGLE_MONITOR);
     for (const name of Object.keys(pools))
-      await sendCommand(env, zookeeper, { type: "poolSet", name, size: 2, minSize: 1, confirm: true });
+      await sendCommand(env, zookeeper, {
+        type: "poolSet",
+        name,
+        size: 2,
+        minSize: 1,
+        confirm: true,
+      });
     await waitForPgs((status) => isClean(status) && status.acting.length === 2);
   });
-  await cluster.measure("DELETE", SMALL, () => send(shuffled, 1, (key) => alice.delete(`/bucket/${key}`)));
+  await cluster.measure("DELETE", SMALL, () =>
+    send(shuffled, 1, (key) => alice.delete(`/bucket/${key}`)),
+  );
 }
 
 interface PgStatus {
@@ -148,7 +184,12 @@ function listPgs({ index, data }: GatewayPools): PgId[] {
   return [index, data].map((pool) => ({ pool, seed: 0 }));
 }
 
-async function pollPgs(env: SimEnv<never>, client: ClusterClient, pools: GatewayPools, isDone: (status: PgStatus) => boolean) {
+async function pollPgs(
+  env: SimEnv<never>,
+  client: ClusterClient,
+  pools: GatewayPools,
+  isDone: (status: PgStatus) => boolean,
+) {
   for (const pg of listPgs(pools))
     while (!isDone(JSON.parse(await client.describePg(pg)))) await sleep(env, 1_000);
 }
@@ -162,7 +203,12 @@ class MeteredCluster {
     const streams = simulation.streamNetwork({ maxSegmentBytes: 1 << 20 });
     this.#osds = startSingleMonitorCluster(simulation, streams, {
       osdCount: 4,
-      controllerSettings: { ...CONTROLLER_SETTINGS, balancer: "off", autoscaler: "off", downOutInterval: 600_000 },
+      controllerSettings: {
+        ...CONTROLLER_SETTINGS,
+        balancer: "off",
+        autoscaler: "off",
+        downOutInterval: 600_000,
+      },
       openStore: (env, { osdNode }) => this.#openStore(env, osdNode),
       wrapHandler: (_, handler) => ({
         receive: (received) => handler.receive(received),
@@ -199,7 +245,8 @@ class MeteredCluster {
     await work();
     for (const { running } of this.#osds.keys()) await running?.store.sweep();
     const costs = this.#readTotals();
-    for (const cost of Object.keys(costs) as (keyof Costs)[]) costs[cost] = (costs[cost] - before[cost]) / items;
+    for (const cost of Object.keys(costs) as (keyof Costs)[])
+      costs[cost] = (costs[cost] - before[cost]) / items;
     this.costs.set(name, costs);
   }
 
@@ -216,7 +263,11 @@ class MeteredCluster {
   #openStore(env: SimEnv<never>, osd: OsdNode) {
     const create = osd.initializedDisk === undefined;
     osd.initializedDisk = osd.diskCount;
-    const parts = { vfs: env.mountFiles(), clock: env.clock, store: countWork(env.store, this.#totals) };
+    const parts = {
+      vfs: env.mountFiles(),
+      clock: env.clock,
+      store: countWork(env.store, this.#totals),
+    };
     return openLevelObjectStore({
       directory: STORE_PATH,
       platform: simPlatform(parts, { maxPartitionBytes: 1 << 20, journalBytes: 64 << 10 }),

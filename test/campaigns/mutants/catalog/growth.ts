@@ -59,6 +59,9 @@ export const GROWTH_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/scrub/scrub.ts",
     find: "scanner.readHeads(listed)",
     replace: "scanner.readHeads([])",
-    killedBy: { test: "test/osd/pg/scrub/shallow-scrub.test.ts", title: "only if a head is corrupt" },
+    killedBy: {
+      test: "test/osd/pg/scrub/shallow-scrub.test.ts",
+      title: "only if a head is corrupt",
+    },
   },
 ];

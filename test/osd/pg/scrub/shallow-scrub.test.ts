@@ -11,7 +11,10 @@ test.each([
   const cluster = await PgCluster.start({ osds: 3, ...options });
   const attributes = new Map([["name", Uint8Array.of(1)]]);
   for (const name of ["a", "b"])
-    await cluster.execute(name, [{ type: "writeFull", length: 0 }, { type: "setAttributes", attributes }]);
+    await cluster.execute(name, [
+      { type: "writeFull", length: 0 },
+      { type: "setAttributes", attributes },
+    ]);
   const primary = cluster.acting[0] as OsdId;
   const { store } = cluster.osd(primary);
   const { local } = primaryPg(cluster);
@@ -19,7 +22,8 @@ test.each([
   const opened = listed.map((each) => scrubObject(store, each, false, local.info.fragmentPosition));
   const expected = await cluster.waitFor(Promise.all(opened));
   const query = { from: EMPTY_BYTES, until: undefined, isDeep: false };
-  const build = () => cluster.waitFor(buildScrubMap({ store, findVerifiedEnd: () => 0 }, local, query));
+  const build = () =>
+    cluster.waitFor(buildScrubMap({ store, findVerifiedEnd: () => 0 }, local, query));
 
   const open = vi.spyOn(store, "open");
   expect(await build()).toEqual(expected);
