@@ -6,6 +6,7 @@ import { promisify } from "node:util";
 import { openIndex } from "../../../admin/s3/gateway.ts";
 import { FEATURES } from "../../../cluster/map/features.ts";
 import { listMarked } from "../../../gateway/store/marks.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { waitFor } from "../../../test/harness/cluster/wait.ts";
 import { HARD_DISK } from "../../disk/disk-model.ts";
 import { MemoryLimit } from "../../disk/memory-limit.ts";
@@ -37,6 +38,7 @@ const SCALES = {
   },
   tiny: { sizes: [2_000], sampleMs: 200, flushes: 0 },
 };
+const POLLING = { timeoutMs: TIMEOUT_MS, intervalMs: 1_000 };
 const MIN_OBJECTS = 1_000;
 
 export function canModelLargeDisks(): boolean {
@@ -106,20 +108,20 @@ function measureCopy(fixture: string, plan: Plan, progress: Progress): Promise<M
 /** Lets the daemons upgrade the cluster and account for the fabricated shards. */
 async function finishFirstStart(site: Site, { script }: Plan): Promise<void> {
   await site.mountDisks();
-  await site.startOsd();
+  const osd = await site.startOsd();
   await site.startGateway();
-  if (script === undefined)
+  if (script === undefined) {
     await site.cluster.until("all features are enabled", ({ features }) =>
       FEATURES.every((name) => features.has(name)),
     );
+    const index = join(storeDirectory(osd.directory), "partitions", "index");
+    await waitFor("the partition index has moved", () => !existsSync(index), POLLING);
+  }
   await site.withContext(async (context) => {
     const { client, pools } = await openIndex(context);
     const isReported = async () =>
       (await listMarked({ client, pool: pools.index }, "usage").next()).done;
-    await waitFor("the usage is reported", isReported, {
-      timeoutMs: TIMEOUT_MS,
-      intervalMs: 1_000,
-    });
+    await waitFor("the usage is reported", isReported, POLLING);
   });
   await waitUntilSettled(site);
 }

@@ -90,7 +90,7 @@ export const STEPS = {
   rebuild: measureRebuild,
 };
 
-/** Waits until the OSD has finished its compactions, or the move of its partition index. */
+/** Waits until the OSD has finished its compactions. */
 export async function waitUntilSettled({ cluster }: Site): Promise<void> {
   const { pid } = cluster.osd(0);
   const isSettled = async () => {
