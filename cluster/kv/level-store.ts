@@ -73,7 +73,8 @@ type ReadTarget = readonly Uint8Array[] | KeyRange;
 
 /** Read-ahead of a scan: enough to amortize the native call, but cheap to discard. */
 const READ_AHEAD_BYTES = 64 << 10;
-const READ_AHEAD_ENTRIES = 1000;
+const READ_AHEAD_ENTRIES = 256;
+const MAX_RETAINED_ENTRIES = 32;
 /** Page size of `getRange`, which returns everything and so reads more at a time. */
 const RANGE_BYTES = 1 << 20;
 const RANGE_ENTRIES = 10_000;
@@ -312,16 +313,20 @@ export class LevelStore implements KvStore {
     range: KeyRange,
   ): AsyncIterableIterator<KeyValue> {
     const iterator = await opening;
+    let lastPage: readonly KeyValue[] = [];
     try {
       for (;;) {
         const page = await this.#read(iterator.nextv(READ_AHEAD_ENTRIES), range);
         if (page.length === 0) return;
+        lastPage = page;
         for (const entry of page) {
           this.#requireOpen();
           yield entry;
         }
       }
     } finally {
+      // The scan's result does not depend on this read, and the store may have been closed.
+      await releasePage(iterator, lastPage).catch(() => undefined);
       this.#pinCount -= 1;
       await iterator.close();
     }
@@ -400,6 +405,18 @@ export class LevelStore implements KvStore {
     if (this.#closing === undefined) return;
     throw new ClusterError("STORE_CLOSED", `the store in ${this.directory} is closed`);
   }
+}
+
+/**
+ * The binding keeps a closed iterator's last page until a full garbage collection, and V8 does not
+ * know its size. A long series of scans would retain hundreds of megabytes, so this replaces a large
+ * page with a single entry.
+ */
+async function releasePage(iterator: EntryIterator, page: readonly KeyValue[]): Promise<void> {
+  const [key] = page[MAX_RETAINED_ENTRIES] ?? [];
+  if (key === undefined) return;
+  iterator.seek(key);
+  await iterator.nextv(1);
 }
 
 export async function openLevelStore(options: LevelStoreOptions): Promise<LevelStore> {

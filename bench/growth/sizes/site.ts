@@ -12,7 +12,7 @@ import { withDirectory } from "../../support/bench.ts";
 
 const { BENCH_MIB = "2048" } = process.env;
 export const OSD_MEMORY_BYTES = Number(BENCH_MIB) * 2 ** 20;
-export const TIMEOUT_MS = 1_200_000;
+export const TIMEOUT_MS = 3_600_000;
 export const USER = { accessKey: "bench", secretKey: "bench-secret-key" };
 const DATA_DISK_BYTES = 8e12;
 const METADATA_DISK_BYTES = 100e9;

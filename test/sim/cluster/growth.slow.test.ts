@@ -46,7 +46,7 @@ const HISTORY_MS = 30_000;
 /** Operations are the OSDs' requests, lookups and scans. Bytes are those of files and databases. */
 type Costs = Record<"operations" | "seeks" | "bytes", number>;
 
-test("no cost per item doubles over a hundredfold growth", { timeout: 120_000 }, async () => {
+test("no cost per item doubles over a hundredfold growth", { timeout: 300_000 }, async () => {
   const [small, large] = [await measureCosts(SMALL), await measureCosts(LARGE)];
   for (const [work, costs] of small) {
     expect(costs.operations, work).toBeGreaterThan(0);

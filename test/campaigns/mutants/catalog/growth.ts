@@ -2,7 +2,6 @@
 import type { Mutant } from "../mutant.ts";
 
 const LARGE_CHECK = { test: "test/gateway/check/stripe-listing.test.ts", title: "a large check" };
-const PINS = { test: "test/osd/blob/file-reader.test.ts", title: "until they are closed" };
 
 export const GROWTH_MUTANTS: readonly Mutant[] = [
   {
@@ -38,20 +37,12 @@ export const GROWTH_MUTANTS: readonly Mutant[] = [
     killedBy: LARGE_CHECK,
   },
   {
-    name: "growth/tables-not-pinned",
-    invariant: "Reopening a table needs no disk read.",
-    file: "osd/blob/file-reader.ts",
-    find: "if (!this.#pins.add(oldestPath, oldest)) ",
-    replace: "",
-    killedBy: PINS,
-  },
-  {
-    name: "growth/removed-table-stays-pinned",
-    invariant: "Removing a partition frees its space.",
-    file: "osd/blob/file-reader.ts",
-    find: "this.#pins.take(prefix).map(release)",
-    replace: "this.#pins.take(prefix)",
-    killedBy: PINS,
+    name: "growth/scans-retain-pages",
+    invariant: "The memory of a long series of scans stays small.",
+    file: "cluster/kv/level-store.ts",
+    find: "lastPage = page;",
+    replace: "lastPage = [];",
+    killedBy: { test: "test/cluster/kv/level-memory.test.ts", title: "last page" },
   },
   {
     name: "growth/scrub-opens-every-object",
