@@ -19,7 +19,6 @@ import { expireHistory } from "../../../gateway/history/expiry.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { objectExists, operateOrThrow, removeObject } from "../../../gateway/store/operation.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
-import { basicHeader } from "../../../test/admin/api/api-client.ts";
 import { Nfs4Client } from "../../../test/fs/nfs4/nfs4-client.ts";
 import { waitFor } from "../../../test/harness/cluster/wait.ts";
 import { freePorts } from "../../../test/harness/free-ports.ts";
@@ -190,8 +189,9 @@ async function measureFiles(run: Run): Promise<void> {
 
 async function measureDashboard({ site, meter, adminUrl }: Run): Promise<void> {
   const key = await site.cluster.kelp("user", "api-key", "create", USER.accessKey, "--json");
-  const get = (route: string) =>
-    fetch(`${adminUrl}/v1/${route}`, { headers: basicHeader(JSON.parse(key)) });
+  const { accessKey, secretKey } = JSON.parse(key);
+  const headers = { authorization: `Basic ${btoa(`${accessKey}:${secretKey}`)}` };
+  const get = (route: string) => fetch(`${adminUrl}/v1/${route}`, { headers });
   await waitFor("the API key works", async () => (await get("session")).ok);
   await meter.measure("dashboard request", async () => {
     for (const route of DASHBOARD_ROUTES) {
