@@ -335,8 +335,8 @@ async function measureCompaction(run: Run): Promise<void> {
           });
         });
         puts += WRITES_PER_PAUSE;
-        if (findLog() !== log) remaining -= 1;
         await waitUntilSettled(site);
+        if (findLog() !== log) remaining -= 1;
       } while (remaining > 0);
       return puts;
     };
