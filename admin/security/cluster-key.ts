@@ -263,6 +263,7 @@ async function findStaleBackup(context: OperationContext): Promise<string | unde
   const { index } = opened;
   for (const object of [KEY_STORE_OBJECT, WEBHOOKS_OBJECT] as const) {
     const backup = await loadBackup(context.session.client, { pool: index.pool, object });
+    if (backup.isDamaged) return `the backup of ${ROOT_TITLES[object]} is incomplete`;
     const copies = (decodeBackup(backup)?.entries ?? []).values();
     for await (const entry of new RootObject(index, object).listOmapEntries()) {
       if (object === KEY_STORE_OBJECT && parseKeyEntry(entry) === undefined) continue;

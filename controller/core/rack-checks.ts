@@ -46,7 +46,8 @@ export function assessRacks(
   const hosts = [...joined].flatMap(([name, host]) => {
     const monitor = monitors.find((each) => parseAddress(each.name).host === host.address);
     const rack = findAncestor(map.crush, name, type);
-    return rack && host.roles.includes("monitor") ? { id: host.id, monitor, rack } : [];
+    const canVote = host.roles.includes("monitor") && !host.isLeaving;
+    return rack && canVote ? { id: host.id, monitor, rack } : [];
   });
   const voters = hosts.filter(({ monitor }) => monitor);
   const claim = (text: string) => ({ lines: [text], provenEpoch: map.epoch });
@@ -57,7 +58,7 @@ export function assessRacks(
     return claim(`survives the loss of any 1 ${type}`);
   if (votes.includes(false)) return refute(["start the monitors that are down"]);
   const crowded = voters.findLast(({ rack }, at) => votes.indexOf(rack) < at);
-  const hasSpare = hosts.some(({ rack }) => !votes.includes(rack));
+  const hasSpare = type === "rack" && hosts.some(({ rack }) => !votes.includes(rack));
   if (crowded && voters.length === MONITOR_COUNT && hasSpare)
     return refute([`move a monitor out of ${crowded.rack}:`, `kelp monitor rm ${crowded.id}`]);
   const vacant = [...names].find((rack) => !votes.includes(rack));

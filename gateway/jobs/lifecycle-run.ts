@@ -115,7 +115,8 @@ class LifecycleRun {
   #nextSkewCheckAtMs = Number.NEGATIVE_INFINITY;
   #skewCheck: Promise<void> | undefined;
   #isPaused = false;
-  #expiredCount = 0;
+  /** Expired versions by bucket name. */
+  readonly #expiredCounts = new Map<string, number>();
   #ruleChecks = 0;
   #turn = Promise.resolve();
 
@@ -134,7 +135,7 @@ class LifecycleRun {
         this.#applyRules(await buckets.get(name)),
       );
     });
-    return this.#expiredCount;
+    return [...this.#expiredCounts.values()].reduce((sum, count) => sum + count, 0);
   }
 
   async removeAllExpired(): Promise<void> {
@@ -185,11 +186,11 @@ class LifecycleRun {
         if (isServiceError(error, "DATA_DAMAGED")) await this.#savePosition(bucket, undefined);
         throw error;
       });
-      const countBefore = this.#expiredCount;
+      const countBefore = this.#countExpired(bucket);
       await this.#isolate(`bucket ${bucket.name}, shard ${shard.object}`, () => work(shard));
       if (this.#isStopped) return;
       from = seek(shard.header.to);
-      if (this.#expiredCount === countBefore) await pace?.();
+      if (this.#countExpired(bucket) === countBefore) await pace?.();
     }
     if (saved !== undefined) await this.#savePosition(bucket, undefined);
   }
@@ -202,6 +203,10 @@ class LifecycleRun {
         ? { type: "removeAttributes", names: [POSITION_XATTR] }
         : { type: "setAttributes", attributes: new Map([[POSITION_XATTR, position]]) },
     );
+  }
+
+  #countExpired({ name }: Bucket): number {
+    return this.#expiredCounts.get(name) ?? 0;
   }
 
   async #applyRules(bucket: Bucket): Promise<void> {
@@ -274,7 +279,7 @@ class LifecycleRun {
       const isExpired = await this.#withCurrentRules(bucket, (current) =>
         this.#expireVersion(current, scanned, { successor, newerCount, isOldest }),
       );
-      if (isExpired) this.#expiredCount += 1;
+      if (isExpired) this.#expiredCounts.set(bucket.name, this.#countExpired(bucket) + 1);
       if (scanned.isCurrent) [successor, newerCount] = [scanned.version, 0];
       else if (!isExpired) [successor, newerCount] = [scanned.version, newerCount + 1];
     }

@@ -32,8 +32,8 @@ export const MAX_TURNS = 8;
 export const MAX_TURN_MS = 3_000;
 /** A scrub may start a turn this late without losing any of its bandwidth. */
 const MAX_SCRUB_LATENESS_MS = 250;
-/** The kinds under `scrub-bandwidth-max`. Disk verification waits longer, so that repairs go first. */
-const CAP_DELAY_MS: Partial<Record<BackgroundKind, number>> = { scrub: 0, verify: 50 };
+/** Disk verification starts this much before or after a scrub would, so that they take turns. */
+const VERIFY_OFFSET_MS = 50;
 
 export type SchedulerSettings = Pick<OsdSettings, "backgroundShare" | "scrubBandwidthMax">;
 
@@ -62,6 +62,7 @@ export class Scheduler {
   #load = 0;
   #loadAtMs = 0;
   #nextScrubAtMs = 0;
+  #lastCappedKind: BackgroundKind | undefined;
 
   constructor(options: { readonly clock: Clock; readonly settings: SchedulerSettings }) {
     this.#clock = options.clock;
@@ -138,16 +139,22 @@ export class Scheduler {
       if (queue.running.size >= (hasClients ? 1 : MAX_TURNS)) return;
       // A rest ends early if the clients leave, so check the load again meanwhile.
       const restMs = hasClients ? Math.min(queue.restUntilMs - nowMs, LOAD_DECAY_MS) : 0;
-      const cappedUntilMs = this.#nextScrubAtMs + (CAP_DELAY_MS[queue.kind] ?? -Infinity);
-      const delayMs = Math.max(restMs, cappedUntilMs - nowMs);
+      const delayMs = Math.max(restMs, this.#cappedUntilMs(queue.kind) - nowMs);
       if (delayMs >= 1) {
         queue.wakeup = this.#clock.after(delayMs, () => this.#admitReady(queue));
         return;
       }
       queue.waiting.delete(start);
       if (queue.kind === "scrub") this.recordScrub(OPERATION_COST_BYTES);
+      if (queue.kind === "scrub" || queue.kind === "verify") this.#lastCappedKind = queue.kind;
       start({ hasClients, end: this.#startTurn(queue, nowMs) });
     }
+  }
+
+  /** Scrubs and disk verification share `scrub-bandwidth-max`. */
+  #cappedUntilMs(kind: BackgroundKind): number {
+    if (kind !== "verify") return kind === "scrub" ? this.#nextScrubAtMs : 0;
+    return this.#nextScrubAtMs + (this.#lastCappedKind === "scrub" ? -1 : 1) * VERIFY_OFFSET_MS;
   }
 
   /** Returns the function that ends the turn. */

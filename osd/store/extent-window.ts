@@ -16,7 +16,7 @@ const GROUP_OVERHEAD_BYTES = 512;
 /** The object's pool and hash identify its PG, also after a split. */
 const extentReference = record({ checksum: u64, pool: u32, hash: u32 });
 export type ExtentReference = TypeOf<typeof extentReference>;
-const row = record({ slot: u16, reference: optional(extentReference) });
+const windowRow = record({ slot: u16, reference: optional(extentReference) });
 
 export class ExtentWindow {
   /** The range of numbers that `advance` has yet to reach. */
@@ -38,7 +38,7 @@ export class ExtentWindow {
     if (reference === undefined) this.current.delete(number);
     if (number < rest.first || number >= rest.end) return;
     const rows = this.#take(groupOf(number)) ?? new Writer(0);
-    row.encode(rows, { slot: number % GROUP_NUMBERS, reference });
+    windowRow.encode(rows, { slot: number % GROUP_NUMBERS, reference });
     this.#groups.set(groupOf(number), rows);
     this.#freeBytes -= rows.length + GROUP_OVERHEAD_BYTES;
     while (this.#freeBytes < 0 && groupOf(rest.end - 1) > rest.first) {
@@ -55,7 +55,7 @@ export class ExtentWindow {
       this.rest.first = Math.min(base + GROUP_NUMBERS, this.rest.end);
       const rows = this.#take(base);
       for (const input = rows && new Reader(rows.finish()); input?.remaining; ) {
-        const { slot, reference } = row.decode(input);
+        const { slot, reference } = windowRow.decode(input);
         if (!reference || !this.current.has(base + slot)) this.current.set(base + slot, reference);
       }
     }

@@ -1,6 +1,7 @@
 /** `kelp monitor add` and `kelp monitor rm`: change the members with a `reconfig` request. */
 
 import type { Command } from "@commander-js/extra-typings";
+import { MONITOR_COUNT } from "../../../cluster/coordination/host-store.ts";
 import {
   addMonitors,
   type MembershipChange,
@@ -66,20 +67,24 @@ async function changeMembers(
 ): Promise<void> {
   const location = resolveCluster(flags);
   const isManaged = location.host !== undefined;
-  if (isManaged && !(removesOne && location.coordinator.split(",").length > 2)) {
-    const hint = "Use kelp join and kelp host rm; the agents keep three monitors running.";
-    throw errorWithHint("INVALID", "the agents manage this cluster's monitors", hint);
-  }
+  if (isManaged && !removesOne) throw managedError();
   // `kelp up` regenerates the server lines, possibly with other ports, on every start.
   if (!isManaged && location.remedy !== undefined) {
     const hint = "Pass --coordinator and --key-file to change an ensemble that you run yourself.";
     throw errorWithHint("INVALID", "cannot change the monitors of a kelp up cluster", hint);
   }
   const keyring = await openKeyring(location.keyFile);
-  const result = await withSession({ ...location, keyring }, (client) =>
-    withContextOn({ ...location, client, keyring }, flags, change),
-  );
+  const result = await withSession({ ...location, keyring }, async (client) => {
+    if (isManaged && readEnsembleConfig(await client.getConfig()).servers.length < MONITOR_COUNT)
+      throw managedError();
+    return await withContextOn({ ...location, client, keyring }, flags, change);
+  });
   await writeOut(process.stdout, [formatResult(result, flags.json === true, isManaged)]);
+}
+
+function managedError(): Error {
+  const hint = "Use kelp join and kelp host rm; the agents keep three monitors running.";
+  return errorWithHint("INVALID", "the agents manage this cluster's monitors", hint);
 }
 
 function formatResult({ config, isChanged }: MembershipChange, isJson: boolean, isManaged = false) {
@@ -88,7 +93,7 @@ function formatResult({ config, isChanged }: MembershipChange, isJson: boolean, 
     .split("\n")
     .filter((line) => line.startsWith("server."));
   if (isJson) return `${JSON.stringify({ isChanged, version, servers, lines }, null, 2)}\n`;
-  if (isManaged) return "removed; the agents add a monitor, if possible in a rack without one\n";
+  if (isManaged) return "removed; the agents add a monitor once a monitor host is available\n";
   const heading = isChanged
     ? "The membership has changed. Put these lines in every monitor's zoo.cfg:"
     : "Nothing to change. The members are:";

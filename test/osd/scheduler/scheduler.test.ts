@@ -117,12 +117,14 @@ test("scrub keeps to its bandwidth on an idle OSD", async () => {
   expect((await fixture.measure())("scrub")).toBeCloseTo(0.48, 1);
 });
 
-test("disk verification gets the bandwidth that scrubs leave", async () => {
+test("disk verification and scrubs share their bandwidth", async () => {
   const [alone, shared] = [new Fixture(), new Fixture()];
   for (const fixture of [alone, shared]) void fixture.work("verify", MIB);
   void shared.work("scrub", MIB);
   expect((await alone.measure())("verify")).toBeCloseTo(0.5, 1);
-  expect((await shared.measure())("scrub")).toBeCloseTo(0.48, 1);
+  const shareOf = await shared.measure();
+  expect(shareOf("scrub") + shareOf("verify")).toBeCloseTo(0.49, 1);
+  expect(Math.min(shareOf("scrub"), shareOf("verify"))).toBeGreaterThan(0.1);
 });
 
 test("turns are limited in number, and expire if they never end", async () => {
