@@ -1,5 +1,6 @@
 /** Reads ranges of tables and segments through a bounded cache of file descriptors. */
 import { sizeOf } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
@@ -7,6 +8,11 @@ import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
 import type { BlobSlice } from "./blob-store.ts";
 
+/**
+ * An open descriptor would hide from scrubs that its file has been removed or replaced. Reopening
+ * takes no seek, because that descriptor has kept the inode and the directory entry cached.
+ */
+export const REOPEN_MS = 10_000;
 /** Maximum bytes that one batch reads for several callers. An encrypted stripe fits. */
 const MAX_BATCH_BYTES = 5 << 20;
 const MAX_UNSPLIT_BYTES = 3 << 20;
@@ -25,6 +31,7 @@ interface ReadBatch {
 interface OpenFile {
   readonly vfs: Vfs;
   readonly descriptor: Promise<number>;
+  readonly openedAtMs: number;
   /** The reads in flight, plus one while the file is in the cache. */
   references: number;
   /** The batch that has yet to start. */
@@ -38,10 +45,12 @@ export class FileReader {
   readonly #files = new Map<string, OpenFile>();
   readonly #slots: Semaphore;
   readonly #vfs: Vfs;
+  readonly #clock: Clock;
 
   /** `maxReads` limits the concurrent system calls. */
-  constructor(vfs: Vfs, maxReads = Infinity) {
+  constructor(vfs: Vfs, clock: Clock, maxReads = Infinity) {
     this.#vfs = vfs;
+    this.#clock = clock;
     this.#slots = new Semaphore(maxReads);
   }
 
@@ -82,9 +91,13 @@ export class FileReader {
   }
 
   #acquire(path: string): OpenFile {
+    const nowMs = this.#clock.nowMs();
+    const cached = this.#files.get(path);
+    if (cached && nowMs - cached.openedAtMs >= REOPEN_MS) void this.#evict(path);
     const file = this.#files.get(path) ?? {
       vfs: this.#vfs,
       descriptor: this.#vfs.openDescriptor(path, "r"),
+      openedAtMs: nowMs,
       references: 1,
     };
     file.references += 1;

@@ -2,7 +2,9 @@
  * Brings the partition index into agreement with the directories, after a crash or damage. A start
  * reads only the tables of partitions that were open or have no record (invariants R8, R9 and R13).
  */
+
 import { join } from "node:path";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { exists, syncDirectory } from "../../cluster/kv/durable-directory.ts";
@@ -39,6 +41,7 @@ const INDEX_OPTIONS = {
 
 export interface PartitionOptions {
   readonly vfs: Vfs;
+  readonly clock: Clock;
   readonly openDatabase: OpenDatabase;
   readonly directory: string;
   /** A partition is sealed once its blobs have this size. */

@@ -92,7 +92,7 @@ export class PartitionedBlobStore implements BlobStore {
     this.#options = options;
     this.#index = index;
     this.isLegacyFormat = options.isLegacyFormat;
-    this.files = new FileReader(options.vfs, options.maxReads);
+    this.files = new FileReader(options.vfs, options.clock, options.maxReads);
     this.#recovery = new PartitionRecovery(options, index);
   }
 

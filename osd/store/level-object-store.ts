@@ -222,10 +222,11 @@ class StoreOpener {
 
   async #openPartitions(): Promise<PartitionedBlobStore> {
     const { directory, create, verifyAll, onRepair, isLegacyFormat, log } = this.#options;
-    const { vfs, openDatabase, detectDeviceClass, maxPartitionBytes } = this.#platform;
+    const { vfs, clock, openDatabase, detectDeviceClass, maxPartitionBytes } = this.#platform;
     const isHdd = (await detectDeviceClass(directory)) === "hdd";
     const options = {
       vfs,
+      clock,
       openDatabase,
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory, vfs).choosePartitionBytes(maxPartitionBytes),

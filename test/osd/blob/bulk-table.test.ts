@@ -3,6 +3,7 @@ import { basename, join } from "node:path";
 import { Level } from "level";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { nodeVfs } from "../../../cluster/kv/vfs.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { crc32c } from "../../../cluster/wire/crc.ts";
 import type { NumberedBlob } from "../../../osd/blob/blob-store.ts";
 import { BLOCK_OVERHEAD, BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
@@ -29,7 +30,7 @@ function blobOf(number: number, length = 5000) {
 
 async function createTable(appends: readonly NumberedBlob[][] = APPENDS) {
   const directory = join(temporaryDirectory(), createPartitionName(1, nodeVfs));
-  const reader = new FileReader(nodeVfs);
+  const reader = new FileReader(nodeVfs, realClock);
   const writer = await BulkWriter.create(directory, reader, nodeVfs);
   onTestFinished(() => reader.close().then(() => writer.close()));
   for (const blobs of appends) await writer.write(blobs, DURABLE);

@@ -6,12 +6,14 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { nodeVfs } from "../../../cluster/kv/vfs.ts";
-import { FileReader } from "../../../osd/blob/file-reader.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { FileReader, REOPEN_MS } from "../../../osd/blob/file-reader.ts";
+import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test("concurrent reads get their own ranges, and only one beyond the end fails", async () => {
   const directory = await mkdtemp(join(tmpdir(), "kelp-reader-"));
-  const reader = new FileReader(nodeVfs);
+  const reader = new FileReader(nodeVfs, realClock);
   onTestFinished(() => reader.close().then(() => rm(directory, { recursive: true })));
   const path = join(directory, "file");
   await writeFile(path, "abcdefg");
@@ -28,7 +30,7 @@ test("concurrent reads get their own ranges, and only one beyond the end fails",
 async function countReads(offsets: readonly number[]) {
   const [path, bytes] = [join(temporaryDirectory(), "file"), randomBytes(5 << 20)];
   await writeFile(path, bytes);
-  const reader = new FileReader(nodeVfs, 3);
+  const reader = new FileReader(nodeVfs, realClock, 3);
   onTestFinished(() => reader.close());
   await reader.read(path, 0, 1);
   const counts = { total: 0, peak: 0 };
@@ -61,7 +63,21 @@ test("limits concurrent reads", async () => {
 });
 
 test("a failed read frees its slot", async () => {
-  const [reader, directory] = [new FileReader(nodeVfs, 1), temporaryDirectory()];
+  const [reader, directory] = [new FileReader(nodeVfs, realClock, 1), temporaryDirectory()];
   for (const path of [join(directory, "missing"), directory, directory])
     await expect(reader.read(path, 0, 1)).rejects.toMatchObject({ code: "STORE_FAILED" });
+});
+
+test("notices the removal of a file that it keeps open", async () => {
+  const [path, clock] = [join(temporaryDirectory(), "file"), new FakeClock()];
+  const reader = new FileReader(nodeVfs, clock);
+  onTestFinished(() => reader.close());
+  await writeFile(path, "a");
+  await reader.read(path, 0, 1);
+  await rm(path);
+  clock.advance(REOPEN_MS - 1);
+  const inFlight = reader.read(path, 0, 1);
+  clock.advance(1);
+  await expect(reader.read(path, 0, 1)).rejects.toMatchObject({ code: "STORE_FAILED" });
+  expect(decodeUtf8(await inFlight)).toBe("a");
 });

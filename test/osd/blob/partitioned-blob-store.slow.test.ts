@@ -14,6 +14,7 @@ import { Latch } from "../../../cluster/base/waiters.ts";
 import { type LevelDatabase, LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { nodeVfs } from "../../../cluster/kv/vfs.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
 import { FileReader } from "../../../osd/blob/file-reader.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
@@ -54,6 +55,7 @@ class Fixture {
     this.root = root;
     this.options = {
       vfs: nodeVfs,
+      clock: realClock,
       openDatabase: openLevelStore,
       directory: join(root, "partitions"),
       partitionBytes: 200 * BLOB_BYTES,

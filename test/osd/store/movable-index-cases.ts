@@ -38,7 +38,10 @@ export class TwoDevices extends DiskFixture {
     if (create) await createDirectory("/ssd", vfs);
     const options = { vfs, openDatabase, create, partitionBytes: 0, isLegacyFormat: false };
     const beforeRepair = async (problem: string) => expect.unreachable(problem);
-    return await MovableIndex.open({ ...options, directory: "/hdd", beforeRepair }, "/ssd");
+    return await MovableIndex.open(
+      { ...options, clock: realClock, directory: "/hdd", beforeRepair },
+      "/ssd",
+    );
   }
 
   listCopies(): string[] {

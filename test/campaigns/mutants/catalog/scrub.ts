@@ -13,6 +13,14 @@ export const SCRUB_MUTANTS: readonly Mutant[] = [
     killedBy: { test: deep, title: "periodic deep scrub repairs corrupt data" },
   },
   {
+    name: "scrub/reads-removed-table",
+    invariant: "O22: an open descriptor does not hide a missing table.",
+    file: "osd/blob/file-reader.ts",
+    find: "cached.openedAtMs >= REOPEN_MS",
+    replace: "cached.openedAtMs < 0",
+    killedBy: { test: "test/osd/blob/file-reader.test.ts", title: "notices the removal" },
+  },
+  {
     name: "scrub/pass-used-twice",
     invariant: "O22: each periodic deep scrub needs a new pass.",
     file: "osd/daemon/disk-verifier.ts",
