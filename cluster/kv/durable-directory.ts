@@ -55,7 +55,7 @@ export async function ignoreMissing<T>(operation: Promise<T>): Promise<T | undef
   }
 }
 
-function hasCode(error: unknown, code: string): boolean {
+export function hasCode(error: unknown, code: string): boolean {
   return error instanceof Error && "code" in error && error.code === code;
 }
 

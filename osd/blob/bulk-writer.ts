@@ -1,7 +1,11 @@
 /** Appends blobs to a bulk-loaded table. Concurrent writes share one synced append. */
 import { dirname, join } from "node:path";
 import { assert } from "../../cluster/base/assert.ts";
-import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import {
+  hasCode,
+  needsDriveCacheFlush,
+  syncDirectory,
+} from "../../cluster/kv/durable-directory.ts";
 import { O_DSYNC, O_WRONLY, type Vfs, type VfsFile } from "../../cluster/kv/vfs.ts";
 import type { BlobSlice, NumberedBlob } from "./blob-store.ts";
 import { BLOCK_OVERHEAD, BulkTable } from "./bulk-table.ts";
@@ -39,6 +43,8 @@ export class BulkWriter extends PartitionWriter {
   #next: Append | undefined;
   /** The last scheduled append. A failure rejects all later ones (invariant R5). */
   #appended = Promise.resolve();
+  /** Appends to a removed table would succeed, but be lost, including those that repair it. */
+  #removalError: Error | undefined;
 
   private constructor(table: BulkTable, reader: FileReader, file: VfsFile, direct?: VfsFile) {
     super();
@@ -62,7 +68,12 @@ export class BulkWriter extends PartitionWriter {
 
   async read(number: number, slice?: BlobSlice): Promise<Uint8Array | undefined> {
     const entry = this.#entries.get(number);
-    return entry && (await this.#reader.readBlob(this.#table.path, entry, slice));
+    try {
+      return entry && (await this.#reader.readBlob(this.#table.path, entry, slice));
+    } catch (error) {
+      if (error instanceof Error && hasCode(error.cause, "ENOENT")) this.#removalError = error;
+      throw error;
+    }
   }
 
   async finish(): Promise<PartitionContents> {
@@ -105,6 +116,7 @@ export class BulkWriter extends PartitionWriter {
 
   async #append(append: Append): Promise<void> {
     if (this.#next === append) this.#next = undefined;
+    if (this.#removalError) throw this.#removalError;
     const buffer = spareBuffers.pop() ?? Buffer.from(allocateAligned(MAX_APPEND_BYTES).buffer);
     try {
       const { entries, bytes } = this.#table.encode(append.blobs.splice(0), this.#size, buffer);

@@ -1,4 +1,4 @@
-import { mkdir, open, readFile, symlink, writeFile } from "node:fs/promises";
+import { mkdir, open, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { Level } from "level";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -171,4 +171,11 @@ test.each<[string, (table: Buffer) => Buffer, number[]]>([
   expect(await new BulkTable(directory, nodeVfs).isIntact(6)).toBe(false);
   expect(await recover(directory, true)).toEqual({ numbers, repairs: 1 });
   expect(await recover(directory, true)).toEqual({ numbers, repairs: 0 });
+});
+
+test("accepts no more blobs once a read has found its table removed", async () => {
+  const { path, writer } = await createTable();
+  await rm(path);
+  await expect(writer.read(1)).rejects.toMatchObject({ code: "STORE_FAILED" });
+  await expect(writer.write([blobOf(7)], DURABLE)).rejects.toMatchObject({ code: "STORE_FAILED" });
 });

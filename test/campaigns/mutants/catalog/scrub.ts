@@ -21,6 +21,14 @@ export const SCRUB_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/blob/file-reader.test.ts", title: "notices the removal" },
   },
   {
+    name: "scrub/repairs-into-removed-table",
+    invariant: "R5: a table that is known to be removed takes no writes.",
+    file: "osd/blob/bulk-writer.ts",
+    find: "if (this.#removalError) throw this.#removalError;",
+    replace: "",
+    killedBy: { test: "test/osd/blob/bulk-table.test.ts", title: "found its table removed" },
+  },
+  {
     name: "scrub/pass-used-twice",
     invariant: "O22: each periodic deep scrub needs a new pass.",
     file: "osd/daemon/disk-verifier.ts",
