@@ -45,8 +45,8 @@ const SMALL_PARTITION_SHARE = 0.25;
 const MAX_MERGED_PARTITIONS = 32;
 const DELETES_PER_BATCH = 4096;
 const COPY_BATCH = { blobs: 64, bytes: 2 << 20 } as const;
-/** A client may have to wait for one run, which takes a hard disk about as long as a seek. */
-const MAX_RUN_BYTES = 1 << 20;
+/** A client may have to wait for one run, which takes a hard disk about as long as two seeks. */
+const MAX_RUN_BYTES = 2 << 20;
 
 export interface CleanOptions {
   /** The store may merge neighbouring partitions into the copy, up to this total size. */

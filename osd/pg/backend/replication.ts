@@ -178,7 +178,7 @@ function isBatchable({ entry, change }: ReplicatedWrite): boolean {
 }
 
 function estimateSize(write: ReplicatedWrite | undefined): number {
-  if (write?.change === undefined) return WRITE_OVERHEAD;
+  if (write?.change === undefined) return WRITE_OVERHEAD + (write?.payload.length ?? 0);
   let size = write.payload.length + estimateChangeSize(write.change);
   for (const result of write.entry.results) size += ITEM_OVERHEAD + resultSize(result);
   return size;
