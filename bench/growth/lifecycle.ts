@@ -134,7 +134,8 @@ function expireHistory(kelp: LocalKelp, name: string): Promise<number> {
         return ids.length > 0 && ids;
       });
       const isDone = async () => !(await listBuckets("history")).includes(id);
-      return await elapsedMs(() => waitUntil(isDone)).finally(() => change);
+      const [durationMs] = await Promise.all([elapsedMs(() => waitUntil(isDone)), change]);
+      return durationMs;
     }),
   );
 }

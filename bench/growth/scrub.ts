@@ -1,11 +1,11 @@
 /** Deep scrubs on three modelled hard disks, each with its metadata on a fast disk. */
 import { spawnSync } from "node:child_process";
-import type { PoolId } from "../../cluster/base/ids.ts";
 import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { S3Client } from "../../client/s3/s3-client.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { COUNT_ONLY, DiskModel, HARD_DISK } from "../disk/disk-model.ts";
@@ -31,7 +31,12 @@ interface Site extends Readonly<typeof SIZES.full> {
   readonly model: DiskModel;
 }
 
-const PARTS = { puts: measureScrubPuts, backfill: measureBackfillPuts, idle: measureIdle, busy: measureBusy };
+const PARTS = {
+  puts: measureScrubPuts,
+  backfill: measureBackfillPuts,
+  idle: measureIdle,
+  busy: measureBusy,
+};
 
 export const scrubBench: Bench = {
   name: "scrub",

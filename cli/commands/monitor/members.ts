@@ -1,7 +1,6 @@
 /** `kelp monitor add` and `kelp monitor rm`: change the members with a `reconfig` request. */
 
 import type { Command } from "@commander-js/extra-typings";
-import { MONITOR_COUNT } from "../../../cluster/coordination/host-store.ts";
 import {
   addMonitors,
   type MembershipChange,
@@ -14,6 +13,7 @@ import { runOperation } from "../../../admin/core/operation.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { MONITOR_COUNT } from "../../../cluster/coordination/host-store.ts";
 import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";

@@ -38,7 +38,7 @@ const OSD: Table = {
     staleInterval replicate replicated requestAck pull pulled push pushBatch pushOmap pushed scan scanned backfillProgress done
     scrub scrubbed reserve reserved release lease leased failsafeFull querySpace space
     queryVersion storedVersion repairing scrubWanted scrubStatus acceptLostLog
-    pullFragment pulledFragment`,
+    pullFragment pulledFragment requestVerification verification`,
 };
 const CLIENT: Table = {
   monitor: `operate listObjects waitForPg readFragment readReplica describePg pgCommand ${OBJECT_RESPONSES}`,
