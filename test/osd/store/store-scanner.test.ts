@@ -83,7 +83,7 @@ test("reads all extents in a few ascending reads", async () => {
   const bytes = NAMES.length * (DATA_BYTES + VALUE_BYTES);
   expect(await verify(store)).toEqual({ bytes, damaged: [] });
   expect(offsets).toEqual(offsets.toSorted((left, right) => left - right));
-  expect(offsets).toHaveLength(4);
+  expect(offsets).toHaveLength(2);
 });
 
 test.each([
