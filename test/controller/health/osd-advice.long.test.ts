@@ -359,7 +359,13 @@ describe("PGs", () => {
 
   test("a replica is corrupt", async () => {
     const { kelp, run, osd, replica } = await startWithPool(2);
-    const read = vi.spyOn(osd(replica).store, "readStored");
+    const { store } = osd(replica);
+    // Without matching checksums, the scrub reads the object.
+    vi.spyOn(store.scanner, "digestObjects").mockImplementation(async function* (query) {
+      for (const { key } of await store.list(query))
+        yield { name: key.name, hash: key.hash, head: undefined, digest: undefined };
+    });
+    const read = vi.spyOn(store, "readStored");
     const corrupt = () => {
       read.mockResolvedValueOnce("corrupt").mockResolvedValueOnce("corrupt");
       return run("pg deep-scrub 1.0 --no-repair");
