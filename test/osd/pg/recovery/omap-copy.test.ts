@@ -81,6 +81,7 @@ test("does not take a corrupt page for the end of the omap", async () => {
   await cluster.corruptExtents(primary);
   resume(cluster);
   await expectCopied();
+  expect(cluster.osd(primary).repairs.count).toBe(1);
 });
 
 test("blocks writes as before until the feature is enabled", async () => {

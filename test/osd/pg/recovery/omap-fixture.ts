@@ -21,7 +21,7 @@ export async function moveOmaps(names: readonly string[], options?: PgClusterOpt
   const attributes = new Map([["old", Uint8Array.of(1)]]);
   const keys = Array.from({ length: KEY_COUNT }, (_, key) => key);
   for (const name of names)
-    await cluster.execute(name, [setKeys(keys, 0), { type: "setAttributes", attributes }]);
+    await cluster.execute(name, [setKeys(keys, 1), { type: "setAttributes", attributes }]);
   const [primary, replica, leaving] = cluster.acting as ThreeOsds;
   const [target] = [...cluster.osds.keys()].filter((osd) => !cluster.acting.includes(osd));
   cluster.setWeight(leaving, 0);
