@@ -4,7 +4,6 @@ import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { ipOf } from "../../cluster/coordination/endpoint.ts";
 import {
-  type CandidateStatus,
   describeCandidates,
   selectCandidates,
 } from "../../cluster/coordination/floating-address.ts";
@@ -46,8 +45,9 @@ export async function checkFloatingAddress({ client, keyring, machine }: Session
 export async function readCandidates(
   { client }: Pick<Session, "client">,
   address: string | undefined,
-): Promise<CandidateStatus[] | undefined> {
+) {
   if (address === undefined) return undefined;
   const hosts = await readJoinedHosts(client);
-  return describeCandidates(address, hosts, await readChildNodes(client, ADDRESS_PATH));
+  const candidates = describeCandidates(address, hosts, await readChildNodes(client, ADDRESS_PATH));
+  return candidates.map((each) => ({ ...each, isHolder: each.held.includes(address) }));
 }

@@ -36,7 +36,7 @@ export const addressReport = extendedRecord(
 );
 export type AddressReport = TypeOf<typeof addressReport>;
 
-export interface CandidateStatus extends Pick<AddressReport, "isHolder" | "problem"> {
+export interface CandidateStatus extends Pick<AddressReport, "problem"> {
   readonly host: string;
   readonly held: readonly string[];
 }
@@ -71,8 +71,8 @@ export function describeCandidates(
   return Array.from(selectCandidates(hosts).keys(), (host) => {
     const report = tryDecode(addressReport, reports.get(host) ?? new Uint8Array());
     return report?.address === address
-      ? { host, isHolder: report.isHolder, held: listHeld(report), problem: report.problem }
-      : { host, isHolder: false, held: [], problem: "its agent has not reported" };
+      ? { host, held: listHeld(report), problem: report.problem }
+      : { host, held: [], problem: "its agent has not reported" };
   });
 }
 

@@ -6,7 +6,6 @@ function describeHosts(holdings: readonly string[], failing?: number) {
   return holdings.map((held, index) => ({
     host: `${index}`,
     held: [...held],
-    isHolder: held.includes("a"),
     problem: index === failing ? "a problem" : undefined,
   }));
 }
@@ -71,9 +70,9 @@ test("S25: the hold-down grows while a host keeps failing, and shrinks once it i
 
 test("a host backs off if the holder ignores its claims", () => {
   const spreader = new Spreader("taker");
-  const holder = { host: "holder", isHolder: true, held: ["a", "b"], problem: undefined };
+  const holder = { host: "holder", held: ["a", "b"], problem: undefined };
   const poll = (held: string[], nowMs: number) => {
-    const taker = { host: "taker", isHolder: false, held, problem: undefined };
+    const taker = { host: "taker", held, problem: undefined };
     return spreader.chooseClaim(["a", "b"], [holder, taker], nowMs);
   };
   let attempts = 0;
