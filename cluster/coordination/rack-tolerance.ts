@@ -1,4 +1,5 @@
 /** Whether a rack may fail, as lines of text. The active controller writes it (invariant C36). */
+import { equalBytes } from "../base/bytes.ts";
 import type { ClusterStatus } from "../message/query.ts";
 import { encode, list, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
@@ -24,6 +25,6 @@ export async function readRackTolerance(client: ZooKeeperClient, status: Cluster
 
 export function writeRackTolerance(client: ZooKeeperClient, { lines, provenEpoch }: RackTolerance) {
   const data = encode(rackTolerance, { lines: lines.slice(0, MAX_LINES), provenEpoch });
-  const isCurrent = (old?: Uint8Array) => (old ? !Buffer.compare(old, data) : lines.length === 0);
+  const isCurrent = (old?: Uint8Array) => (old ? equalBytes(old, data) : lines.length === 0);
   return updateNode(client, RACK_TOLERANCE_PATH, (old) => (isCurrent(old) ? undefined : data));
 }

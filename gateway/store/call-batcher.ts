@@ -8,7 +8,7 @@
 
 import { indexClass, MAX_KEY_SIZE } from "../../client/class/bucket-index/index-class.ts";
 import type { OperationResult } from "../../client/pg-queue.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
+import { type Clock, yieldTurn } from "../../cluster/base/clock.ts";
 import { TransientMap } from "../../cluster/base/transient-map.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import type { Feature } from "../../cluster/map/features.ts";
@@ -91,7 +91,7 @@ export class CallBatcher {
   async #sendLater(lane: Lane, object: string, batch: Batch, isWrite: boolean) {
     const { clock } = this.#options;
     const { steps, hold } = batch;
-    await new Promise<void>((resolve) => clock.soon(resolve));
+    await yieldTurn(clock);
     const isBusy = lane.callCount >= MIN_BUSY_CALLS && lane.callCount > steps.length;
     if (isWrite && isBusy && lane.unsent === batch) await hold.waitWithTimeout(clock, MAX_HOLD_MS);
     if (lane.unsent === batch) lane.unsent = undefined;
