@@ -15,7 +15,7 @@ const GROUP_OVERHEAD_BYTES = 512;
 
 /** The object's pool and hash identify its PG, also after a split. */
 const extentReference = record({ checksum: u64, pool: u32, hash: u32 });
-export type ExtentReference = TypeOf<typeof extentReference>;
+type ExtentReference = TypeOf<typeof extentReference>;
 const windowRow = record({ slot: u16, reference: optional(extentReference) });
 
 export class ExtentWindow {

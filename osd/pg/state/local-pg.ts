@@ -81,7 +81,7 @@ export class LocalPg {
   }
 
   /** Whether the object is in this PG. After a split, the log also has entries of other objects. */
-  owns({ hash }: ObjectRef | Pick<ObjectRef, "hash">): boolean {
+  owns({ hash }: Pick<ObjectRef, "hash">): boolean {
     const { pgNum } = this.#info;
     return pgNum === 0 || stableMod(hash, pgNum) === this.pg.seed;
   }

@@ -95,8 +95,7 @@ async function checkAccounting(
   const pgs = [...running.osd.pgs];
   const primaries = pgs.filter(({ primary }) => primary?.isClean === true);
   const stored = await running.store.list({ pool, limit: MAX_OBJECTS });
-  const isOwnedBy = ({ local }: Pg, { key }: ListedObject): boolean =>
-    local.owns({ object: key.name, hash: key.hash });
+  const isOwnedBy = ({ local }: Pg, { key }: ListedObject): boolean => local.owns(key);
   for (const object of stored) {
     // A head that resurfaces after the removal of its PG is listed as corrupt, and never used.
     if (hasBitRot() && object.version.number === 0) continue;
