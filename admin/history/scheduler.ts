@@ -115,7 +115,7 @@ export class HistoryScheduler {
       }
       this.#partitions.set(name, { data, subjects, jobs });
     }
-    // A subject that such a backup lacks may still exist.
+    // A damaged or incomplete backup may lack subjects that still exist.
     if (backup.isDamaged || !isComplete(backup)) return;
     this.subjects = [...this.#partitions.values()].flatMap(({ subjects }) => subjects);
     if (this.#mayHaveUnusedRecords)

@@ -181,7 +181,7 @@ export class CatalogCopier {
     this.#known = { ...known, head };
   }
 
-  /** Returns the entries as the object has them. */
+  /** Adds every entry to the draft, and returns the entries before redaction. */
   async #copyAll(address: ObjectAddress, draft: BackupDraft, head: Head): Promise<OmapEntry[]> {
     const range = { type: "getRange", until: this.#source.until, limit: PAGE_SIZE } as const;
     const entries: OmapEntry[] = [];

@@ -71,7 +71,7 @@ class Keeper {
   readonly #queue = new SerialQueue();
   #lease = setTimeout(() => this.exit(), LEASE_MS);
   #instance: Instance | undefined;
-  /** By the name of the VRRP instance. */
+  /** The last log message of each VRRP instance. */
   readonly #lastMessages = new Map<string | undefined, string>();
   #crashedAtMs = Number.NEGATIVE_INFINITY;
 

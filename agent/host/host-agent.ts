@@ -485,6 +485,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     if (this.options.keyring.hasClusterKey && (hosts === undefined || running === undefined))
       return;
     const inputs = [hosts ?? new Map(), running ?? new Set<string>(), members] as const;
+    // Racks only rank the candidates, so the map is read only if a monitor must join.
     const map = planMonitors(...inputs).joining[0] && (await readLatestMap(client));
     const rackOf = (host: string) => map && findAncestor(map.crush, host, "rack");
     const { joining, leaving } = planMonitors(...inputs, rackOf);

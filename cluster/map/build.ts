@@ -4,7 +4,7 @@
  *
  *   0.2.0+wire.4-5.pg-split.host-maintenance
  *
- * The names up to "safe-retries" fill that string. A number stands for as many later features.
+ * The length is limited, so the features after "safe-retries" appear only as a count, at the end.
  */
 import { SUPPORTED_PROTOCOL } from "../wire/handshake.ts";
 import { FEATURES, type Feature } from "./features.ts";

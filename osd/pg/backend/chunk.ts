@@ -1,7 +1,7 @@
 /**
  * Chunks: the short ranges of a PG that backfill and scrub compare at a time.
  *
- * Client writes to a chunk are blocked while it is compared, so chunks are kept small. This
+ * Client writes to a chunk may be blocked while it is compared, so chunks are kept small. This
  * corresponds to Ceph's chunky scrub and its backfill intervals.
  */
 

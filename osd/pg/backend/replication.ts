@@ -26,7 +26,7 @@ import type { PgPeer } from "./pg-peer.ts";
 const WINDOW_BYTES = 16 << 20;
 /** Request an ack after this long without progress. */
 const ACK_TIMEOUT_MS = 1_000;
-/** If these requests were lost, and the resend too, each delays the next resend by one timeout. */
+/** Maximum acks whose gap is ignored after a resend. Each can delay the next resend by a timeout. */
 const MAX_OUTDATED_REQUESTS = 8;
 /** Maximum estimated size of a batch of several writes. */
 const MAX_BATCH_BYTES = 256 << 10;

@@ -263,7 +263,7 @@ const PEER_MESSAGES = {
       {
         /** Digests the stored checksums instead of the data. Needs the feature "large-stores". */
         usesChecksums: optional(bool),
-        /** Verifies the extents that no disk verification of this age covers. By default, none. */
+        /** If set, also reads the extents that no disk verification within this age has covered. */
         maxAgeMs: optional(u53),
         omapPage: optional(record({ object: str, from: bytes, until: optional(bytes) })),
       },

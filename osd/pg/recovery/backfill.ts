@@ -281,7 +281,7 @@ export class Backfill {
     return true;
   }
 
-  /** Returns false if the first large omap that the target lacks, if any, already has its copy. */
+  /** Starts to copy the first large omap that the target lacks. Returns whether it began a new copy. */
   #startOmapCopy({ peer, window }: Transfer, { own }: ChunkListing): boolean {
     const { host, local } = this.#context;
     const isNeeded = ({ name, version }: ScannedObject): boolean =>
