@@ -28,12 +28,15 @@ export function planMonitors(
   const leaving = members.filter((id) => records.some((host) => host.id === id && host.isLeaving));
   const stayingCount = members.length - leaving.length;
   const staying = [...hosts].filter(([, { id, isLeaving }]) => members.includes(id) && !isLeaving);
-  const usedRacks = [undefined, ...staying.map(([name]) => rackOf(name))];
-  const rankOf = (name: string) => Number(usedRacks.includes(rackOf(name)));
-  const candidates = [...hosts]
-    .toSorted((left, right) => rankOf(left[0]) - rankOf(right[0]) || left[1].id - right[1].id)
-    .filter(([name, host]) => running.has(name) && host.roles.includes("monitor"))
-    .flatMap(([, host]) => (host.isLeaving || members.includes(host.id) ? [] : [host]));
+  const usedRacks = new Set([undefined, ...staying.map(([name]) => rackOf(name))]);
+  const [preferred, others]: [HostRecord[], HostRecord[]] = [[], []];
+  for (const [name, host] of [...hosts].sort(([, left], [, right]) => left.id - right.id)) {
+    const isEligible = running.has(name) && host.roles.includes("monitor") && !host.isLeaving;
+    if (!isEligible || members.includes(host.id)) continue;
+    (usedRacks.has(rackOf(name)) ? others : preferred).push(host);
+    usedRacks.add(rackOf(name));
+  }
+  const candidates = [...preferred, ...others];
   const target = stayingCount + candidates.length >= MONITOR_COUNT ? MONITOR_COUNT : 1;
   const joining = candidates.slice(0, Math.max(0, target - stayingCount));
   return { joining, leaving: stayingCount + joining.length > 0 ? leaving : [] };

@@ -39,5 +39,7 @@ test("a vacancy goes to a rack without a monitor", () => {
   const hosts = new Map(
     ["a1", "a2", "b1", "b2", "c1"].map((name, at) => [name, { id: at + 1, ...rest }]),
   );
-  expect(planMonitors(hosts, hosts, [1, 3], (name) => name[0]).joining).toMatchObject([{ id: 5 }]);
+  const planFrom = (members: number[]) => planMonitors(hosts, hosts, members, (name) => name[0]);
+  expect(planFrom([1, 3]).joining).toMatchObject([{ id: 5 }]);
+  expect(planFrom([1]).joining).toMatchObject([{ id: 3 }, { id: 5 }]);
 });
