@@ -11,7 +11,7 @@ import { countPlaced } from "../commands/layout-rules.ts";
 import { poolSet } from "../commands/pool.ts";
 import { suitsTemplate, surveyHardware } from "../commands/replication.ts";
 import { findAncestor, hostOf } from "../edit/crush-ancestry.ts";
-import { DEFAULT_ROOT, hasLocation } from "../edit/crush-location.ts";
+import { DEFAULT_ROOT, hasLocation, planHost } from "../edit/crush-location.ts";
 import { withAutomatic } from "../edit/pool-overrides.ts";
 import { summarizePgs } from "../stats/pg-stats.ts";
 import { osdFractions } from "../stats/pool-df.ts";
@@ -32,7 +32,12 @@ export function assessRacks(
   if (names.size < 2 || tolerance === undefined) return { lines: [] };
   const refute = (advice: string[]) => ({ lines: [`I/O may stop if a ${type} fails`, ...advice] });
   const unplaced = new Set(osds.filter((osd) => !racks.get(osd)).map((osd) => hostOf(map, osd)));
-  const moves = [...unplaced].map((host) => `kelp crush add-host ${host} --${type} NAME`);
+  // `add-host` leaves a host that is in a bucket of another type, such as a zone, where it is.
+  const moves = [...unplaced].map((host) =>
+    planHost(map.crush, host, type, "NAME").some((step) => step.type === "crushMove")
+      ? `kelp crush add-host ${host} --${type} NAME`
+      : `kelp crush move ${host} NAME`,
+  );
   if (moves.length > 0) return refute([`name each host's ${type}, which may move data:`, ...moves]);
   if (names.size < MONITOR_COUNT) return refute([`add hosts in a third ${type}`]);
   const arePgsSpread = [...leader.pgs.pools.values()].every(({ pool, pgNum, complete }) => {

@@ -34,6 +34,9 @@ test("asks for the rack of a host that has none", () => {
   const cluster = new RackCluster(TREE);
   cluster.apply({ type: "crushMove", item: "host4", parent: "default" });
   expect(cluster.assess().commands).toEqual(["kelp crush add-host host4 --rack NAME"]);
+  cluster.apply({ type: "crushAddBucket", name: "other", bucketType: "root", parent: undefined });
+  cluster.apply({ type: "crushMove", item: "host4", parent: "other" });
+  expect(cluster.assess().commands).toEqual(["kelp crush move host4 NAME"]);
 });
 
 test("treats zones like racks, and admits that it cannot locate the monitors", () => {
