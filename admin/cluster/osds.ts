@@ -7,6 +7,7 @@ import {
   errorWithHint,
   isOperationError,
   OperationError,
+  refusalError,
   usageError,
 } from "../../cluster/base/operation-error.ts";
 import {
@@ -22,6 +23,7 @@ import {
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { addDisk } from "../../cluster/coordination/host-osds.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { separatesRacks } from "../../cluster/map/osd-hosts.ts";
 import { DEFAULT_REWEIGHT, type OsdInfo, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
@@ -33,6 +35,7 @@ import type {
   Impact,
 } from "../../cluster/message/command.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
+import { findAncestor } from "../../controller/edit/crush-ancestry.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
@@ -146,14 +149,20 @@ export async function guardNewDisks(
 }
 
 async function findAgentForNewOsd(
-  { session: { client, keyring, machine } }: OperationContext,
+  context: OperationContext,
   { host, disk, metadataDisk }: Shape<typeof newOsd>,
 ) {
+  const { client, keyring, machine } = context.session;
   if (metadataDisk !== undefined && disk === undefined)
     throw usageError("a metadata disk needs a data disk");
   if (disk !== undefined && host === undefined) throw usageError("a disk needs a host");
   if (disk !== undefined && !(await readJoinedHosts(client)).has(host ?? ""))
     throw errorWithHint("NOT_FOUND", `host ${host} has not joined the cluster`, NOT_JOINED_HINT);
+  const map = await context.map();
+  if (host !== undefined && separatesRacks(map) && !findAncestor(map.crush, host, "rack")) {
+    const hint = `Name its rack first: kelp crush add-host ${host} --rack NAME`;
+    throw refusalError(`pools are spread over racks, but ${host} is in none`, hint);
+  }
   return { ...findAgent(host, await readAgents(client)), keyring, machine };
 }
 

@@ -58,12 +58,17 @@ export function isUsableAsBucket(crush: CrushMap, name: string, type = "host"): 
   return id === undefined || crush.typeNames.get(bucketOf(crush, id)?.type ?? 0) === type;
 }
 
-/** Returns why a host cannot join this rack. An OSD outside all racks would leave PGs undersized. */
-export function checkRack(map: OsdMap, rack: string | undefined, hasOsds: boolean) {
+/** Whether any pool separates racks. An OSD outside all racks would then leave PGs undersized. */
+export function separatesRacks(map: OsdMap): boolean {
   const type = findIdByName(map.crush.typeNames, "rack") ?? -1;
-  const isUsed = [...map.pools.keys()].some((id) => readPoolLayout(map, id)?.domainType === type);
+  return [...map.pools.keys()].some((id) => readPoolLayout(map, id)?.domainType === type);
+}
+
+/** Returns why a host cannot join this rack. */
+export function checkRack(map: OsdMap, rack: string | undefined, hasOsds: boolean) {
+  const isNeeded = hasOsds && separatesRacks(map);
   if (rack === undefined)
-    return hasOsds && isUsed ? "pools are spread over racks; use kelp host add --rack" : undefined;
+    return isNeeded ? "pools are spread over racks; use kelp host add --rack" : undefined;
   if (!map.features.has("large-stores")) return "cannot name a rack until the upgrade has finished";
   if (!/^(?!osd\.)\w[\w.-]{0,62}$/.test(rack))
     return `invalid rack name ${JSON.stringify(rack)}: use letters, digits, "-", "_" and "."`;

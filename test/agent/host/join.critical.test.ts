@@ -549,5 +549,10 @@ describe("a token with a rack", () => {
     await expect(newToken()).rejects.toMatchObject({ code: "REJECTED" });
     expect((await admit(earlier, newApplicant())).type).toBe("refused");
     expect((await admit(await tokenFor("r1"), newApplicant())).type).toBe("granted");
+
+    const diskless = newApplicant({ disks: 0, roles: ["gateway"] });
+    expect((await admit(await newToken(["gateway"]), diskless)).type).toBe("granted");
+    const { exitCode, err } = await kelp("disk", "add", `${diskless.name}:/mnt/disk1`);
+    expect([exitCode, err]).toEqual([3, expect.stringContaining("kelp crush add-host")]);
   });
 });
