@@ -24,7 +24,7 @@ import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import { positionsOfPg } from "../store/position.ts";
 import { scan } from "./backend/chunk.ts";
 import { Interval, IntervalEnded } from "./backend/interval.ts";
-import { type PgContext, recordDamage, requestHeader, runInTurn } from "./backend/pg-context.ts";
+import { type PgContext, requestHeader, runInTurn } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
 import { invalidateOtherPositions } from "./erasure/fragment-queries.ts";
@@ -318,11 +318,11 @@ export class Pg {
     if (message.type === "repairing") this.replica?.recordDamage(message.needsScrub);
   }
 
-  /** Requests a deep scrub, which repairs the copy, after a direct read has found it corrupt. */
+  /** Requests a deep scrub after a direct read has found a corrupt copy. The scrub counts the repair. */
   noteCorruptCopy(): void {
     if (this.#interval === undefined || this.#mapping === undefined) return;
     if (isMemberOf(this.#mapping, this.#host.self) && !isUnverified(this.local.damage))
-      recordDamage(this.#contextOf(this.#interval), true);
+      this.#writer.write([this.local.addFault()]).catch(() => {}); // PgWriter reports failures.
   }
 
   /** Durably marks this copy as needing a deep scrub, even if one is already running. */

@@ -113,9 +113,10 @@ test("a corrupt local copy is reported once and repaired", async () => {
   await cluster.corruptExtents(LOCAL);
   const readParts = vi.spyOn(cluster.osd(LOCAL).store, "readParts");
   expect([await read(), await read()]).toEqual(["primary", "primary"]);
-  expect([readParts.mock.calls.length, cluster.osd(LOCAL).repairs.count]).toEqual([1, 1]);
+  expect(readParts).toHaveBeenCalledOnce();
   await cluster.advance(5_000);
   expect([await read(), pgStatus(cluster).states]).toEqual(["234", "active+clean"]);
+  expect(cluster.osd(LOCAL).repairs.count).toBe(1);
 });
 
 test("a hung OSD delays one read, and is used again once it responds", async () => {
