@@ -147,8 +147,10 @@ async function planAddresses(
   const extras = all.filter((each) => each !== address);
   const subnet = parseIpRange(address);
   for (const extra of extras) {
-    if (!subnet || parseIpRange(extra)?.bits !== subnet.bits || !isInRange(ipOf(extra), subnet))
+    if (!subnet || !isInRange(ipOf(extra), subnet))
       throw usageError(`${extra} is not in the subnet of ${address}`);
+    if (parseIpRange(extra)?.bits !== subnet.bits)
+      throw usageError(`${extra} must have the same prefix length as ${address}`);
   }
   if (extras.length > 0 && !(await context.map()).features.has("local-reads"))
     throw new OperationError("REJECTED", "cannot set several addresses: finish the upgrade first");

@@ -124,6 +124,11 @@ describe("several addresses", () => {
     expect(subjectAltName?.match(/10\.0\.0\.\d+/g)).toEqual(["10.0.0.100", "10.0.0.102"]);
   });
 
+  test("must have the same prefix length", async () => {
+    const setting = setWith(["local-reads"], { addresses: [first, "10.0.0.101/32"] });
+    await expect(setting).rejects.toThrow(`must have the same prefix length as ${first}`);
+  });
+
   test("need the feature, without which the record keeps its format", async () => {
     await expect(setWith([], { addresses: [first, second] })).rejects.toMatchObject({
       code: "REJECTED",
