@@ -84,6 +84,7 @@ export default defineConfig({
     ],
     setupFiles: ["test/harness/setup.ts"],
     testTimeout: 30_000,
+    hookTimeout: 30_000,
     // The default of one second is too short for a busy machine.
     expect: { poll: { timeout: 10_000 } },
     sequence: { sequencer: LongestFirstSequencer },

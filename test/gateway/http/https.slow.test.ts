@@ -80,7 +80,8 @@ describe("an HTTPS port", () => {
   });
 
   test("closes connections that are silent, or slow during or after the handshake", async () => {
-    const impatient = await HttpFixture.start({ headersMs: 300, lingerMs: 10 }, certificate);
+    // The deadline also applies to the handshake of `established`, which a busy machine delays.
+    const impatient = await HttpFixture.start({ headersMs: 2_000, lingerMs: 10 }, certificate);
     onTestFinished(() => impatient.close());
     const silent = await impatient.connect();
     const slow = (await impatient.connect()).write(Uint8Array.of(0x16, 3, 1, 0x3f, 0));
