@@ -68,7 +68,7 @@ async function runSet(flags: FlagsOf<typeof declareSet>): Promise<void> {
     name,
     port,
     dashboardUrl,
-    addresses: address === false ? [] : address?.join().split(",").filter(Boolean),
+    addresses: address === false ? [] : address?.join().split(","),
     proxies: proxy === false ? [] : proxy,
     ...(cert === false && { cert: "" }),
     ...(paths && { cert: await readPem(paths.certFile), key: await readPem(paths.keyFile) }),

@@ -106,3 +106,10 @@ test("the mount command uses the name only if it points at a floating address", 
   await change({ extraAddresses: ["127.0.0.10/8"], proxies: [] });
   expect((await json("fs mount-command shared")).host).toBe("127.0.0.9");
 });
+
+test("refuses an empty address, as from an unset variable, instead of removing all", async () => {
+  const before = await json("endpoint info");
+  const args = ["endpoint", "set", "--address", "", "--dir", cluster.directory];
+  expect((await runInProcess(args)).exitCode).toBe(2);
+  expect((await json("endpoint info")).endpoint).toEqual(before.endpoint);
+});
