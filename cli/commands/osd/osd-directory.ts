@@ -199,12 +199,14 @@ async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise
     };
     const { fsckDirectory } = await import("../../../osd/store/offline-store.ts");
     let count = 0;
+    let isCorrupt = false;
     for await (const finding of fsckDirectory({
       ...store,
       shouldRepair: repair === true,
       onProgress,
     })) {
       if (!finding.isRepaired) count += 1;
+      isCorrupt ||= !finding.isRepaired && finding.kind !== "unnamed";
       progress.clear();
       if (json === true) await printJson(finding);
       else await writeOut(process.stdout, [`${sanitize(finding.text)}\n`]);
@@ -213,7 +215,8 @@ async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise
     if (json === true) await printJson({ osd, ...totals, findings: count });
     const summary = `osd.${osd}: ${formatQuantity(totals.objects, "object")}, ${formatBytes(totals.bytes)}`;
     const advice = trustMetadata && !repair ? TRUST_PREVIEW_ADVICE : CORRUPTION_ADVICE;
-    if (count > 0) throw new OperationError("FAILED", `${summary}; ${advice}`);
+    if (isCorrupt) throw new OperationError("FAILED", `${summary}; ${advice}`);
+    if (count > 0) throw new OperationError("FAILED", `${summary}; ${ORPHAN_ADVICE}`);
     if (json !== true) await writeOut(process.stdout, [`${summary}; no errors found\n`]);
   } finally {
     progress.clear();
@@ -224,6 +227,10 @@ const CORRUPTION_ADVICE =
   "found the corruption listed above. A running OSD repairs objects from its " +
   "replicas; if the store itself is corrupt, replace the OSD. If it holds the only copy " +
   "of its data, try --trust-metadata first";
+
+/** A rebuilt partition index lists deleted extents, and the run that rebuilds it keeps them. */
+const ORPHAN_ADVICE =
+  "the OSD can start, but the orphans waste space. Run this command again with --repair to delete them";
 
 /** A preview of --trust-metadata has a finding even if every object becomes readable. */
 const TRUST_PREVIEW_ADVICE =

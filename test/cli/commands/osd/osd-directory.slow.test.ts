@@ -1,4 +1,4 @@
-import { readdir } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { epoch, poolId } from "../../../../cluster/base/ids.ts";
@@ -85,6 +85,25 @@ describe("kelp osd mkfs and fsck", () => {
     expect(exitCode).toBe(1);
   });
 
+  test("fsck advises a second repair, not a replacement, after it rebuilds the index", async () => {
+    await mkfs("e");
+    const directory = storeDirectory(at("e"));
+    const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
+    const object = await store.open({ pool: poolId(1), hash: 1, name: "photo" });
+    const payload = new Uint8Array(CHANGE.size);
+    for (const change of [CHANGE, CHANGE])
+      await store.commit({ sequencer: "a", changes: [{ object, change, payload }] });
+    await store.sweep();
+    await store.close();
+    await rm(join(directory, "partitions", "index"), { recursive: true });
+    const first = await fsck("e", "--repair");
+    expect(first.out).toContain("orphaned extents");
+    expect(first.err).not.toMatch(/replace|trust-metadata/);
+    expect(first.err).toMatch(/again\s+with\s+--repair/);
+    expect((await fsck("e", "--repair")).exitCode).toBe(0);
+    expect((await fsck("e")).out).toContain("no errors found");
+  });
+
   test("fsck rejects a directory without an OSD", async () => {
     expect(await fsck("nowhere")).toMatchObject({
       exitCode: 1,
@@ -94,5 +113,6 @@ describe("kelp osd mkfs and fsck", () => {
 
   const mkfs = (name: string, ...args: string[]) =>
     cluster.run("osd", "mkfs", "--dir", at(name), ...args);
-  const fsck = (name: string) => cluster.run("osd", "fsck", "--dir", at(name));
+  const fsck = (name: string, ...args: string[]) =>
+    cluster.run("osd", "fsck", "--dir", at(name), ...args);
 });
