@@ -262,7 +262,8 @@ export class ClusterClient {
     const query = { deadlineMs, signal: options.signal, ...address };
     if (!this.isErasureCoded(address.pool)) {
       const reading = this.#closeReason ? undefined : this.#local?.read(query, range);
-      const data = reading && (await reading);
+      if (reading === undefined) return toReadResult(await this.operate(address, steps, options));
+      const data = await reading;
       if (data !== undefined) return { type: "done", chunks: [data] };
       const timeoutMs = deadlineMs - this.#clock.nowMs();
       return toReadResult(await this.operate(address, steps, { ...options, timeoutMs }));
