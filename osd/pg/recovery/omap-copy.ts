@@ -18,12 +18,15 @@ import { asCorrupt, baseChange, buildOmapChunk, openReadable } from "./push-buil
 import { type RecoveryContext, TURN_MS } from "./recovery.ts";
 
 /** Each value over 1 KiB costs a seek, and client reads queue behind those of a page. */
-const PAGE_BYTES = { idle: 1 << 20, busy: 64 << 10 };
+const MIN_PAGE_BYTES = 64 << 10;
+const MAX_PAGE_BYTES = 1 << 20;
+/** Pages grow only while they are read this fast, because a client can arrive at any time. */
+const FAST_PAGE_MS = 50;
 const MAX_MESSAGE_BYTES = 2 << 20;
 const MAX_QUEUED_BYTES = 32 << 20;
 
 export function hasLargeOmap({ size, omapBytes }: ListedObject): boolean {
-  return size === 0 && omapBytes > PAGE_BYTES.busy;
+  return size === 0 && omapBytes > MIN_PAGE_BYTES;
 }
 
 export class OmapCopy {
@@ -38,6 +41,7 @@ export class OmapCopy {
   /** The version that the last queued write has produced. */
   #version: ObjectVersion;
   #nextKey: Uint8Array | undefined;
+  #pageBytes = MIN_PAGE_BYTES;
   #state: "reading" | "following" | "closed" = "reading";
 
   /** The caller has blocked writes to the object, and confirmed its version. */
@@ -57,12 +61,14 @@ export class OmapCopy {
   /** Sends pages, each followed by the queued writes, for one turn. */
   async sendPages({ hasClients }: Turn): Promise<void> {
     const { clock, store } = this.#context.host;
-    const maxBytes = PAGE_BYTES[hasClients ? "busy" : "idle"];
     const untilMs = clock.nowMs() + TURN_MS;
     while (this.isReading && clock.nowMs() < untilMs) {
+      const startMs = clock.nowMs();
       const page = await this.#read((object, head) =>
-        buildOmapChunk(store, object, head, this.#nextKey, maxBytes).catch(asCorrupt),
+        buildOmapChunk(store, object, head, this.#nextKey, this.#pageBytes).catch(asCorrupt),
       );
+      const mayGrow = !hasClients && clock.nowMs() - startMs < FAST_PAGE_MS;
+      this.#pageBytes = mayGrow ? Math.min(2 * this.#pageBytes, MAX_PAGE_BYTES) : MIN_PAGE_BYTES;
       if (page === undefined || page === "corrupt" || !this.isReading) return this.close();
       this.#nextKey = page.chunk.next?.omapKey;
       if (this.#nextKey === undefined) this.#state = "following";

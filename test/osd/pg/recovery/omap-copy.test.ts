@@ -90,3 +90,16 @@ test("blocks writes as before until the feature is enabled", async () => {
   await expectCopied();
   expect(sent).not.toContain("pushOmap");
 });
+
+test("keeps its pages small on a slow disk, even without clients", async () => {
+  const { cluster, primary, expectCopied } = await moveOmaps(["shard"]);
+  await cluster.flushJournal(primary);
+  const { extents } = cluster.diskOf(primary);
+  const get = extents.get.bind(extents);
+  extents.get = (key) => cluster.sleep(100).then(() => get(key));
+  await holdAt(cluster, 1);
+  await cluster.advance(10_000);
+  await holdAt(cluster, 6);
+  resume(cluster);
+  await expectCopied();
+});
