@@ -151,12 +151,14 @@ async function fill({ cluster, model, bytes }: Site, objectBytes: number) {
 
 async function measureIdle(site: Site): Promise<Measurement[]> {
   await site.cluster.set("osd", "scrub-bandwidth-max", "0");
-  const { count, scrub } = await fill(site, 100_000);
+  // The setting and the PGs' reservations take seconds to arrive, whatever the amount of data.
+  const bytes = 3 * site.bytes;
+  const { count, scrub } = await fill({ ...site, bytes }, 100_000);
   // The interval must outlast the scrub, or a second pass would compete with it.
   await delay(site.sampleMs / 2);
   const countSeeks = () => site.model.readCounters()[0]?.seeks ?? 0;
   const seeksBefore = countSeeks();
-  const share = site.bytes / (1_000 * (await elapsedMs(scrub))) / HARD_DISK.bytesPerUs;
+  const share = bytes / (1_000 * (await elapsedMs(scrub))) / HARD_DISK.bytesPerUs;
   return [
     { what: "idle, share of the sequential rate", value: 100 * share, unit: "%", atLeast: 60 },
     { what: "idle, seeks per object", value: (countSeeks() - seeksBefore) / count, unit: "x" },

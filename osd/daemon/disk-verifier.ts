@@ -107,7 +107,8 @@ export class DiskVerifier {
     const pools = [...map.pools.keys()].filter((pool) => !map.erasureProfiles.has(pool));
     const takeTurn = async () => ({ ...(await admit("verify")), untilMs: clock.nowMs() + TURN_MS });
     let turn = await takeTurn();
-    for await (const { bytes, damaged, next } of store.scanner.verify(first, end, pools)) {
+    const query = { first, end, pools, mayReadAhead: () => !turn.hasClients };
+    for await (const { bytes, damaged, next } of store.scanner.verify(query)) {
       // The fault must be durable before the progress is (invariant O22).
       if (damaged) await Promise.all([...this.#pgs].map((pg) => pg.addFaultIfOwner(damaged)));
       if (next) this.#state = { ...this.#state, remaining: { first: next, end } };

@@ -161,11 +161,19 @@ export interface VerifyStep {
 
 type DigestedObject = Omit<ObjectKey, "pool"> & Pick<OpenObject, "head">;
 
+export interface VerifyQuery {
+  readonly first: number;
+  readonly end: number;
+  readonly pools: readonly PoolId[];
+  /** Whether the disk may read the next run while one is checksummed. Clients would wait for both. */
+  readonly mayReadAhead?: () => boolean;
+}
+
 export interface StoreScanner {
   /** Returns the number below which no extent can still gain a reference (invariant O22). */
   findSettledEnd(): Promise<number>;
   /** Verifies the pools' settled extents in a range, in disk order. Calls must not overlap. */
-  verify(first: number, end: number, pools: readonly PoolId[]): AsyncIterable<VerifyStep>;
+  verify(query: VerifyQuery): AsyncIterable<VerifyStep>;
   /** Looks up heads in one batch. Omits all of them if one is unreadable. */
   readHeads(listed: readonly ListedObject[]): Promise<(ObjectHead | undefined)[]>;
   /** Digests the stored checksums of each object. A corrupt object has no digest. */

@@ -21,6 +21,7 @@ import type {
   ListedObject,
   OpenObject,
   StoreScanner,
+  VerifyQuery,
   VerifyStep,
 } from "./object-store.ts";
 import { type OmapRange, toKeyRange } from "./omap-store.ts";
@@ -60,12 +61,12 @@ export class KvStoreScanner implements StoreScanner {
     return this.#store.blobs.delete(numbers);
   }
 
-  async *verify(first: number, end: number, pools: readonly PoolId[]): AsyncGenerator<VerifyStep> {
+  async *verify({ first, end, pools, mayReadAhead }: VerifyQuery): AsyncGenerator<VerifyStep> {
     try {
       for (let next = first; next < end; next = this.#window.rest.end) {
         this.#window = new ExtentWindow({ first: next, end });
         for (const pool of pools) yield* this.#collect(this.#window, pool);
-        while (this.#window.advance()) yield* this.#verifyGroup(this.#window);
+        while (this.#window.advance()) yield* this.#verifyGroup(this.#window, mayReadAhead);
       }
     } finally {
       this.#window = undefined;
@@ -149,7 +150,10 @@ export class KvStoreScanner implements StoreScanner {
     }
   }
 
-  async *#verifyGroup({ current, rest }: ExtentWindow): AsyncGenerator<VerifyStep> {
+  async *#verifyGroup(
+    { current, rest }: ExtentWindow,
+    mayReadAhead = () => false,
+  ): AsyncGenerator<VerifyStep> {
     const { blobs, extents } = this.#store;
     const verify = async (number: number): Promise<VerifyStep> => {
       const reference = current.get(number);
@@ -159,8 +163,14 @@ export class KvStoreScanner implements StoreScanner {
     };
     const numbers = [...Float64Array.from(current.keys()).sort()].filter((n) => current.get(n));
     const runs = await blobs.planReads?.(numbers).catch(ignoreReadError);
-    for (const run of runs ?? numbers.map((number) => [number]))
-      yield* await Promise.all(run.map(verify));
+    const inFlight: Promise<VerifyStep[]>[] = [];
+    for (const run of runs ?? numbers.map((number) => [number])) {
+      const steps = Promise.all(run.map(verify));
+      steps.catch(() => {}); // Rethrown when the run is awaited.
+      inFlight.push(steps);
+      while (inFlight.length > Number(mayReadAhead())) yield* (await inFlight.shift()) ?? [];
+    }
+    for (const steps of inFlight) yield* await steps;
     yield { next: rest.first };
   }
 

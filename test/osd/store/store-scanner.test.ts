@@ -56,7 +56,8 @@ async function createStore() {
 async function verify({ scanner }: ObjectStore, interfere = async () => {}) {
   const result = { bytes: 0, damaged: [] as number[] };
   const end = await scanner.findSettledEnd();
-  for await (const { bytes = 0, damaged } of scanner.verify(0, end, [POOL])) {
+  const query = { first: 0, end, pools: [POOL], mayReadAhead: () => result.bytes > 0 };
+  for await (const { bytes = 0, damaged } of scanner.verify(query)) {
     if (bytes > 0 && result.bytes === 0) await interfere();
     result.bytes += bytes;
     if (damaged !== undefined) result.damaged.push(damaged.hash);
