@@ -251,7 +251,9 @@ test("writes neither wait for a deep scrub's reads nor count as damage", async (
   // The replica sees only the retry of each unblocked request, by which time the omap has changed.
   const seen = new Set<number>();
   cluster.shouldDrop = (message, _, to) => {
-    if (message.type !== "scrub" || to !== pg.osd || message.maxAgeMs === undefined) return false;
+    if (message.type !== "scrub" || to !== pg.osd) return false;
+    const isBlockingRecheck = message.usesChecksums && message.maxAgeMs === undefined;
+    if (isBlockingRecheck) return false;
     return seen.size < seen.add(message.sequence).size;
   };
   await cluster.runCommand("deep-scrub");
