@@ -148,6 +148,8 @@ export class PgOsd {
   readonly repairs: StoredState["repairs"];
   /** Background work that PGs have reported to the scheduler. */
   chargedBytes = 0;
+  /** What the scheduler tells background work. */
+  hasClients = true;
   /** The newest epoch passed to `advanceMap`. A split can delay its application. */
   receivedEpoch: Epoch;
   readonly #mapQueue: MapQueue;
@@ -361,7 +363,8 @@ export class PgOsd {
         this.leases.untilMs(members, { since, mapEpoch: maps.map.epoch }),
       grantedUntilMs: (osd) => this.leases.grantedUntilMs(osd),
       renewLeases: (members) => this.#renewLeases(members),
-      admit: (kind) => cluster.admit(kind).then(() => ({ hasClients: true, end: () => {} })),
+      admit: (kind) =>
+        cluster.admit(kind).then(() => ({ hasClients: this.hasClients, end: () => {} })),
       recordCommit: () => {},
       recordScrub: (bytes) => {
         this.chargedBytes += bytes;

@@ -97,8 +97,7 @@ test("keeps its pages small on a slow disk, even without clients", async () => {
   const { extents } = cluster.diskOf(primary);
   const get = extents.get.bind(extents);
   extents.get = (key) => cluster.sleep(100).then(() => get(key));
-  await holdAt(cluster, 1);
-  await cluster.advance(10_000);
+  cluster.osd(primary).hasClients = false;
   await holdAt(cluster, 6);
   resume(cluster);
   await expectCopied();

@@ -146,6 +146,15 @@ describe("disk verification", () => {
     expect(pg.cluster.osd(pg.osd).chargedBytes).toBe(10 * DATA.length);
   });
 
+  test.each([true, false])("reads ahead only without clients (%s)", async (hasClients) => {
+    const pg = await Fixture.start();
+    pg.cluster.osd(pg.osd).hasClients = hasClients;
+    await pg.setOmap(5);
+    pg.beforeRead = () => new Promise(() => {});
+    await pg.cluster.advance(2 * INTERVAL_MS);
+    expect(pg.reads).toEqual(hasClients ? [1] : [1, 2]);
+  });
+
   test("delays deep scrubs, but not shallow or requested ones", async () => {
     const settings = { deepScrubInterval: INTERVAL_MS, scrubInterval: 1_000 };
     const pg = await Fixture.start({ settings });
