@@ -369,29 +369,24 @@ class BackupRun {
     };
     if (!isSmall(task)) await updateProgress(client, () => ({ activity: title }));
     const hooks = { losses, onProgress, onPage, getTimeline: () => this.#getTimeline(subject) };
-    let writer = await this.#openWriter(series, hooks, task);
-    for (let from: string | undefined; ; ) {
-      let endMs = Infinity;
-      const isOver = (doneBytes: number, isCopying: boolean) => {
-        // Rereading what is already saved does not count, because it can take longer than a slice.
-        if (!isCopying) endMs = client.clock.nowMs() + Math.min(SLICE_MS, this.#plan.intervalMs);
+    const writer = await this.#openWriter(series, hooks, task);
+    for (;;) {
+      const endMs = client.clock.nowMs() + Math.min(SLICE_MS, this.#plan.intervalMs);
+      const isOver = (doneBytes: number) => {
         onProgress(doneBytes / (bytes || 1));
         return client.clock.nowMs() >= endMs;
       };
-      const { manifest, resumeKey } =
-        "listChunks" in source
-          ? { manifest: await writer.write(source), resumeKey: undefined }
-          : await writer.writeTree(Object.assign(source, { name }), { from, isOver });
-      const [{ id, size, kind }, { counts }] = [manifest.backup, writer];
-      if (kind === "complete") this.#backups.set(name, { name, id, size, ...counts });
-      if (resumeKey === undefined) return { writer, manifest };
-      from = resumeKey;
+      const isImage = "listChunks" in source;
+      const manifest = await (isImage
+        ? writer.write(source)
+        : writer.writeTree(Object.assign(source, { name }), { isOver }));
+      const { id, size, kind } = manifest.backup;
+      if (kind === "complete") this.#backups.set(name, { name, id, size, ...writer.counts });
+      if (isImage || kind === "complete") return { writer, manifest };
       await writer.prune(manifest);
       await onPage();
-      // The first slice has done the scrub, and has marked what must be read again.
-      const next = { ...hooks, base: manifest, scrubCycle: 0, verify: undefined };
-      writer = await this.#openWriter(series, next);
-      Object.assign(writer.counts, counts);
+      if (id >= this.#id) await this.#issueId(id);
+      writer.continueAs(this.#id);
     }
   }
 
@@ -435,8 +430,8 @@ class BackupRun {
   async #openWriter(series: Series, options: WriterOptions, task?: Job) {
     const { intervalMs, verifyMs = DEFAULT_VERIFY_MS } = this.#plan;
     const { newestMs, error, retriedMs, isSuspect } = (task && this.#results.get(task.id)) ?? {};
-    const base = options.base ?? (await series.readNewest()).newest;
-    // The counter is behind after a slice, or a restore of the monitors from a snapshot or image.
+    const base = (await series.readNewest()).newest;
+    // The counter is behind after a restore of the monitors from a snapshot or image.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
     if (base?.pins) await reopenForgottenLosses(this.#context.session.client, base);
     // This client has used the OSDs of a held subject, so its map has any loss (invariant C24).
@@ -452,6 +447,7 @@ class BackupRun {
       retention: this.#plan,
       shortensRetention: this.#options.shortensRetention,
       isLegacyFormat: !features.has("safeguards"),
+      isIncremental: features.has("incremental-backups"),
       // Retries are frequent, and would all download the same share.
       scrubCycle: error === undefined || retriedMs ? Math.ceil(verifyMs / intervalMs) : 0,
       verify: this.#options.verify || isSuspect ? "all" : hasLoss ? "source" : undefined,

@@ -1,6 +1,11 @@
-/** Allocates and uploads the chunks of a new tree, and counts which chunks of its base it still uses. */
+/**
+ * Allocates and uploads the chunks of a new tree, and counts which chunks of its base it still uses.
+ * The slices of a backup share one heap, which takes 9 KiB per page.
+ */
+import { readAhead } from "../../block/transfer/changes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import type { LeafSummary } from "./leaf-summary.ts";
 import {
   backupIndex,
   CHUNK_SIZE,
@@ -13,51 +18,85 @@ import { type BlobRef, damagedBackup } from "./tree.ts";
 
 const MAX_UPLOADS = 12;
 
+/** A sparse pack is less than half used. */
+type Rating = "intact" | "sparse" | "lost";
+
 /** The arrays have one element for each chunk. */
 class Page {
   /** Zero unless the base has an intact chunk there. */
-  readonly baseSizes = new Uint32Array(PAGE_CHUNKS);
   readonly baseUsed = new Uint32Array(PAGE_CHUNKS);
+  readonly isSparse = new Uint8Array(PAGE_CHUNKS);
   readonly used = new Uint32Array(PAGE_CHUNKS);
   readonly added: IndexEntry[] = [];
   baseIndex: string | undefined;
+  hasLostChunks = false;
 }
 
 export class ChunkHeap {
+  /** These count the current slice. */
   addedChunks = 0;
   addedBytes = 0;
   readonly #series: Series;
-  readonly #id: number;
   readonly #pages = new Map<number, Page>();
   readonly #uploads: Promise<void>[] = [];
+  #id = 0;
   #nextPosition = 0;
   #pack: { readonly position: number; readonly blobs: Uint8Array[]; size: number } | undefined;
 
-  constructor(series: Series, id: number) {
+  constructor(series: Series) {
     this.#series = series;
-    this.#id = id;
   }
 
-  addBase(index: string, entry: IndexEntry, isIntact: boolean): void {
-    const { position, size = 0, usedBytes = 0 } = entry;
-    const page = this.#pageOf(position);
-    page.baseIndex = index;
-    page.baseSizes[position % PAGE_CHUNKS] = isIntact ? size : 0;
-    page.baseUsed[position % PAGE_CHUNKS] = usedBytes;
+  /** The base must be the tree of the previous slice, if there was one. */
+  startSlice(id: number): void {
+    [this.#id, this.#nextPosition, this.addedChunks, this.addedBytes] = [id, 0, 0, 0];
   }
 
-  /** Rates a chunk of the base. A sparse pack is less than half used. */
-  rate(position: number): "intact" | "sparse" | "lost" {
+  /** Sets the base's chunks in a page. `intact` omits those of the index that are lost. */
+  setPage(
+    number: number,
+    index: string | undefined,
+    intact: readonly IndexEntry[],
+    hasLostChunks = false,
+  ): void {
+    const page = Object.assign(new Page(), { baseIndex: index, hasLostChunks });
+    for (const { position, size = 0, usedBytes = 0 } of intact) {
+      page.baseUsed[position % PAGE_CHUNKS] = usedBytes;
+      page.isSparse[position % PAGE_CHUNKS] = Number(2 * usedBytes < size);
+    }
+    this.#pages.set(number, page);
+  }
+
+  /** Rates a chunk of the base. */
+  rate(position: number): Rating {
     const page = this.#pages.get(Math.floor(position / PAGE_CHUNKS));
-    const size = page?.baseSizes[position % PAGE_CHUNKS];
-    if (!size) return "lost";
-    return 2 * (page.baseUsed[position % PAGE_CHUNKS] ?? 0) < size ? "sparse" : "intact";
+    if (!page?.baseUsed[position % PAGE_CHUNKS]) return "lost";
+    return page.isSparse[position % PAGE_CHUNKS] ? "sparse" : "intact";
   }
 
-  /** Call this for every reference in the new tree. */
-  use({ position, length }: BlobRef): void {
+  /** Returns the worst rating of a leaf and its blobs. */
+  rateLeaf(leaf: BlobRef, { runs, packs }: LeafSummary): Rating {
+    for (const { first, end } of runs)
+      for (let position = first; position < end; position++)
+        if (this.rate(position) === "lost") return "lost";
+    const ratings = [leaf.position, ...packs.keys()].map((position) => this.rate(position));
+    return ratings.includes("lost") ? "lost" : ratings.includes("sparse") ? "sparse" : "intact";
+  }
+
+  /** Call this for every reference in the new tree, except those in the leaves that it takes over. */
+  use({ position, length }: Pick<BlobRef, "position" | "length">): void {
     const { used } = this.#pageOf(position);
     used[position % PAGE_CHUNKS] = (used[position % PAGE_CHUNKS] ?? 0) + length;
+  }
+
+  useLeaf({ runs, packs }: LeafSummary): void {
+    for (const [position, length] of packs) this.use({ position, length });
+    for (const { first, end } of runs) {
+      for (let position = first; position < end; position++) {
+        const { used, baseUsed } = this.#pageOf(position);
+        used[position % PAGE_CHUNKS] = baseUsed[position % PAGE_CHUNKS] ?? 0;
+      }
+    }
   }
 
   /** Stores a blob as a chunk, unless `findSame` returns an intact one of the base for its digest. */
@@ -65,7 +104,7 @@ export class ChunkHeap {
     data: Uint8Array,
     findSame: (digest: string) => BlobRef | undefined,
   ): Promise<BlobRef> {
-    const digest = this.#digest(data);
+    const digest = this.digest(data);
     const same = findSame(digest);
     if (same?.digest === digest && this.rate(same.position) !== "lost") return same;
     const position = this.#allocate();
@@ -83,33 +122,49 @@ export class ChunkHeap {
     return { position, offset, length: data.byteLength };
   }
 
-  /** Completes the uploads, and returns the name of each page's index. */
+  /** Completes the uploads, and returns the name of each page's index. The new tree becomes the base. */
   async writeIndexes(): Promise<Map<number, string>> {
-    const series = this.#series;
     await this.#closePack();
-    await Promise.all(this.#uploads);
+    await Promise.all(this.#uploads.splice(0));
     const indexes = new Map<number, string>();
-    for (const [number, { baseIndex, baseSizes, baseUsed, used, added }] of this.#pages) {
-      if (used.every((bytes) => bytes === 0)) continue;
-      if (baseIndex && added.length === 0 && used.every((bytes, at) => bytes === baseUsed[at])) {
-        indexes.set(number, baseIndex);
-        continue;
-      }
-      const old = await series.readIndex(number, baseIndex);
-      if (old === undefined) throw damagedBackup(`the index ${baseIndex}`);
-      const chunks = [...old.filter(({ position }) => baseSizes[position % PAGE_CHUNKS]), ...added]
-        .map((entry) => ({ ...entry, usedBytes: used[entry.position % PAGE_CHUNKS] }))
-        .filter(({ usedBytes }) => usedBytes !== 0);
-      const index = encode(backupIndex, { chunks });
-      const name = `${this.#id}-index-${this.#digest(index)}`;
-      await series.repository.write(series.pathOf(number, name), index);
-      indexes.set(number, name);
-    }
+    const pages = [...this.#pages].sort(([left], [right]) => left - right);
+    const write = async ([number, page]: [number, Page]) => ({
+      number,
+      index: await this.#writeIndex(number, page),
+    });
+    for await (const { number, index } of readAhead(pages, write))
+      if (index === undefined) this.#pages.delete(number);
+      else indexes.set(number, index);
     return indexes;
+  }
+
+  digest(data: Uint8Array | string): string {
+    return this.#series.repository.digest(data, this.#series.directory);
   }
 
   async settle(): Promise<void> {
     await Promise.allSettled(this.#uploads);
+  }
+
+  /** Returns undefined if the tree uses no chunk of the page. */
+  async #writeIndex(number: number, page: Page): Promise<string | undefined> {
+    const [{ baseIndex, baseUsed, used, added }, series] = [page, this.#series];
+    if (used.every((bytes) => bytes === 0)) return undefined;
+    const isSame = Buffer.from(used.buffer).equals(Buffer.from(baseUsed.buffer));
+    if (isSame && added.length === 0 && !page.hasLostChunks) {
+      used.fill(0);
+      return baseIndex;
+    }
+    const old = await series.readIndex(number, baseIndex);
+    if (old === undefined) throw damagedBackup(`the index ${baseIndex}`);
+    const chunks = [...old.filter(({ position }) => baseUsed[position % PAGE_CHUNKS]), ...added]
+      .map((entry) => ({ ...entry, usedBytes: used[entry.position % PAGE_CHUNKS] }))
+      .filter(({ usedBytes }) => usedBytes !== 0);
+    const index = encode(backupIndex, { chunks });
+    const name = `${this.#id}-index-${this.digest(index)}`;
+    await series.repository.write(series.pathOf(number, name), index);
+    this.setPage(number, name, chunks);
+    return name;
   }
 
   async #closePack(): Promise<void> {
@@ -119,7 +174,7 @@ export class ChunkHeap {
   }
 
   /** Resolves once the upload has started. */
-  async #upload(position: number, data: Uint8Array, digest = this.#digest(data)): Promise<void> {
+  async #upload(position: number, data: Uint8Array, digest = this.digest(data)): Promise<void> {
     if (this.#uploads.length === MAX_UPLOADS) await this.#uploads.shift();
     const name = `${this.#id}-chunk-${this.#series.hashTreeChunk(position, digest)}`;
     const path = this.#series.pathOf(Math.floor(position / PAGE_CHUNKS), name);
@@ -131,10 +186,6 @@ export class ChunkHeap {
     this.#uploads.push(upload);
     this.addedChunks += 1;
     this.addedBytes += size;
-  }
-
-  #digest(data: Uint8Array | string): string {
-    return this.#series.repository.digest(data, this.#series.directory);
   }
 
   #allocate(): number {

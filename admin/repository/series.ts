@@ -94,6 +94,10 @@ export const backupManifest = extendedRecord(
     /** Oldest first (invariant B26). Needs the feature "safe-recovery". */
     pins: optional(list(backupPin, { max: MAX_PINS })),
   },
+  {
+    /** The first page that a partial tree has yet to check on the remote. Needs the feature "incremental-backups". */
+    surveyFrom: optional(u32),
+  },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
 

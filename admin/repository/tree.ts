@@ -34,7 +34,7 @@ const CACHED_INDEXES = 16;
 const blobRef = record({ position: u32, offset: u32, length: u32, digest: optional(str) });
 export type BlobRef = TypeOf<typeof blobRef>;
 
-/** In an inner node, the blob is a child, and the key is the child's first. */
+/** In an inner node, the blob is a child, and the key is the child's first. See also leaf-summary.ts. */
 const treeItem = record({
   key: byteString,
   value: bytes,
@@ -48,14 +48,21 @@ const treeItem = record({
 export type TreeItem = TypeOf<typeof treeItem>;
 export const treeNode = versioned(1, list(treeItem, { max: MAX_NODE_ITEMS }));
 
-interface KeyRange {
+export interface KeyRange {
   readonly from?: ByteString | undefined;
   readonly until?: ByteString | undefined;
 }
 
 interface Scan extends KeyRange {
-  /** Receives the reference to each readable inner node or leaf, other than the root. */
+  /** Receives the reference to each readable inner node, other than the root. */
   readonly onNode?: (node: BlobRef) => void;
+}
+
+/** A leaf and its bounds. Without a position, it stands for the leaves of an unreadable inner node. */
+export interface Leaf extends KeyRange {
+  readonly position: number | undefined;
+  /** Its item in the parent, unless it is the root. */
+  readonly item?: TreeItem;
 }
 
 export function createGap(key: ByteString): TreeItem {
@@ -83,8 +90,30 @@ export class TreeReader {
   }
 
   /** Yields the items in a range, a leaf at a time. An unreadable node yields a gap. */
-  scan(scan: Scan = {}): AsyncGenerator<readonly TreeItem[]> {
-    return this.#scanNode(this.tree.root, this.tree.height, {}, scan);
+  async *scan(range: KeyRange = {}): AsyncGenerator<readonly TreeItem[]> {
+    const { from = "", until } = range;
+    for await (const leaf of this.listLeaves(range)) {
+      const items = (await this.readLeaf(leaf)) ?? [createGap(leaf.from ?? "")];
+      const found: TreeItem[] = [];
+      for (let at = findStart(items, from); at < items.length; at++) {
+        const item = items[at] as TreeItem;
+        if (until !== undefined && item.key >= until) break;
+        if (item.key >= from) found.push(item);
+        else if (item.flaw && item.value.byteLength === 0) found.push(createGap(from));
+      }
+      if (found.length > 0) yield found;
+    }
+  }
+
+  /** Yields the leaves that overlap a range, without reading them. */
+  listLeaves(scan: Scan = {}): AsyncGenerator<Leaf, undefined> {
+    return this.#listLeaves({ position: this.tree.root }, this.tree.height, scan);
+  }
+
+  /** Returns undefined if the leaf is unreadable. */
+  async readLeaf({ position, ...bounds }: Leaf): Promise<readonly TreeItem[] | undefined> {
+    const items = position === undefined ? undefined : await this.#readNode(position);
+    return items && fitsBounds(items, bounds) ? items : undefined;
   }
 
   async get(key: ByteString): Promise<TreeItem | undefined> {
@@ -116,28 +145,18 @@ export class TreeReader {
     throw damagedBackup(`its data in backup ${this.#manifest.backup.id}`);
   }
 
-  async *#scanNode(
-    position: number | undefined,
-    height: number,
-    bounds: KeyRange,
-    scan: Scan,
-  ): AsyncGenerator<readonly TreeItem[]> {
-    const { from = "", until } = scan;
-    const items = position === undefined ? undefined : await this.#readNode(position);
-    if (items === undefined || !fitsBounds(items, bounds))
-      return yield [createGap(bounds.from && bounds.from > from ? bounds.from : from)];
-    const found: TreeItem[] = [];
-    for (let at = findStart(items, from); at < items.length; at++) {
+  async *#listLeaves(node: Leaf, height: number, scan: Scan): AsyncGenerator<Leaf, undefined> {
+    if (height === 0) return void (yield node);
+    const items = await this.readLeaf(node);
+    if (items === undefined)
+      return void (yield { position: undefined, from: node.from, until: node.until });
+    if (node.item?.blob) scan.onNode?.(node.item.blob);
+    for (let at = findStart(items, scan.from ?? ""); at < items.length; at++) {
       const item = items[at] as TreeItem;
-      if (until !== undefined && item.key >= until) break;
-      if (height > 0) {
-        if (item.blob && (await this.#readNode(item.blob.position))) scan.onNode?.(item.blob);
-        const child = { from: item.key, until: items[at + 1]?.key ?? bounds.until };
-        yield* this.#scanNode(item.blob?.position, height - 1, child, scan);
-      } else if (item.key >= from) found.push(item);
-      else if (item.flaw && item.value.byteLength === 0) found.push(createGap(from));
+      if (scan.until !== undefined && item.key >= scan.until) break;
+      const bounds = { from: item.key, until: items[at + 1]?.key ?? node.until };
+      yield* this.#listLeaves({ position: item.blob?.position, item, ...bounds }, height - 1, scan);
     }
-    if (found.length > 0) yield found;
   }
 
   #readNode(position: number) {

@@ -7,9 +7,12 @@
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import { refusalError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import type { ByteString } from "../../fs/store/schema.ts";
+import { BaseCursor } from "./base-cursor.ts";
 import { ChunkHeap } from "./chunk-heap.ts";
 import { listPinnedIds, updatePins } from "./pins.ts";
 import type { Plan } from "./plan.ts";
@@ -30,6 +33,7 @@ import {
   type Series,
 } from "./series.ts";
 import { TreeReader } from "./tree.ts";
+import { hashKey } from "./tree-builder.ts";
 import { type Slice, type TreeSource, TreeWriter } from "./tree-writer.ts";
 
 export interface SourceChunk {
@@ -73,6 +77,8 @@ export interface WriteOptions {
   readonly shortensRetention?: boolean | undefined;
   /** Omits `notes` unless `base` has them, so that an older build can read the manifest. */
   readonly isLegacyFormat?: boolean;
+  /** Whether the cluster has the feature "incremental-backups". */
+  readonly isIncremental?: boolean;
   /** "source" ignores the origins of chunks. "all" also downloads each object that is reused. */
   readonly verify?: "source" | "all" | undefined;
   /** This many consecutive backups download each reused chunk once. With 0, none is downloaded. */
@@ -88,14 +94,26 @@ export interface WriteOptions {
   onPage?(fraction: number): Promise<void>;
 }
 
+/** Where the next slice of a tree continues. */
+interface TreeCursor {
+  readonly manifest: Manifest;
+  readonly heap: ChunkHeap;
+  /** The first page that has yet to be checked against the remote's listing. */
+  readonly surveyFrom: number | undefined;
+  readonly from: ByteString;
+}
+
 type NotedBackup = BackupSummary & BackupNote;
 
 export class BackupWriter {
   /** `newBytes` is measured before compression. */
   readonly counts = { newBytes: 0, repairedObjects: 0 };
   readonly #series: Series;
-  readonly #options: WriteOptions;
+  #options: WriteOptions;
+  #cursor: TreeCursor | undefined;
   #hasReusedNames = false;
+  /** Pruning lists every page, so the slices between the first and the last leave it out. */
+  #defersPruning = false;
 
   constructor(series: Series, options: WriteOptions) {
     this.#series = series;
@@ -116,62 +134,108 @@ export class BackupWriter {
       pages.set(page, await this.#writePage(page, chunks, size));
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
-    return await this.#commit({ name, backup, earlier, pages, ...settings }, history);
+    return await this.#commit({ name, backup, earlier, pages, ...settings }, history, true);
   }
 
-  /** Stores one slice of a tree. If it returns `resumeKey`, the backup is partial. */
-  async writeTree(source: TreeSource & Pick<Source, "name" | "createdMs">, slice: Slice) {
-    const { id, base, retention, verify } = this.#options;
-    const { name, createdMs, header } = source;
+  /** Stores one slice of a tree. If the backup is partial, call `continueAs` and then this again, with the same source. */
+  async writeTree(
+    source: TreeSource & Pick<Source, "name" | "createdMs">,
+    { isOver }: Pick<Slice, "isOver">,
+  ) {
+    const { id, base, retention, verify, isIncremental } = this.#options;
+    const [{ name, createdMs, header }, cursor] = [source, this.#cursor];
+    assert(cursor === undefined || cursor.manifest === base, "the last slice must be the base");
+    this.#cursor = undefined;
     const history = await this.#trimHistory(createdMs);
     const scope = source.scope + ((await this.#options.getTimeline?.()) ?? "");
-    const heap = new ChunkHeap(this.#series, id);
-    for (const [page, index] of base?.pages ?? []) await this.#surveyHeap(heap, page, index);
-    const trust = verify && slice.from === undefined ? "unreadable" : "unchanged";
+    const heap = cursor?.heap ?? new ChunkHeap(this.#series);
+    heap.startSlice(id);
+    const firstPage = cursor ? cursor.surveyFrom : this.#findSurveyStart(createdMs);
+    const surveyFrom = await this.#surveyHeap(heap, firstPage, isOver, cursor === undefined);
+    const trust = verify && cursor === undefined ? "unreadable" : "unchanged";
     const reader = base?.tree && new TreeReader(this.#series, base);
-    const writer = new TreeWriter(
-      heap,
-      reader,
-      slice,
-      base?.tree?.scope === scope ? trust : "none",
-    );
-    const { size, resumeKey, pages, ...root } = await writer.write(source);
+    const baseCursor = new BaseCursor(heap, reader, base?.tree?.scope === scope ? trust : "none");
+    const isComparisonDue = scheduleComparisons(history, createdMs, retention);
+    const from = cursor?.from ?? "";
+    const writer = new TreeWriter(heap, baseCursor, source, { from, isOver, isComparisonDue });
+    const { size, resumeKey, pages, ...root } = await writer.write(surveyFrom === undefined);
     this.counts.newBytes += heap.addedBytes;
     const kind = resumeKey === undefined ? "complete" : "partial";
+    this.#defersPruning = cursor !== undefined && kind === "partial";
     const backup: BackupSummary = { id, createdMs, size, kind };
     const earlier = selectKept(this.#omitPinned(history), backup, retention);
     const tree = { ...root, scope, header };
-    const manifest = await this.#commit({ name, backup, earlier, pages, tree }, history);
-    return { manifest, resumeKey };
+    const fields = { name, backup, earlier, pages, tree, ...(isIncremental && { surveyFrom }) };
+    const hasScrubbed = firstPage !== undefined && surveyFrom === undefined;
+    const manifest = await this.#commit(fields, history, hasScrubbed);
+    if (resumeKey !== undefined) this.#cursor = { manifest, heap, surveyFrom, from: resumeKey };
+    return manifest;
   }
 
-  async #surveyHeap(heap: ChunkHeap, page: number, index: string): Promise<void> {
-    const series = this.#series;
-    const [objects, entries] = await Promise.all([
-      series.repository.store.list(series.pathOf(page)),
-      series.readIndex(page, index),
-    ]);
-    const listed = new Map(objects.map(({ name, etag }) => [name, etag]));
-    const cycle = this.#options.verify === "all" ? 1 : undefined;
-    for await (const name of this.#scrub(page, entries ?? [], cycle)) listed.delete(name);
-    this.counts.repairedObjects += Number(entries === undefined);
-    for (const entry of entries ?? []) {
-      const isIntact =
-        entry.object !== undefined && listed.get(entry.object.name) === entry.object.etag;
-      this.counts.repairedObjects += Number(!isIntact);
-      heap.addBase(index, entry, isIntact);
+  /** Prepares the next slice, which needs a new ID. Prune the last one first. */
+  continueAs(id: number): void {
+    const base = assertDefined(this.#cursor, "a partial tree").manifest;
+    this.#options = { ...this.#options, id, base, isBaseConfirmed: false };
+  }
+
+  /** Continues the survey of an interrupted run, unless its findings are too old or too weak. */
+  #findSurveyStart(createdMs: number): number {
+    const { base, retention, verify } = this.#options;
+    const isRecent = Math.abs(createdMs - (base?.backup.createdMs ?? 0)) <= retention.keepMs;
+    return isRecent && verify !== "all" ? (base?.surveyFrom ?? 0) : 0;
+  }
+
+  /**
+   * Checks the base's pages from `firstPage` onwards, and returns the first for which the slice had no
+   * time. A new heap also loads the other pages.
+   */
+  async #surveyHeap(
+    heap: ChunkHeap,
+    firstPage: number | undefined,
+    isOver: Slice["isOver"],
+    isNewHeap: boolean,
+  ) {
+    if (firstPage === undefined) return undefined;
+    const [{ base, verify }, series] = [this.#options, this.#series];
+    const pages = [...(base?.pages ?? [])].sort(([left], [right]) => left - right);
+    const due = pages.filter(([page]) => page >= firstPage);
+    const results = readAhead(due, async ([page, index]) => {
+      const listing = series.repository.store.list(series.pathOf(page));
+      const [objects, entries] = await Promise.all([listing, series.readIndex(page, index)]);
+      return { page, index, objects, entries };
+    });
+    let count = 0;
+    for await (const { page, index, objects, entries } of results) {
+      const listed = new Map(objects.map(({ name, etag }) => [name, etag]));
+      const cycle = verify === "all" ? 1 : undefined;
+      for await (const name of this.#scrub(page, entries ?? [], cycle)) listed.delete(name);
+      const intact = entries?.filter(
+        ({ object }) => object && listed.get(object.name) === object.etag,
+      );
+      const lostCount = (entries?.length ?? 1) - (intact?.length ?? 0);
+      this.counts.repairedObjects += lostCount;
+      heap.setPage(page, entries && index, intact ?? [], lostCount > 0);
+      if (++count < due.length && isOver(0)) break;
     }
+    const unchecked = [...pages.slice(0, pages.length - due.length), ...due.slice(count)];
+    const loads = readAhead(isNewHeap ? unchecked : [], async ([page, index]) => {
+      const entries = await series.readIndex(page, index);
+      if (entries === undefined) this.counts.repairedObjects++;
+      else heap.setPage(page, index, entries);
+    });
+    for await (const _ of loads) isOver(0);
+    return due[count]?.[0];
   }
 
-  async #commit(fields: Manifest, history: readonly NotedBackup[]): Promise<Manifest> {
+  async #commit(fields: Manifest, history: readonly NotedBackup[], hasScrubbed: boolean) {
     const { id, base, checkLock, scrubCycle } = this.#options;
     const causes = (await this.#options.listPinCauses?.(fields)) ?? [];
     const pins = updatePins(base, history, causes, fields.backup);
     // A backup that loses its pin stays until the next run, because `selectKept` has not judged its age.
     const earlier = addPinned(fields.earlier, history, [...(base?.pins ?? []), ...(pins ?? [])]);
     const notes = this.#buildNotes(earlier);
-    const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle ? 1 : 0);
-    const manifest = { ...fields, earlier, scrubCount, notes, pins };
+    const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle && hasScrubbed ? 1 : 0);
+    const manifest: Manifest = { ...fields, earlier, scrubCount, notes, pins };
     await checkLock();
     await this.#series.repository.write(
       this.#series.pathOf("manifest", id),
@@ -189,11 +253,12 @@ export class BackupWriter {
     if (base === undefined) return;
     const pinnedIds = listPinnedIds(pins);
     const { id } = earlier.find((each) => !pinnedIds.includes(each.id)) ?? backup;
-    if (id > (base.earlier[0] ?? base.backup).id) await this.#series.prune(id, pinnedIds);
+    const isDue = id > (base.earlier[0] ?? base.backup).id && !this.#defersPruning;
+    if (isDue) await this.#series.prune(id, pinnedIds);
     // The chunks of a backup that is dropped out of order stay until its predecessors expire.
     const kept = new Set([...earlier, backup].map((each) => each.id));
     for (const each of listKept(base))
-      if (each.id > id && !kept.has(each.id))
+      if ((each.id > id || this.#defersPruning) && !kept.has(each.id))
         await this.#series.repository.store.remove([this.#series.pathOf("manifest", each.id)]);
     if (earlier.length > 0 || backup.kind !== "absent") return;
     // A manifest that is still locked would otherwise become the newest again.
@@ -338,6 +403,23 @@ export class BackupWriter {
 function addPinned(kept: Manifest["earlier"], all: readonly NotedBackup[], pins: Manifest["pins"]) {
   const ids = new Set([...kept.map(({ id }) => id), ...listPinnedIds(pins)]);
   return all.filter(({ id }) => ids.has(id));
+}
+
+/**
+ * Selects the leaves to compare with the source, in case a version has missed a change (invariant B28).
+ * Each leaf is due at one phase of a period that ends before the last good backup expires.
+ */
+function scheduleComparisons(
+  history: readonly BackupSummary[],
+  createdMs: number,
+  { keepMs, intervalMs }: WriteOptions["retention"],
+) {
+  const periodMs = Math.max(1, keepMs - intervalMs);
+  const last = history.findLast(({ kind }) => kind === "complete") ?? history.at(-1);
+  return (key: ByteString): boolean => {
+    const countPeriods = (timeMs: number) => Math.floor(timeMs / periodMs + hashKey(key) / 2 ** 32);
+    return countPeriods(createdMs) !== countPeriods(last?.createdMs ?? createdMs);
+  };
 }
 
 const suffixOf = (name = "") => name.slice(name.indexOf("-"));

@@ -33,6 +33,7 @@ export const FEATURES = [
   "safe-retries",
   "local-reads",
   "large-stores",
+  "incremental-backups",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 

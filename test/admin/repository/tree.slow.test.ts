@@ -14,6 +14,7 @@ function startTree(count: number) {
   const series = Series.named(new Repository(store, new Uint8Array(32)), "tree");
   const versions = Array<number>(count).fill(0);
   const state = { id: 0, readCount: 0, scope: "first", isDamaged: false };
+  let writer: BackupWriter;
   const keyOf = (number: number) => `${number}`.padStart(6, "0");
   const toItem = (key: string, version = 0): SourceItem => ({
     key,
@@ -43,15 +44,19 @@ function startTree(count: number) {
         .map(({ value }) => decodeUtf8(value))
         .sort()
         .join(),
-    async backUp(maxReads = Infinity, from?: string, verify?: "source") {
+    /** Writes one slice. With `continues`, it follows the previous slice within the same run. */
+    async backUp(maxReads = Infinity, continues = false, verify?: "source") {
       const [id, { newest: base }] = [++state.id, await series.readNewest()];
-      const writer = new BackupWriter(series, {
-        id,
-        base,
-        verify,
-        retention: { intervalMs: 1, keepMs: 2 },
-        checkLock: async () => {},
-      });
+      const retention = { intervalMs: 1, keepMs: 2 };
+      if (continues) writer.continueAs(id);
+      else
+        writer = new BackupWriter(series, {
+          id,
+          base,
+          verify,
+          retention,
+          checkLock: async () => {},
+        });
       const source = {
         name: "tree",
         createdMs: id,
@@ -60,12 +65,11 @@ function startTree(count: number) {
         listItems,
       };
       state.readCount = 0;
-      const result = await writer.writeTree(source, {
-        from,
+      const manifest = await writer.writeTree(source, {
         isOver: () => state.readCount >= maxReads,
       });
-      await writer.prune(result.manifest);
-      return { ...result, ...writer.counts, readCount: state.readCount };
+      await writer.prune(manifest);
+      return { manifest, ...writer.counts, readCount: state.readCount };
     },
     async read(manifest: Manifest | undefined) {
       const reader = new TreeReader(series, assertDefined(manifest, "the manifest"));
@@ -97,8 +101,7 @@ test.each([true, false])(
     tree.versions[0] = 1;
     let slice = await tree.backUp(700);
     expect(slice.manifest.backup.kind).toBe("partial");
-    while (slice.resumeKey !== undefined)
-      slice = await tree.backUp(700, isSameRun ? slice.resumeKey : undefined);
+    while (slice.manifest.backup.kind === "partial") slice = await tree.backUp(700, isSameRun);
     expect(await tree.read(slice.manifest)).toBe(tree.describe());
   },
 );
@@ -128,7 +131,7 @@ test("reading a damaged source again keeps the good copy, but only within one sc
   const tree = startTree(10);
   await tree.backUp();
   tree.state.isDamaged = true;
-  const { manifest, readCount } = await tree.backUp(Infinity, undefined, "source");
+  const { manifest, readCount } = await tree.backUp(Infinity, false, "source");
   expect([readCount, await tree.read(manifest)]).toEqual([3_010, tree.describe()]);
   tree.state.scope = "second";
   expect((await tree.backUp()).manifest.tree?.missingCount).toBe(3_010);

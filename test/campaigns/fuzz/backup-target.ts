@@ -144,7 +144,7 @@ async function backUpTree(series: Series, id: number) {
     header: Buffer.of(),
     listItems: () => [items],
   };
-  return (await writer.writeTree(source, { isOver: () => false })).manifest;
+  return await writer.writeTree(source, { isOver: () => false });
 }
 
 async function readTree(series: Series): Promise<void> {

@@ -42,7 +42,7 @@ test("a restore creates a missing bucket, but a rebuild fills no namesake", asyn
       checkLock: async () => {},
     });
     await subject.hold?.();
-    const { manifest } = await subject.withSource(1, (source) =>
+    const manifest = await subject.withSource(1, (source) =>
       writer.writeTree(Object.assign(source as OpenTree, { name: Bucket }), {
         isOver: () => false,
       }),

@@ -41,20 +41,22 @@ export async function startSite(isVersioned = true, started?: GatewayFixture) {
   const getSubject = async () => (await listBuckets(gateway).next()).value as BackupSubject;
 
   async function write(source: TreeSource, sliceItems = Infinity) {
-    for (let from: string | undefined; ; ) {
-      const { newest: base } = await series.readNewest();
-      const [id, retention] = [(base?.backup.id ?? 0) + 1, { intervalMs: 1, keepMs: 100 }];
-      const writer = new BackupWriter(series, { id, base, retention, checkLock: async () => {} });
-      const listItems = source.listItems.bind(source);
+    const { newest: base } = await series.readNewest();
+    const [id, retention] = [(base?.backup.id ?? 0) + 1, { intervalMs: 1, keepMs: 100 }];
+    const writer = new BackupWriter(series, { id, base, retention, checkLock: async () => {} });
+    const named = {
+      ...source,
+      name: "bucket",
+      createdMs: id,
+      listItems: source.listItems.bind(source),
+      readVersion: source.readVersion?.bind(source),
+    };
+    for (;;) {
       let count = 0;
-      const slice = { from, isOver: () => ++count > sliceItems };
-      const result = await writer.writeTree(
-        { ...source, name: "bucket", createdMs: id, listItems },
-        slice,
-      );
-      from = result.resumeKey;
-      if (from === undefined)
-        return Object.assign(new TreeReader(series, result.manifest), writer.counts);
+      const manifest = await writer.writeTree(named, { isOver: () => ++count > sliceItems });
+      if (manifest.backup.kind === "complete")
+        return Object.assign(new TreeReader(series, manifest), writer.counts);
+      writer.continueAs(manifest.backup.id + 1);
     }
   }
 

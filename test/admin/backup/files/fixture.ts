@@ -73,7 +73,7 @@ export class FileBackupFixture extends MemoryStorage {
       checkLock: async () => {},
     });
     const source = { name: "fs:home", createdMs: id, scope: "", header, listItems };
-    const { manifest } = await writer.writeTree(source, { isOver: () => false });
+    const manifest = await writer.writeTree(source, { isOver: () => false });
     const open = () => new TreeReader(this.series, manifest);
     const prove = () => items.prove(open(), { from: "", maxItems: Infinity, maxBytes: Infinity });
     const restore = async (name: string, options: Partial<LoadOptions> = {}) => {

@@ -10,8 +10,8 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
     name: "backup/lost-node-skipped",
     invariant: "B19: An unreadable node appears as a gap.",
     file: "admin/repository/tree.ts",
-    find: "if (items === undefined || !fitsBounds(items, bounds))",
-    replace: "if (items === undefined) return;\n    if (!fitsBounds(items, bounds))",
+    find: '(await this.readLeaf(leaf)) ?? [createGap(leaf.from ?? "")]',
+    replace: "(await this.readLeaf(leaf)) ?? []",
     killedBy: { test: TREE, title: "the loss of any object fails a restore" },
   },
   {
@@ -25,9 +25,9 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/lost-pack-reused",
     invariant: "B20: A tree reuses only intact chunks.",
-    file: "admin/repository/chunk-heap.ts",
-    find: "isIntact ? size : 0",
-    replace: "isIntact ? size : size",
+    file: "admin/repository/writer.ts",
+    find: "intact ?? [], lostCount > 0",
+    replace: "entries ?? [], lostCount > 0",
     killedBy: { test: TREE, title: "the loss of any object fails a restore" },
   },
   {

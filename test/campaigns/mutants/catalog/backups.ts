@@ -23,7 +23,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
     name: "backup/scrub-stands-still",
     invariant: "B11: Consecutive backups verify every chunk that they reuse.",
     file: "admin/repository/writer.ts",
-    find: "(scrubCycle ? 1 : 0)",
+    find: "(scrubCycle && hasScrubbed ? 1 : 0)",
     replace: "0",
     killedBy: { test, title: "finds and repairs silent corruption" },
   },

@@ -1,0 +1,100 @@
+/** Reads the previous tree in order, without references to lost chunks. A leaf is either opened or skipped. */
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
+import type { ByteString } from "../../fs/store/schema.ts";
+import type { ChunkHeap } from "./chunk-heap.ts";
+import {
+  findScatteredPacks,
+  type LeafSummary,
+  leafSummary,
+  summarizeLeaf,
+} from "./leaf-summary.ts";
+import { type BlobRef, createGap, type Leaf, type TreeItem, type TreeReader } from "./tree.ts";
+
+/** Which of the base's blobs are kept: the unchanged ones, only those of them that are unreadable, or none. */
+export type Trust = "unchanged" | "unreadable" | "none";
+
+export interface IntactLeaf {
+  readonly item: TreeItem & { readonly blob: BlobRef };
+  readonly summary: LeafSummary;
+  readonly needsRepacking: boolean;
+}
+
+export class BaseCursor {
+  /** The nodes that have been read, by digest. */
+  readonly nodes = new Map<string | undefined, BlobRef>();
+  /** The first leaf that has been neither opened nor skipped. */
+  nextLeaf: Leaf | undefined;
+  readonly #heap: ChunkHeap;
+  readonly #base: TreeReader | undefined;
+  readonly #trust: Trust;
+  readonly #leaves: AsyncGenerator<Leaf, undefined> | undefined;
+  #items: readonly TreeItem[] = [];
+  #scattered = new Set<number>();
+  #at = 0;
+  #replacedKey: ByteString | undefined;
+
+  constructor(heap: ChunkHeap, base: TreeReader | undefined, trust: Trust) {
+    this.#heap = heap;
+    this.#base = base;
+    this.#trust = trust;
+    this.#leaves = base?.listLeaves({ onNode: (node) => this.nodes.set(node.digest, node) });
+  }
+
+  /** The current item of the open leaf, or undefined at its end. */
+  get item(): TreeItem | undefined {
+    return this.#items[this.#at];
+  }
+
+  advance(): void {
+    this.#at += 1;
+  }
+
+  /** Call this once before the first leaf, too. */
+  async skipLeaf(): Promise<void> {
+    this.nextLeaf = (await this.#leaves?.next())?.value;
+  }
+
+  async openLeaf(): Promise<void> {
+    const leaf = this.nextLeaf;
+    if (leaf === undefined) return;
+    const items = await this.#base?.readLeaf(leaf);
+    if (items && leaf.item?.blob) this.nodes.set(leaf.item.blob.digest, leaf.item.blob);
+    this.#items = (items ?? [createGap(leaf.from ?? "")]).map((item) => this.#markFlaw(item));
+    [this.#scattered, this.#at] = [findScatteredPacks(summarizeLeaf(this.#items)), 0];
+    await this.skipLeaf();
+  }
+
+  /** Keeps the children of an item that is removed or replaced from being taken over unread. */
+  replace(key: ByteString): void {
+    if (this.#replacedKey === undefined || !key.startsWith(this.#replacedKey))
+      this.#replacedKey = key;
+  }
+
+  /** Returns the next leaf if a new tree can refer to it as it is. */
+  findIntactLeaf(): IntactLeaf | undefined {
+    const { key = "", value = EMPTY_BYTES, blob } = this.nextLeaf?.item ?? {};
+    if (this.#trust !== "unchanged" || blob === undefined || value.length === 0) return undefined;
+    const summary = tryDecode(leafSummary, value);
+    const rating = summary && this.#heap.rateLeaf(blob, summary);
+    if (summary === undefined || rating === "lost") return undefined;
+    const needsRepacking = rating === "sparse" || findScatteredPacks(summary).size > 0;
+    return { item: { key, value, blob }, summary, needsRepacking };
+  }
+
+  isReplaced(key: ByteString): boolean {
+    return this.#replacedKey !== undefined && key.startsWith(this.#replacedKey);
+  }
+
+  isReusable({ blob, flaw }: TreeItem): boolean {
+    if (flaw !== undefined || blob === undefined) return flaw === undefined;
+    return this.#heap.rate(blob.position) === "intact" && !this.#scattered.has(blob.position);
+  }
+
+  #markFlaw(item: TreeItem): TreeItem {
+    if (item.blob && this.#heap.rate(item.blob.position) === "lost")
+      return { key: item.key, value: item.value, flaw: "missing" };
+    if (this.#trust === "unchanged") return item;
+    return { ...item, value: this.#trust === "none" ? EMPTY_BYTES : item.value, flaw: "stale" };
+  }
+}
