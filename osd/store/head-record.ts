@@ -97,15 +97,21 @@ function toExtentMapEntries(extentMap: readonly Chunk[]): ExtentMapEntry[] {
 
 /** Throws CodecError on malformed input. The result shares memory with `record`. */
 export function decodeHead(record: Uint8Array): StoredHead {
-  const { extentMap: entries, inline, ...head } = decode(headRecord, record);
-  if (inline !== undefined) return { ...head, data: { inline } };
-  const chunkCount = Math.ceil(head.size / EXTENT_BYTES);
-  const extentMap = new Array<Chunk>(chunkCount).fill(HOLE);
+  const { version, size, omap, omapBytes, attributes, extentMap, inline } = decode(
+    headRecord,
+    record,
+  );
+  const data = inline === undefined ? { extentMap: toExtentMap(extentMap, size) } : { inline };
+  return { version, size, omap, omapBytes, attributes, data };
+}
+
+function toExtentMap(entries: readonly ExtentMapEntry[], size: number): Chunk[] {
+  const extentMap = new Array<Chunk>(Math.ceil(size / EXTENT_BYTES)).fill(HOLE);
   for (const { offset, extent, length, checksum, partCrcs } of entries) {
     const index = chunkIndexOf(offset);
     const slice = { offset, length, extent: createExtent(extent, checksum) };
     slice.extent.partCrcs = partCrcs;
-    extentMap[index] = (extentMap[index] ?? HOLE).concat(slice);
+    extentMap[index] = [...(extentMap[index] ?? HOLE), slice];
   }
-  return { ...head, data: { extentMap } };
+  return extentMap;
 }

@@ -166,7 +166,7 @@ export interface VerifyQuery {
   readonly end: number;
   readonly pools: readonly PoolId[];
   /** Whether the disk may read the next run while one is checksummed. Clients would wait for both. */
-  readonly mayReadAhead?: () => boolean;
+  readonly mayReadAhead: () => boolean;
 }
 
 export interface StoreScanner {

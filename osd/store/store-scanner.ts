@@ -130,29 +130,31 @@ export class KvStoreScanner implements StoreScanner {
   async *#collect(window: ExtentWindow, pool: PoolId): AsyncGenerator<VerifyStep> {
     // An open iterator keeps obsolete tables on the disk, so each page has its own.
     const rest = { ...headRange({ pool }), limit: PAGE_RECORDS };
-    for (let isAtEnd = false; !isAtEnd; ) {
+    for (;;) {
       const heads: LenientRecord[] = [];
       for await (const each of this.#store.meta.iterateLenient(rest)) heads.push(each);
-      isAtEnd = heads.length < PAGE_RECORDS;
       for (const [key, record] of heads) {
-        rest.gte = successorOf(key);
         const { hash } = decodePosition(positionOfKey(key));
         const add = ({ number, checksum }: Extent) => window.set(number, { checksum, pool, hash });
         if (record === undefined) yield { damaged: { pool, hash } };
         const head = record ? decodeHead(record) : { data: NO_DATA, omap: NO_OMAP };
         for (const { extent } of listSlices(head.data)) add(extent);
+        if (head.omap === NO_OMAP) continue;
         for await (const page of this.#readOmap(head.omap, WHOLE_OMAP)) {
           page?.flatMap(([, stored]) => referencedExtent(stored) ?? []).forEach(add);
           yield page ? {} : { damaged: { pool, hash } };
         }
       }
       yield {};
+      const [lastKey] = heads[PAGE_RECORDS - 1] ?? [];
+      if (lastKey === undefined) return;
+      rest.gte = successorOf(lastKey);
     }
   }
 
   async *#verifyGroup(
     { current, rest }: ExtentWindow,
-    mayReadAhead = () => false,
+    mayReadAhead: () => boolean,
   ): AsyncGenerator<VerifyStep> {
     const { blobs, extents } = this.#store;
     const verify = async (number: number): Promise<VerifyStep> => {

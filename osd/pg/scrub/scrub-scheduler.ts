@@ -31,8 +31,11 @@ import { Scrub, type ScrubOptions } from "./scrub.ts";
 const RECHECK_MS = 5_000;
 /** A deep scrub is late after this many times `deep-scrub-interval`. */
 export const LATE_INTERVALS = 2;
-/** Running time before a late scrub is reported, so that a cluster that was off can catch up. */
-const LATE_GRACE_MS = 24 * 3_600_000;
+/**
+ * Running time before a late scrub is reported, so that a small cluster that was off can catch up.
+ * It starts over at each peering, so a longer one would never end on hosts that restart daily.
+ */
+const LATE_GRACE_MS = 2 * 3_600_000;
 /** A longer gap between ticks means that the host was suspended. */
 const MAX_TICK_GAP_MS = 60_000;
 /** How often per `deep-scrub-interval` a waiting PG asks its members for their progress. */

@@ -390,7 +390,7 @@ describe("PGs", () => {
 
   test("scrubs are too slow for their interval", async () => {
     const { kelp, run, put } = await startWithPool(2);
-    // A late scrub is reported after a day of ticks, so each tick counts as ten hours.
+    // A late scrub is reported after hours of ticks, so each tick counts as ten hours.
     const { tick } = ScrubScheduler.prototype;
     let nowMs = 0;
     vi.spyOn(ScrubScheduler.prototype, "tick").mockImplementation(function (this: ScrubScheduler) {

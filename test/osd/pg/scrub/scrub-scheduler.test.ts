@@ -103,14 +103,14 @@ test("a periodic scrub yields its reservation after each slice, and a requested 
 });
 
 test.each([
-  ["is overdue after a day of being late", {}, true],
+  ["is overdue within a working day of being late", {}, true],
   ["is not overdue within two intervals", { days: 13 }, false],
   ["is not overdue in a new PG", { deepMs: 0 }, false],
   ["is not overdue if deep scrubs are disabled", { settings: { deepScrubInterval: 0 } }, false],
-  ["is not overdue soon after a start", { ticks: 23 * 60 }, false],
+  ["is not overdue soon after a start", { ticks: 60 }, false],
   ["is not overdue after a suspension", { ticks: 3, tickMs: 500 * HOUR_MS }, false],
 ])("a deep scrub %s", async (_, changes, isOverdue) => {
-  const given = { days: 15, deepMs: 1, ticks: 25 * 60, tickMs: 60_000, settings: {}, ...changes };
+  const given = { days: 15, deepMs: 1, ticks: 8 * 60, tickMs: 60_000, settings: {}, ...changes };
   const { days, deepMs, ticks, tickMs, settings } = given;
   const { scheduler, host } = createScheduler(days * 24 * HOUR_MS, { shallowMs: deepMs, deepMs });
   Object.assign(host.settings as OsdSettings, settings);
