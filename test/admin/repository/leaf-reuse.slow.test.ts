@@ -12,7 +12,8 @@ import { createPrng, randomChance, randomInt, randomPick } from "../../../cluste
 import { encode } from "../../../cluster/wire/codec.ts";
 import { INTERVAL_MS, ModelTree, SHARD_KEYS } from "./model-tree.ts";
 
-const SEEDS = process.env["KELP_LONG"] ? 200 : 6;
+const { KELP_LONG } = process.env;
+const SEEDS = KELP_LONG ? 200 : 6;
 const LARGE = 256 << 10;
 
 test("an unchanged tree lists nothing, and a change only its shard", async () => {

@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const TREE = "test/admin/repository/tree.slow.test.ts";
+const REUSE = "test/admin/repository/leaf-reuse.slow.test.ts";
 const LOCKS = "test/admin/repository/locks.slow.test.ts";
 const REMOTES = "test/gateway/remotes/remote.test.ts";
 const HIDDEN_KEY = "test/admin/backup/hidden-key.cluster.test.ts";
@@ -29,6 +30,62 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
     find: "intact ?? [], lostCount > 0",
     replace: "entries ?? [], lostCount > 0",
     killedBy: { test: TREE, title: "the loss of any object fails a restore" },
+  },
+  {
+    name: "backup/version-ignored",
+    invariant: "B28: A changed range is compared.",
+    file: "admin/repository/tree-writer.ts",
+    find: "[from, until, version]",
+    replace: "[from, until]",
+    killedBy: { test: REUSE, title: "an unchanged tree lists nothing" },
+  },
+  {
+    name: "backup/copied-leaf-trusted",
+    invariant: "B28: Only a compared leaf gets a token.",
+    file: "admin/repository/tree-writer.ts",
+    find: "resumeKey !== undefined && (until",
+    replace: 'resumeKey === "" && (until',
+    killedBy: { test: REUSE, title: "a leaf that a slice has copied" },
+  },
+  {
+    name: "backup/leaf-of-other-scope-kept",
+    invariant: "B28: Versions are compared only within a scope.",
+    file: "admin/repository/base-cursor.ts",
+    find: 'this.#trust !== "unchanged" || blob',
+    replace: "blob",
+    killedBy: { test: REUSE, title: "only within one scope" },
+  },
+  {
+    name: "backup/lost-blob-of-leaf-kept",
+    invariant: "B28: A leaf is taken over only with all its chunks.",
+    file: "admin/repository/chunk-heap.ts",
+    find: 'if (this.rate(position) === "lost") return "lost";',
+    replace: 'if (position < 0) return "lost";',
+    killedBy: { test: REUSE, title: "if the remote has lost it" },
+  },
+  {
+    name: "backup/blobs-of-leaf-pruned",
+    invariant: "B28: The chunks of a leaf that is taken over stay in the indexes.",
+    file: "admin/repository/tree-builder.ts",
+    find: "    this.#options.heap.useLeaf(summary);\n",
+    replace: "",
+    killedBy: { test: REUSE, title: "an unchanged tree lists nothing" },
+  },
+  {
+    name: "backup/leaves-never-compared",
+    invariant: "B28: Each leaf is compared once per retention.",
+    file: "admin/repository/tree-writer.ts",
+    find: " || this.#slice.isComparisonDue(key)",
+    replace: "",
+    killedBy: { test: REUSE, title: "a missed change is found" },
+  },
+  {
+    name: "backup/old-children-kept",
+    invariant: "B28: The children of a changed item are all compared.",
+    file: "admin/repository/tree-writer.ts",
+    find: "this.#base.isReplaced(key) || ",
+    replace: "",
+    killedBy: { test: REUSE, title: "replaces all children at once" },
   },
   {
     name: "backup/lock-not-extended",
