@@ -25,12 +25,15 @@ import {
   withDirectory,
 } from "../support/bench.ts";
 import { canMountNfs, type DataSet, openBucket, openFiles, type Site } from "./data.ts";
+import type { RunReport } from "./large-tree.ts";
 
 const MIB = 1 << 20;
 const SMALL_BYTES = 4 << 10;
 const LARGE_MIB = 16;
 const LAYOUT = ["--monitors=1", "--osds=1", "--hosts=1", "--no-nbd"];
 const MAX_MEMORY_MIB = 400;
+const SLICE_SECONDS = 900;
+const MAX_OVERHEAD_PERCENT = 5;
 /** The most time that Kelp may take, as a multiple of the peer's. */
 const TARGETS = { "first backup": 1, "1 % changed": 0.2, "full restore": 1 };
 
@@ -40,14 +43,16 @@ const {
   BENCH_ITEMS = 100_000,
   BENCH_MIB = 2_048,
   BENCH_KEYS = 1_000_000,
+  BENCH_TREE_ITEMS = 20_000_000,
 } = process.env;
 const SIZES = {
   full: {
     small: Number(BENCH_ITEMS),
     large: Math.ceil(Number(BENCH_MIB) / LARGE_MIB),
     keys: Number(BENCH_KEYS),
+    treeItems: Number(BENCH_TREE_ITEMS),
   },
-  tiny: { small: 100, large: 1, keys: 2_000 },
+  tiny: { small: 100, large: 1, keys: 2_000, treeItems: 20_000 },
 };
 
 interface Setup extends Pick<Site, "remote" | "directory"> {
@@ -72,6 +77,7 @@ export const backupBench: Bench = {
       buckets: (setup: Setup) => compare(setup, "bucket", openBucket),
       files: (setup: Setup) => compare(setup, "files", (site) => openFiles(site, isMounted)),
       memory: measureMemory,
+      tree: measureLargeTree,
     };
     const results: Measurement[] = [];
     for (const part of selectCases(parts, BENCH_PARTS)) {
@@ -230,6 +236,39 @@ async function measureMemory(setup: Setup): Promise<Measurement[]> {
   return results;
 }
 
+async function measureLargeTree(setup: Setup): Promise<Measurement[]> {
+  const { directory, sizes, progress } = setup;
+  const what = `tree of ${sizes.treeItems} items`;
+  progress(what);
+  const args = [
+    compiledPath("bench/backup/large-tree.js"),
+    join(directory, "tree"),
+    sizes.treeItems,
+  ];
+  const { peakMiB, stdout } = await time(setup, [process.execPath, ...args.map(String)]);
+  const lines = stdout.trim().split("\n");
+  const [first, ...later] = lines.map((line): RunReport => JSON.parse(line));
+  assert(first?.read === sizes.treeItems, "the first backup must read each item once");
+  const resumePercent = (100 * first.resumeSeconds) / SLICE_SECONDS;
+  return [
+    { what: `${what}, first backup`, value: first.seconds, unit: "s" },
+    { what: `${what}, peak memory`, value: peakMiB, unit: "MiB", atMost: MAX_MEMORY_MIB },
+    {
+      what: `${what}, resuming vs a slice`,
+      value: resumePercent,
+      unit: "%",
+      atMost: MAX_OVERHEAD_PERCENT,
+    },
+    ...later.flatMap((run, at) =>
+      (["listed", "read", "requests", "seconds"] as const).map((figure) => ({
+        what: `${what}, ${at === 0 ? "unchanged" : "100 changes"} vs first, ${figure}`,
+        value: (100 * run[figure]) / first[figure],
+        unit: "%",
+      })),
+    ),
+  ];
+}
+
 async function time({ remote }: Setup, [program = "", ...args]: readonly string[]) {
   const env = {
     ...process.env,
@@ -244,7 +283,8 @@ async function time({ remote }: Setup, [program = "", ...args]: readonly string[
     () => peakResidentMiB(running.child.pid ?? 0) || 0,
     () => running,
   );
-  return { seconds: (performance.now() - startMs) / 1_000, peakMiB: Math.max(...samples) };
+  const seconds = (performance.now() - startMs) / 1_000;
+  return { seconds, peakMiB: Math.max(...samples), stdout: (await running).stdout };
 }
 
 function describe(
