@@ -109,6 +109,14 @@ async function testZones(directory: string): Promise<void> {
   await waitUntilHealthy(admin);
   const gateway = await release.addressOf("kelp-s3");
   const checkObject = await storeObject(admin, gateway);
+  // The default would need a Node with eight cores.
+  await admin("kelp config set gateway workers 2");
+  const gatewayPod = names.find((name) => name.includes("gateway")) ?? "";
+  const metricsUrl = `http://${await release.waitForIp(gatewayPod)}:9100/metrics`;
+  await expect
+    .poll(async () => (await fetch(metricsUrl)).text(), { timeout: 60_000 })
+    .toMatch(/^kelp_s3_workers\S* 2$/m);
+  for (let count = 0; count < 4; count++) await checkObject();
   await checkDashboard(admin, await release.addressOf("kelp-dashboard"));
   expect(await listOsdLocations(admin)).toEqual([
     "root=default zone=a host=node0",
