@@ -32,12 +32,7 @@ export function assessRacks(
   if (names.size < 2 || tolerance === undefined) return { lines: [] };
   const refute = (advice: string[]) => ({ lines: [`I/O may stop if a ${type} fails`, ...advice] });
   const unplaced = new Set(osds.filter((osd) => !racks.get(osd)).map((osd) => hostOf(map, osd)));
-  // `add-host` leaves a host that is in a bucket of another type, such as a zone, where it is.
-  const moves = [...unplaced].map((host) =>
-    planHost(map.crush, host, type, "NAME").some((step) => step.type === "crushMove")
-      ? `kelp crush add-host ${host} --${type} NAME`
-      : `kelp crush move ${host} NAME`,
-  );
+  const moves = [...unplaced].flatMap((host) => adviseLocation(map, host, type));
   if (moves.length > 0) return refute([`name each host's ${type}, which may move data:`, ...moves]);
   if (names.size < MONITOR_COUNT) return refute([`add hosts in a third ${type}`]);
   const arePgsSpread = [...leader.pgs.pools.values()].every(({ pool, pgNum, complete }) => {
@@ -69,6 +64,16 @@ export function assessRacks(
   const vacant = [...names].find((rack) => !votes.includes(rack));
   if (vacant === undefined || type !== "rack") return refute(["spread the monitors evenly"]);
   return refute(["add a monitor host:", `kelp host add --rack ${vacant} --roles monitor,osd`]);
+}
+
+/** `add-host` does not move a host out of another type of bucket, such as a zone. */
+function adviseLocation({ crush }: OsdMap, host: string, type: string): string[] {
+  if (planHost(crush, host, type, "NAME").some((step) => step.type === "crushMove"))
+    return [`kelp crush add-host ${host} --${type} NAME`];
+  const types = [...crush.typeNames.values()];
+  const above = types.slice(types.indexOf(type)).map((each) => findAncestor(crush, host, each));
+  const create = `kelp crush add-bucket NAME ${type} ${above.find(Boolean) ?? DEFAULT_ROOT}`;
+  return [`${create}  # if it is new`, `kelp crush move ${host} NAME`];
 }
 
 /** Takes the rack of each member, and counts those outside the largest. Falsy members are absent. */

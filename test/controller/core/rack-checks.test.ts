@@ -36,7 +36,10 @@ test("asks for the rack of a host that has none", () => {
   expect(cluster.assess().commands).toEqual(["kelp crush add-host host4 --rack NAME"]);
   cluster.apply({ type: "crushAddBucket", name: "other", bucketType: "root", parent: undefined });
   cluster.apply({ type: "crushMove", item: "host4", parent: "other" });
-  expect(cluster.assess().commands).toEqual(["kelp crush move host4 NAME"]);
+  expect(cluster.assess().commands).toEqual([
+    "kelp crush add-bucket NAME rack other  # if it is new",
+    "kelp crush move host4 NAME",
+  ]);
 });
 
 test("treats zones like racks, and admits that it cannot locate the monitors", () => {
