@@ -36,6 +36,14 @@ export const OMAP_COPY_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "corrupt page" },
   },
   {
+    name: "omap-copy/slow-pages-grow",
+    invariant: "A client's read does not queue behind a large page on a slow disk.",
+    file: "osd/pg/recovery/omap-copy.ts",
+    find: " && clock.nowMs() - startMs < FAST_PAGE_MS",
+    replace: " && startMs >= 0",
+    killedBy: { test, title: "pages small on a slow disk" },
+  },
+  {
     name: "omap-copy/before-feature",
     invariant: "O24: an older target is sent no unlocked copy.",
     file: "osd/pg/recovery/backfill.ts",

@@ -77,6 +77,14 @@ export const SCRUB_MUTANTS: readonly Mutant[] = [
     killedBy: { test: scanner, title: "neither deleted nor moved" },
   },
   {
+    name: "scrub/last-run-dropped",
+    invariant: "O22: a pass that reads ahead also reports the damage in its last run.",
+    file: "osd/store/store-scanner.ts",
+    find: "for (const steps of inFlight) yield* await steps;",
+    replace: "",
+    killedBy: { test: scanner, title: "a truncated table" },
+  },
+  {
     name: "scrub/recheck-clears-corruption",
     invariant: "O23: equal checksums do not clear a corrupt copy.",
     file: "osd/pg/scrub/scrub.ts",
