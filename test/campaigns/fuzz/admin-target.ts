@@ -164,10 +164,6 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     }),
     AdminRevoke: json(`POST /v1/buckets/${name}/revocations`, { type: "group", name }),
     AdminSetHistory: json("PUT /v1/history", { target: `s3://${name}`, periodMs: 60_000 }),
-    AdminSetHistoryBudget: json("PUT /v1/history", {
-      target: `volume:${name}`,
-      budgetBytes: 2 ** 40,
-    }),
     AdminSumHistory: createDraft("GET /v1/history/usage"),
     AdminListHistory: createDraft(`GET /v1/history?kind=bucket&name=${name}`),
     AdminSumUsage: createDraft("GET /v1/s3/usage"),
@@ -278,6 +274,11 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminForgeTicket: createDraft(`GET ${RELAY_PATH}?ticket=${"A".repeat(64)}`),
     AdminListReminders: createDraft("GET /v1/reminders"),
     AdminGetProtection: createDraft("GET /v1/protection"),
+    // Refused until a controller has computed the current budget.
+    AdminSetHistoryBudget: json("PUT /v1/history", {
+      target: `volume:${name}`,
+      budgetBytes: 2 ** 40,
+    }),
     AdminGetBackups: createDraft("GET /v1/backups"),
     AdminEnableBackups: json("PUT /v1/backups", {
       target: "none/a/b",
