@@ -13,7 +13,7 @@ import { encode, map, str, tryDecode, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ObjectStore, Repository } from "./repository.ts";
 import { lockHeaders, type S3Store, type StoredVersion } from "./s3-store.ts";
-import { LOCK_RECEIPT, type Manifest, PAGE_CHUNKS, type Series } from "./series.ts";
+import { forEachPage, LOCK_RECEIPT, type Manifest, PAGE_CHUNKS, type Series } from "./series.ts";
 import { damagedBackup } from "./tree.ts";
 
 /** In retentions. The first lock is shorter, because much data is replaced soon after its upload. */
@@ -60,7 +60,7 @@ export class LockingStore implements ObjectStore {
     if (backup.kind === "partial" || (backup.kind === "absent" && earlier.length === 0)) return;
     // A pinned backup has its own receipts, which are pruned with it.
     const receiptName = isPinned ? `${backup.id}-${LOCK_RECEIPT}` : LOCK_RECEIPT;
-    for (const [page, index] of pages) await this.#lockPage(series, page, index, receiptName);
+    await forEachPage(pages, ([page, index]) => this.#lockPage(series, page, index, receiptName));
     await this.#extend(series.pathOf("manifest", backup.id), await this.#timeAfter(FIRST_LOCK));
   }
 

@@ -31,6 +31,9 @@ const SAMPLE_STRIDE = 251;
  */
 export const backupInventory = versioned(1, map(str, u53, { max: 1 << 20 }));
 
+/** The simulator replaces these functions, because they complete on other threads. */
+const THREADED_ZLIB = { deflate: promisify(deflateRaw), inflate: promisify(inflateRaw) };
+
 export interface StoredObject {
   readonly name: string;
   readonly etag: string;
@@ -64,8 +67,10 @@ export class Repository {
   readonly inventoryPath: string;
   readonly store: ObjectStore;
   readonly #key: Uint8Array;
+  readonly #zlib: typeof THREADED_ZLIB;
 
-  constructor(store: ObjectStore, key: Uint8Array) {
+  constructor(store: ObjectStore, key: Uint8Array, zlib = THREADED_ZLIB) {
+    this.#zlib = zlib;
     this.store = store;
     this.#key = key;
     this.directory = `kelp-${toHex(this.#derive("directory", "").subarray(0, 8))}/`;
@@ -80,7 +85,7 @@ export class Repository {
   /** Returns the object's ETag. */
   async write(name: string, data: Uint8Array): Promise<string> {
     const level = isCompressible(data) ? constants.Z_BEST_SPEED : constants.Z_NO_COMPRESSION;
-    const packed = await promisify(deflateRaw)(data, { level, chunkSize: data.byteLength + SLACK });
+    const packed = await this.#zlib.deflate(data, { level, chunkSize: data.byteLength + SLACK });
     const [key, nonce] = [this.#derive("object", name), randomBytes(NONCE_SIZE)];
     return await this.store.put(name, sealRecord({ key, nonce, additionalData: FORMAT }, packed));
   }
@@ -108,10 +113,9 @@ export class Repository {
     const packed = sealed && openRecord([this.#derive("object", name)], FORMAT, sealed);
     if (packed === undefined) return undefined;
     const chunkSize = Math.max(packed.byteLength + SLACK, 1 << 17);
-    return await promisify(inflateRaw)(packed, {
-      chunkSize,
-      maxOutputLength: MAX_INFLATED_BYTES,
-    }).catch(() => undefined);
+    return await this.#zlib
+      .inflate(packed, { chunkSize, maxOutputLength: MAX_INFLATED_BYTES })
+      .catch(() => undefined);
   }
 
   async readRecord<T>(name: string, codec: Codec<T>): Promise<T | undefined> {

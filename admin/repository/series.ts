@@ -11,7 +11,9 @@
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { MAX_GRANTS } from "../../block/volume/record.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import {
   bytes,
   decode,
@@ -35,6 +37,7 @@ export const PAGE_SIZE = PAGE_CHUNKS * CHUNK_SIZE;
 export const MAX_PAGES = 1 << 16;
 export const MAX_BACKUPS = 500;
 export const MAX_PINS = 16;
+const MAX_CONCURRENT_PAGES = 8;
 export const LOCK_RECEIPT = "locks";
 /** The name of the cluster state's series, which is not a valid name for a volume. */
 export const STATE = "@state";
@@ -130,6 +133,11 @@ export const backupIndex = extended(
 /** Returns the number at the start of a name. For a foreign name it is NaN, which no comparison matches. */
 export function numberOf(name: string): number {
   return Number(/^\d{1,15}\b/.exec(name)?.[0]);
+}
+
+/** Each page costs several round trips, and 20 TB has 20,000 pages. */
+export function forEachPage<T>(pages: Iterable<T>, visit: (page: T) => Promise<void>) {
+  return forEachConcurrently(pages, new Semaphore(MAX_CONCURRENT_PAGES), visit);
 }
 
 export class Series {
@@ -255,14 +263,14 @@ export class Series {
   async prune(id: number, pinnedIds: readonly number[] = []): Promise<void> {
     const manifest = await this.readManifest(id);
     if (manifest === undefined) return;
-    for (const { name } of await this.repository.store.list(this.directory, true)) {
+    await forEachPage(await this.repository.store.list(this.directory, true), async ({ name }) => {
       const page = numberOf(name);
       const index = manifest.pages.get(page);
       const entries = await this.readIndex(page, index);
-      if (Number.isNaN(page) || entries === undefined) continue;
+      if (Number.isNaN(page) || entries === undefined) return;
       const needed = [index, ...entries.map(({ object }) => object?.name)];
       await this.removeUpTo(id, page, needed, Math.max(0, ...pinnedIds));
-    }
+    });
     await this.removeUpTo(id - 1, "manifest", pinnedIds.map(String));
   }
 

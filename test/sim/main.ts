@@ -9,6 +9,7 @@
 
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../harness/run-options.ts";
+import { backup } from "./backup/backup.ts";
 import { cluster, clusterOnFiles } from "./cluster/cluster.ts";
 import { grayFailure } from "./cluster/gray-failure.ts";
 import { controllers } from "./controller/controllers.ts";
@@ -67,6 +68,7 @@ const SCENARIOS: readonly Scenario[] = [
   fileSystemSnapshots(),
   fileLocks(),
   fileLocksOnCluster(),
+  backup(),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {

@@ -297,9 +297,9 @@ test("disabling releases what an abandoned run has left", async () => {
   await json("check");
 });
 
-test("the time until a slice finds new data does not shorten it", async () => {
+test("a backup ends even if each listing takes longer than a slice", async () => {
   await changePlan("enable");
-  const { listItems } = scriptFileSystem("large", 3);
+  const { listItems, read } = scriptFileSystem("large", 3);
   const items = listItems();
   await on(async ({ session, caller }) => {
     // Only the run sees the time jump, so that its session does not expire.
@@ -322,7 +322,7 @@ test("the time until a slice finds new data does not shorten it", async () => {
     );
     expect(backups).toContainEqual(expect.objectContaining({ name: "fs:large", size: 12 }));
   });
-  expect(listItems).toHaveBeenCalledTimes(1);
+  expect(read).toHaveBeenCalledTimes(3);
 });
 
 test("a long backup is stored in slices, between which the others keep their schedule", async () => {

@@ -1,0 +1,66 @@
+/** What a backup run needs from the OSDs and the remote. The simulator supplies models of both. */
+import type { Catalog } from "../../block/volume/catalog.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import type { OperationContext } from "../core/context.ts";
+import { LockingStore, removeSuperseded } from "../repository/locks.ts";
+import { openBackupKey, type Plan } from "../repository/plan.ts";
+import { Repository } from "../repository/repository.ts";
+import { advanceTimeline } from "../repository/rollback-marker.ts";
+import { openIndex, openMasterKeys } from "../s3/gateway.ts";
+import type { HistoryKind } from "../view/history.ts";
+import { checkLockedUrl, checkUnshared, withStore } from "./access.ts";
+import { assessRemote } from "./enable.ts";
+import { clusterState } from "./state/archive.ts";
+import { exportState } from "./state/export.ts";
+import { listSubjects, type Scope } from "./subjects.ts";
+
+/** The marker of buckets and file systems, in the index pool and on the remote. */
+const TREE_TIMELINE = "timeline-trees";
+
+export interface OpenRemote {
+  readonly repository: Repository;
+  readonly locks: LockingStore | undefined;
+}
+
+export type RunEnvironment = ReturnType<typeof createRunEnvironment>;
+
+export function createRunEnvironment(context: OperationContext) {
+  return {
+    listSubjects: (kind: HistoryKind, scope: Scope, repository?: Repository) =>
+      listSubjects(context, kind, scope, repository),
+
+    withRemote: (plan: Plan, body: (remote: OpenRemote) => Promise<void>) =>
+      withStore(context, plan.target, async (store) => {
+        checkLockedUrl(plan, store);
+        await store.ensureBucket({ hasObjectLock: plan.isLocked ?? false });
+        const locks = plan.isLocked ? new LockingStore(store, plan.keepMs) : undefined;
+        const key = openBackupKey(context.session.keyring, plan);
+        const repository = new Repository(locks ?? store, key);
+        const assess = () => assessRemote(context, store, plan).then(() => true);
+        // A full remote fails the probe until the run has pruned it, so only a second failure counts.
+        const isAssessed = await assess().catch(() => false);
+        await body({ repository, locks });
+        await removeSuperseded(store, repository, plan.keepMs);
+        if (!isAssessed) await assess();
+        await checkUnshared(context, plan.target);
+      }),
+
+    async advanceTreeTimeline(repository: Repository) {
+      const { client, pool } = (await openIndex(context)).index;
+      const operate: Catalog["operate"] = (steps) =>
+        client.operate({ pool, object: TREE_TIMELINE }, steps);
+      return await advanceTimeline({ operate }, repository, TREE_TIMELINE);
+    },
+
+    /** This client has used the OSDs of a held subject, so its map has any loss (invariant C24). */
+    readHolderMap: async () => (await openIndex(context)).client.map,
+
+    describeMasterKeys: async () => JSON.stringify(await (await openMasterKeys(context)).list()),
+
+    async exportState() {
+      const { data } = await exportState(context);
+      // Decoding also proves that a restore can read the archive.
+      return { data, omissions: decode(clusterState, data).omissions };
+    },
+  };
+}

@@ -1,0 +1,154 @@
+/** The znodes of a backup run: its lock, the backup IDs, the subjects' results and the problems. */
+import { messageOf } from "../../cluster/base/error.ts";
+import { truncate } from "../../cluster/base/format.ts";
+import { flattenMessage, OperationError } from "../../cluster/base/operation-error.ts";
+import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../cluster/coordination/paths.ts";
+import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
+import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { OperationContext } from "../core/context.ts";
+import {
+  ageOf,
+  backupResult,
+  type Plan,
+  type Progress,
+  type Result,
+  readPlan,
+  updateProgress,
+} from "../repository/plan.ts";
+import type { Series } from "../repository/series.ts";
+import { describeSeries } from "./subjects.ts";
+
+/** A backup is due slightly early, so that those of one run stay together in the next. */
+const DUE_FRACTION = 0.9;
+const MAX_PROBLEM_LENGTH = 500;
+
+export interface RunOptions {
+  readonly onlyIfDue?: boolean | undefined;
+  readonly verify?: boolean | undefined;
+  readonly shortensRetention?: boolean | undefined;
+  readonly lockId: string;
+}
+
+export class RunLedger {
+  readonly context: OperationContext;
+  readonly plan: Plan;
+  readonly options: RunOptions;
+  /** The names of the subjects' series, by the subjects' IDs. */
+  readonly names = new Map<string, string>();
+  results = new Map<string, Result | undefined>();
+  /** The newest backup ID. Series share it, so that it selects the backups of one round. */
+  id = 0;
+  /** The directories of the series that have used `id`. */
+  readonly #idUsers = new Set<string>();
+  /** The last failure of each step other than a backup, by its title. */
+  readonly #problems = new Map<string, string>();
+
+  constructor(context: OperationContext, plan: Plan, options: RunOptions) {
+    this.context = context;
+    this.plan = plan;
+    this.options = options;
+  }
+
+  async checkLock(): Promise<void> {
+    const { client } = this.context.session;
+    this.context.caller.signal?.throwIfAborted();
+    // Reading the plan syncs with the quorum, so the lock is not read from a lagging monitor.
+    if ((await readPlan(client))?.changedMs !== this.plan.changedMs)
+      throw new OperationError("BUSY", "the backup settings changed during the run; run it again");
+    if ((await currentLeader(client, BACKUP_LOCK_PATH))?.path.includes(this.options.lockId)) return;
+    throw new OperationError("BUSY", "the backup lost its lock; run it again");
+  }
+
+  async issueId(after: number): Promise<void> {
+    let id = 0;
+    await updateProgress(this.context.session.client, ({ lastId }) => {
+      id = Math.max(lastId, after) + 1;
+      return { lastId: id };
+    });
+    await this.checkLock();
+    if (id > this.id) this.#idUsers.clear();
+    this.id = Math.max(this.id, id);
+  }
+
+  /** Returns an ID above `baseId` that no writer of the series has had (invariant B29). */
+  async takeId({ directory }: Series, baseId = 0): Promise<number> {
+    // The counter is behind after a restore of the monitors from a snapshot or image.
+    if (baseId >= this.id || this.#idUsers.has(directory))
+      await this.issueId(Math.max(baseId, this.id));
+    this.#idUsers.add(directory);
+    return this.id;
+  }
+
+  showActivity(activity: string): Promise<void> {
+    return updateProgress(this.context.session.client, () => ({ activity }));
+  }
+
+  async record(id: string, change: Partial<Result>): Promise<void> {
+    const result = { ...this.results.get(id), ...change, repositoryId: this.plan.repositoryId };
+    this.results.set(id, result);
+    const { repositoryId, newestMs, error } = result;
+    const isExtended =
+      this.plan.coversAll || (await this.context.map()).features.has("full-backup");
+    const data = encode(backupResult, isExtended ? result : { repositoryId, newestMs, error });
+    await updateNode(this.context.session.client, childPath(BACKUP_RESULTS_PATH, id), () => data);
+  }
+
+  async forget(id: string): Promise<void> {
+    this.results.delete(id);
+    await deleteIfExists(this.context.session.client, childPath(BACKUP_RESULTS_PATH, id));
+  }
+
+  /** Stores and returns the problems, without the earlier errors of backups that are in progress. */
+  async publish(openNames: readonly string[], change?: Partial<Progress>): Promise<string[]> {
+    const problems = [...this.#problems].map(([title, error]) => `${title}: ${error}`);
+    let protectedMs = this.wallMs();
+    for (const [id, { newestMs = protectedMs, error } = {}] of this.results) {
+      protectedMs = Math.min(protectedMs, newestMs);
+      const name = this.names.get(id) ?? id;
+      if (error && !openNames.includes(name)) problems.push(`${describeSeries(name)}: ${error}`);
+    }
+    await this.checkLock();
+    await updateProgress(this.context.session.client, () => ({
+      ...change,
+      problems: problems.slice(0, MAX_HEALTH_DETAILS),
+      ...(problems.length === 0 && this.plan.isEnabled && { protectedMs }),
+    }));
+    return problems;
+  }
+
+  /** Like `catch`, but also keeps the error as a problem until the step succeeds. */
+  async attempt(title: string, step: () => Promise<void>): Promise<string | undefined> {
+    const error = await this.catch(step);
+    if (error === undefined) this.#problems.delete(title);
+    else this.#problems.set(title, error);
+    return error;
+  }
+
+  /** Returns the error of a step. Throws only if the whole run must end. */
+  async catch(step: () => Promise<void>): Promise<string | undefined> {
+    try {
+      return void (await step());
+    } catch (error) {
+      await this.checkLock();
+      return truncate(flattenMessage(messageOf(error)), MAX_PROBLEM_LENGTH);
+    }
+  }
+
+  /** Returns the time of a subject's newest backup, or 0. */
+  timeOf(id: string): number {
+    return this.results.get(id)?.newestMs ?? 0;
+  }
+
+  isDue(newestMs: number | undefined): boolean {
+    if (this.options.shortensRetention) return true;
+    return ageOf(newestMs, this.wallMs()) >= DUE_FRACTION * this.plan.intervalMs;
+  }
+
+  wallMs(): number {
+    return Math.floor(this.context.clock.wallMs());
+  }
+}

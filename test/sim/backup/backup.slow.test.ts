@@ -1,0 +1,76 @@
+import { expect, test } from "vitest";
+import { peerName } from "../../../cluster/base/ids.ts";
+import type { SimEnv } from "../engine/process.ts";
+import { runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
+import { runSimulation } from "../engine/simulation.ts";
+import { backup } from "./backup.ts";
+import { BackupWorld } from "./runner.ts";
+import type { Subject } from "./subjects.ts";
+
+const INTERVAL_MS = 5_000;
+
+type Plan = Pick<Subject, "kind" | "name" | "isLarge"> & { readonly itemCount: number };
+
+/** Makes one run without faults, while all subjects keep changing. Returns each backup's time. */
+async function runOnce(plans: readonly Plan[], writeMs: number) {
+  const timesMs = new Map<string, number[]>();
+  const { outcome, reason } = await runSimulation(1, {
+    ...{ name: "one backup run", description: "", tolerates: [] },
+    ...{ faultPhaseMs: { min: 0, max: 0 }, convergeMs: 600_000 },
+    build(simulation) {
+      const world = new BackupWorld(simulation, { intervalMs: INTERVAL_MS, keepMs: INTERVAL_MS });
+      for (const plan of plans) world.subjects.create({ ...plan, createdMs: 0 }, plan.itemCount);
+      const write = () => {
+        world.subjects.write();
+        simulation.scheduler.after(writeMs, write);
+      };
+      write();
+      const boot = async (env: SimEnv<never>) => {
+        expect((await world.run(env, true)).problems).toEqual([]);
+        for (const { id, name } of world.subjects.image.subjects)
+          timesMs.set(name, world.protectedMs.get(id) ?? []);
+      };
+      simulation.process<never>({ name: peerName("client.runner"), streams: world.streams, boot });
+      return { isConverged: () => timesMs.size > 0 };
+    },
+  });
+  expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
+  return timesMs;
+}
+
+test("the first seeds pass, and reach each kind of fault", async () => {
+  const summaries = await runSeeds(backup, seedsUpTo(4));
+  for (const name of ["lostLocks", "rollbacks", "expired", "slices", "lateRequests", "deletions"])
+    expect(sumCounter(summaries, name), name).toBeGreaterThan(0);
+}, 60_000);
+
+test("a seed reproduces its run exactly", async () => {
+  const { digest } = await runSimulation(1, backup());
+  expect(await runSimulation(1, backup())).toMatchObject({ digest });
+}, 60_000);
+
+test("B30: a small subject keeps its schedule during large first backups", async () => {
+  const timesMs = await runOnce(
+    [
+      { kind: "bucket", name: "small", isLarge: false, itemCount: 2 },
+      { kind: "bucket", name: "tree", isLarge: true, itemCount: 50 },
+      { kind: "volume", name: "image", isLarge: true, itemCount: 50 },
+    ],
+    3_000,
+  );
+  const small = timesMs.get("small") ?? [];
+  const gapsMs = small.slice(1).map((timeMs, index) => timeMs - (small[index] ?? 0));
+  expect(gapsMs.length).toBeGreaterThan(5);
+  // A round waits for the end of the current turn, whose slice is one interval here.
+  expect(Math.max(...gapsMs)).toBeLessThan(3 * INTERVAL_MS);
+  for (const name of ["tree", "image"]) expect(timesMs.get(name)).not.toEqual([]);
+}, 60_000);
+
+test("B30: a run ends even if every backup takes longer than the interval", async () => {
+  const plan = { kind: "fs", isLarge: true, itemCount: 20 } as const;
+  const timesMs = await runOnce(
+    ["a", "b", "c"].map((name) => ({ ...plan, name })),
+    100,
+  );
+  expect([...timesMs.values()].flat().length).toBeGreaterThanOrEqual(3);
+}, 60_000);
