@@ -10,16 +10,10 @@ import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { OperationContext } from "../core/context.ts";
-import {
-  ageOf,
-  backupResult,
-  type Plan,
-  type Progress,
-  type Result,
-  readPlan,
-  updateProgress,
-} from "../repository/plan.ts";
+import type { Plan, Progress, Result } from "../repository/plan.ts";
+import { ageOf, backupResult, readPlan, updateProgress } from "../repository/plan.ts";
 import type { Series } from "../repository/series.ts";
+import type { BackupWriter } from "../repository/writer.ts";
 import { describeSeries } from "./subjects.ts";
 
 /** A backup is due slightly early, so that those of one run stay together in the next. */
@@ -33,12 +27,16 @@ export interface RunOptions {
   readonly lockId: string;
 }
 
+type StoredBackup = { name: string; id: number; size: number } & BackupWriter["counts"];
+
 export class RunLedger {
   readonly context: OperationContext;
   readonly plan: Plan;
   readonly options: RunOptions;
   /** The names of the subjects' series, by the subjects' IDs. */
   readonly names = new Map<string, string>();
+  /** The last complete backup of this run in each series. */
+  readonly backups = new Map<string, StoredBackup>();
   results = new Map<string, Result | undefined>();
   /** The newest backup ID. Series share it, so that it selects the backups of one round. */
   id = 0;

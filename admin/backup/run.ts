@@ -23,7 +23,7 @@ import { Coroutine } from "./coroutine.ts";
 import { createRunEnvironment, type OpenRemote, type RunEnvironment } from "./run-environment.ts";
 import { RunLedger, type RunOptions } from "./run-ledger.ts";
 import { chooseNext, type QueuedTask } from "./run-order.ts";
-import { type Job, SeriesUpdater, type StoredBackup } from "./series-updater.ts";
+import { type Job, SeriesUpdater } from "./series-updater.ts";
 import { describeSeries, type ListedSubject, listKinds, NOUNS } from "./subjects.ts";
 
 const LOCK_POLL_MS = 1_000;
@@ -98,12 +98,10 @@ function forEach<T>(items: Iterable<T>, task: (item: T) => Promise<void>): Promi
 class BackupRun {
   readonly #ledger: RunLedger;
   readonly #environment: RunEnvironment;
-  readonly #backups = new Map<string, StoredBackup>();
   /** The subjects that are held until their backups end. The one that has waited longest is first. */
   readonly #queue = new Set<Task>();
   /** The IDs of the subjects whose backups have lasted into another round. */
   readonly #lateIds = new Set<string>();
-  /** See `RunState`. */
   readonly #state = { turnsMs: 0, leadMs: 0, needsReport: false };
   #round = 0;
   #remote!: OpenRemote;
@@ -133,12 +131,12 @@ class BackupRun {
     }
     await forEach(this.#queue, (task) => this.#release(task));
     const problems = await ledger.publish([], { planMs: plan.changedMs, activity: undefined });
-    return { backups: [...this.#backups.values()], problems };
+    return { backups: [...ledger.backups.values()], problems };
   }
 
   async #runOn(remote: OpenRemote): Promise<void> {
     this.#remote = remote;
-    this.#updater = new SeriesUpdater(this.#ledger, this.#environment, remote, this.#backups);
+    this.#updater = new SeriesUpdater(this.#ledger, this.#environment, remote);
     const { intervalMs } = this.#ledger.plan;
     try {
       await this.#beginRound();
@@ -334,7 +332,7 @@ class BackupRun {
 
   #needsBackup(id: string, name: string): boolean {
     const { newestMs, retriedMs, error } = this.#ledger.results.get(id) ?? {};
-    const isForced = !this.#ledger.options.onlyIfDue && !this.#backups.has(name);
+    const isForced = !this.#ledger.options.onlyIfDue && !this.#ledger.backups.has(name);
     return isForced || this.#ledger.isDue(error === undefined ? newestMs : retriedMs);
   }
 

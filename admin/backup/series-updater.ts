@@ -42,27 +42,17 @@ export interface Job {
   readonly pause?: () => Promise<void>;
 }
 
-export type StoredBackup = { name: string; id: number; size: number } & BackupWriter["counts"];
-
 export class SeriesUpdater {
   readonly #ledger: RunLedger;
   readonly #environment: RunEnvironment;
   readonly #remote: OpenRemote;
-  readonly #backups: Map<string, StoredBackup>;
   readonly #advanceTimeline: () => Promise<string>;
   #timeline: string | undefined;
 
-  /** Adds each complete backup to `backups`, by the name of its series. */
-  constructor(
-    ledger: RunLedger,
-    environment: RunEnvironment,
-    remote: OpenRemote,
-    backups: Map<string, StoredBackup>,
-  ) {
+  constructor(ledger: RunLedger, environment: RunEnvironment, remote: OpenRemote) {
     this.#ledger = ledger;
     this.#environment = environment;
     this.#remote = remote;
-    this.#backups = backups;
     this.#advanceTimeline = coalesce(() => environment.advanceTreeTimeline(remote.repository));
   }
 
@@ -179,7 +169,7 @@ export class SeriesUpdater {
         ? writer.write(source)
         : writer.writeTree(Object.assign(source, { name }), { isOver }));
       const { id, size, kind } = manifest.backup;
-      if (kind === "complete") this.#backups.set(name, { name, id, size, ...writer.counts });
+      if (kind === "complete") ledger.backups.set(name, { name, id, size, ...writer.counts });
       if (isImage || kind === "complete") return { writer, manifest };
       await writer.prune(manifest);
       await onPage();

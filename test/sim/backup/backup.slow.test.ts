@@ -16,7 +16,7 @@ async function runOnce(plans: readonly Plan[], writeMs: number) {
   const timesMs = new Map<string, number[]>();
   const { outcome, reason } = await runSimulation(1, {
     ...{ name: "one backup run", description: "", tolerates: [] },
-    ...{ faultPhaseMs: { min: 0, max: 0 }, convergeMs: 600_000 },
+    ...{ faultPhaseMs: { min: 0, max: 0 }, convergeMs: 240_000 },
     build(simulation) {
       const world = new BackupWorld(simulation, { intervalMs: INTERVAL_MS, keepMs: INTERVAL_MS });
       for (const plan of plans) world.subjects.create({ ...plan, createdMs: 0 }, plan.itemCount);

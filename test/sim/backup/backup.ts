@@ -115,9 +115,11 @@ function startRollbacks(
     image = subjects.image;
   });
   simulation.repeatFault(12_000, () => {
-    simulation.trace.record(simulation.scheduler.nowMs, "nemesis", "rollback", `${image.change}`);
+    simulation.trace.record(simulation.scheduler.nowMs, "nemesis", "rollback", "OSDs");
     for (const runner of runners) runner.crash("reset");
     subjects.image = image;
+    // These writes repeat some of the counters that the backups have seen.
+    for (let count = 0; count < 3; count++) subjects.write();
     for (const runner of runners) runner.start();
     onRollback();
   });

@@ -21,6 +21,7 @@ import { openRepository, type SimRemote } from "./remote.ts";
 interface ProtectedBackup {
   readonly name: string;
   readonly createdMs: number;
+  readonly manifestDirectory: string;
   /** The objects that its last restore has read. */
   objects: ReadonlySet<string>;
 }
@@ -50,9 +51,8 @@ export class BackupOracle {
     };
     remote.onChange = (path) => {
       for (const backup of this.#retained) {
-        const manifests = this.#openSeries(backup.name).pathOf("manifest");
         if (backup.objects.has(path)) void this.#check(backup, true);
-        else if (path.startsWith(manifests)) void this.#check(backup, false);
+        else if (path.startsWith(backup.manifestDirectory)) void this.#check(backup, false);
       }
     };
   }
@@ -73,7 +73,8 @@ export class BackupOracle {
   protect(name: string, createdMs: number): void {
     if (this.#reported.has(`${name} ${createdMs}`)) return;
     this.#reported.add(`${name} ${createdMs}`);
-    const backup = { name, createdMs, objects: new Set<string>() };
+    const manifestDirectory = this.#openSeries(name).pathOf("manifest");
+    const backup = { name, createdMs, manifestDirectory, objects: new Set<string>() };
     this.counts.protected += 1;
     this.#retained.add(backup);
     void this.#check(backup, true);

@@ -34,7 +34,6 @@ type OmapEntries = readonly { readonly key: Uint8Array; readonly value: Uint8Arr
 /** All that an image of the OSDs contains. It is immutable, so each reference is a snapshot. */
 interface Image {
   readonly subjects: readonly Subject[];
-  readonly change: number;
   readonly markers: Readonly<Record<string, OmapEntries>>;
 }
 
@@ -42,7 +41,7 @@ export const describeContents = ({ items }: Subject) => items.map(({ data }) => 
 export const seriesOf = ({ kind, name }: Subject) => formatSeriesName(kind, name);
 
 export class ModelSubjects {
-  image: Image = { subjects: [], change: 0, markers: {} };
+  image: Image = { subjects: [], markers: {} };
   /** The IDs of the subjects with a hold or a snapshot. */
   readonly heldIds = new Set<string>();
   readonly #prng: Prng;
@@ -56,7 +55,7 @@ export class ModelSubjects {
 
   /** Replaces any subject of that name. */
   create(details: Omit<Subject, "id" | "items">, itemCount = randomBetween(this.#prng, 1, 10)) {
-    const items = Array.from({ length: itemCount }, () => this.#createItem());
+    const items = Array.from({ length: itemCount }, () => this.#createItem(0));
     this.remove(details.name);
     const subject = { ...details, id: `id${++this.#uniqueCount}`, items };
     this.image = { ...this.image, subjects: [...this.image.subjects, subject] };
@@ -69,10 +68,11 @@ export class ModelSubjects {
 
   /** Changes one item of each subject. */
   write(): void {
-    const subjects = this.image.subjects.map(({ items, ...subject }) => ({
-      ...subject,
-      items: items.with(randomInt(this.#prng, items.length), this.#createItem()),
-    }));
+    const subjects = this.image.subjects.map(({ items, ...subject }) => {
+      const index = randomInt(this.#prng, items.length);
+      const item = this.#createItem((items[index]?.change ?? 0) + 1);
+      return { ...subject, items: items.with(index, item) };
+    });
     this.image = { ...this.image, subjects };
   }
 
@@ -120,9 +120,8 @@ export class ModelSubjects {
     };
   }
 
-  #createItem() {
-    this.image = { ...this.image, change: this.image.change + 1 };
-    return { change: this.image.change, data: `data${++this.#uniqueCount}` };
+  #createItem(change: number) {
+    return { change, data: `data${++this.#uniqueCount}` };
   }
 }
 

@@ -2,6 +2,8 @@ import type { Mutant } from "../mutant.ts";
 
 const test = "test/admin/backup/backups.slow.test.ts";
 const RUN = "test/admin/backup/run.cluster.test.ts";
+const ORDER = "test/admin/backup/run-order.test.ts";
+const SIMULATED = "test/sim/backup/backup.slow.test.ts";
 
 export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
@@ -43,5 +45,77 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     find: 'state: "behind", detail: failure',
     replace: "detail: failure",
     killedBy: { test: RUN, title: "could not use the remote" },
+  },
+  {
+    name: "backup/run-slice-reuses-id",
+    invariant: "B29: Each manifest has a new ID.",
+    file: "admin/backup/series-updater.ts",
+    find: "await ledger.takeId(series, id)",
+    replace: "ledger.id",
+    killedBy: { scenario: "backup", seed: 1 },
+  },
+  {
+    name: "backup/run-keeps-holds",
+    invariant: "H4: A run releases its holds.",
+    file: "admin/backup/run.ts",
+    find: "else await this.#release(task);",
+    replace: "",
+    killedBy: { scenario: "backup", seed: 1 },
+  },
+  {
+    name: "backup/run-starves-first-backups",
+    invariant: "B30: Incremental backups cannot take all turns.",
+    file: "admin/backup/run-order.ts",
+    find: "leadMs < MAX_INCREMENTAL_LEAD * intervalMs",
+    replace: "leadMs < Infinity * MAX_INCREMENTAL_LEAD",
+    killedBy: { test: ORDER, title: "first backups get a turn" },
+  },
+  {
+    name: "backup/run-opens-everything",
+    invariant: "B30: The number of open backups is bounded.",
+    file: "admin/backup/run-order.ts",
+    find: "MAX_OPEN_TASKS - open.length",
+    replace: "MAX_OPEN_TASKS",
+    killedBy: { test: ORDER, title: "open backups are bounded" },
+  },
+  {
+    name: "backup/run-never-pauses",
+    invariant: "B30: A long backup lets the others keep their schedule.",
+    file: "admin/backup/series-updater.ts",
+    find: "await job.pause?.();",
+    replace: "",
+    killedBy: { test: SIMULATED, title: "keeps its schedule" },
+  },
+  {
+    name: "backup/run-never-ends",
+    invariant: "B30: A run ends even if its backups outlast the interval.",
+    file: "admin/backup/run.ts",
+    find: "isEnding ? this.#lateIds",
+    replace: "isEnding && queued.length === 0 ? this.#lateIds",
+    killedBy: { test: SIMULATED, title: "a run ends even if" },
+  },
+  {
+    name: "backup/run-two-writers",
+    invariant: "B29: A subject waits for the backup of its namesake.",
+    file: "admin/backup/run.ts",
+    find: "busyNames.has(name) ||",
+    replace: "busyNames.has(id) ||",
+    killedBy: { scenario: "backup", seed: 1 },
+  },
+  {
+    name: "backup/run-retires-open-series",
+    invariant: "B29: A series is not retired while its backup is open.",
+    file: "admin/backup/run.ts",
+    find: "[...names.values(), ...[...this.#queue].map(({ name }) => name)]",
+    replace: "[...names.values()]",
+    killedBy: { scenario: "backup", seed: 1 },
+  },
+  {
+    name: "backup/run-marker-before-hold",
+    invariant: "A10: A timeline marker follows the holds of each round.",
+    file: "admin/backup/run.ts",
+    find: "this.#updater.expireTimeline();",
+    replace: "",
+    killedBy: { scenario: "backup", seed: 1 },
   },
 ];
