@@ -33,7 +33,7 @@ export interface RunState<Task extends QueuedTask> {
   readonly turnsMs: number;
   /** How much longer incremental backups have run than the first backups that were waiting. */
   readonly leadMs: number;
-  /** Whether a subject outside the queue has gone a whole interval without a backup. */
+  /** The last turn ended in a pause, and a subject outside the queue is a whole interval behind. */
   readonly hasOverdue: boolean;
   /** Whether the outcome of the last round has yet to be published. */
   readonly needsReport: boolean;

@@ -102,7 +102,7 @@ class BackupRun {
   readonly #queue = new Set<Task>();
   /** The IDs of the subjects whose backups have lasted into another round. */
   readonly #lateIds = new Set<string>();
-  readonly #state = { turnsMs: 0, leadMs: 0, needsReport: false };
+  readonly #state = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
   #round = 0;
   #remote!: OpenRemote;
   #updater!: SeriesUpdater;
@@ -141,8 +141,7 @@ class BackupRun {
     try {
       await this.#beginRound();
       for (;;) {
-        const [queue, hasOverdue] = [[...this.#queue], this.#hasOverdue()];
-        const step = chooseNext({ queue, intervalMs, hasOverdue, ...this.#state });
+        const step = chooseNext({ queue: [...this.#queue], intervalMs, ...this.#state });
         if (step.type === "small") await this.#runSmall(step.tasks);
         else if (step.type === "turn") await this.#takeTurn(step.task);
         else if (step.type === "round") await this.#beginRound();
@@ -185,6 +184,7 @@ class BackupRun {
     await this.#resume(task);
     const durationMs = clock.nowMs() - startMs;
     state.turnsMs += durationMs;
+    state.hasOverdue = this.#queue.has(task) && this.#hasOverdue();
     const leadMs = state.leadMs + (task.isFirst ? -durationMs : durationMs);
     state.leadMs = [...this.#queue].some(({ isFirst }) => isFirst) ? Math.max(0, leadMs) : 0;
   }

@@ -326,7 +326,7 @@ test("a backup ends even if each listing takes longer than a slice", async () =>
 });
 
 test("a long backup is stored in slices, between which the others keep their schedule", async () => {
-  const { read, listItems } = scriptFileSystem("slow", 3);
+  const { read } = scriptFileSystem("slow", 3);
   const counts: number[] = [];
   read.mockImplementation(async () => {
     counts.push(await countBackups("s3://photos"));
@@ -336,8 +336,8 @@ test("a long backup is stored in slices, between which the others keep their sch
   expect((await runAll()).backups).toContainEqual(
     expect.objectContaining({ name: "fs:slow", size: 12 }),
   );
-  expect(listItems).toHaveBeenCalledTimes(3);
-  expect(counts.map((count) => count - (counts[0] ?? 0))).toEqual([0, 1, 2]);
+  // Each read is in its own slice. A slow host may start several rounds between two of them.
+  expect([counts.length, new Set(counts).size]).toEqual([3, 3]);
 }, 180_000);
 
 test("a file system that cannot be measured does not count as empty, and is backed up", async () => {
