@@ -129,7 +129,7 @@ export class SeriesUpdater {
 
   /** Writes an image, or all slices of a tree. */
   async #write(series: Series, job: Job, source: Source | OpenTree) {
-    const [ledger, { name, bytes, subject }] = [this.#ledger, job];
+    const [ledger, { name, bytes }] = [this.#ledger, job];
     const { caller, clock } = ledger.context;
     const title = describeSeries(name);
     const sliceMs = Math.min(SLICE_MS, ledger.plan.intervalMs);
@@ -154,12 +154,9 @@ export class SeriesUpdater {
       onProgress(doneBytes / (bytes || 1));
       return clock.nowMs() >= sliceEndMs;
     };
-    // One marker follows all holds, but each snapshot needs its own.
-    const getTimeline = async () => {
-      if (subject.hold === undefined || this.#timeline === undefined)
-        this.#timeline = await this.#advanceTimeline();
-      return this.#timeline;
-    };
+    // Under another timeline, a slice would distrust the items that the earlier ones have saved.
+    let timeline: Promise<string> | undefined;
+    const getTimeline = () => (timeline ??= this.#getTimeline(job));
     if (!isSmall(job)) await ledger.showActivity(title);
     const writer = await this.#openWriter(series, job, { onProgress, onPage, getTimeline });
     sliceEndMs = clock.nowMs() + sliceMs;
@@ -175,6 +172,13 @@ export class SeriesUpdater {
       await onPage();
       writer.continueAs(await ledger.takeId(series, id));
     }
+  }
+
+  /** One marker follows all holds, but each snapshot needs its own. */
+  async #getTimeline({ subject }: Job): Promise<string> {
+    if (subject.hold === undefined || this.#timeline === undefined)
+      this.#timeline = await this.#advanceTimeline();
+    return this.#timeline;
   }
 
   async #openWriter(series: Series, job?: Job, hooks?: Partial<WriteOptions>) {

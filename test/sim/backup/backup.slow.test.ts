@@ -9,10 +9,16 @@ import type { Subject } from "./subjects.ts";
 
 const INTERVAL_MS = 5_000;
 
-type Plan = Pick<Subject, "kind" | "name" | "isLarge"> & { readonly itemCount: number };
+type Plan = Omit<Subject, "id" | "items" | "createdMs"> & { readonly itemCount: number };
 
-/** Makes one run without faults, while all subjects keep changing. Returns each backup's time. */
-async function runOnce(plans: readonly Plan[], writeMs: number) {
+const write = ({ subjects }: BackupWorld) => subjects.write();
+
+/** Makes one run, and calls `act` every `periodMs`. Returns the times of each subject's backups. */
+async function runOnce(
+  plans: readonly Plan[],
+  periodMs: number,
+  act: (world: BackupWorld, count: number) => void,
+) {
   const timesMs = new Map<string, number[]>();
   const { outcome, reason } = await runSimulation(1, {
     ...{ name: "one backup run", description: "", tolerates: [] },
@@ -20,18 +26,21 @@ async function runOnce(plans: readonly Plan[], writeMs: number) {
     build(simulation) {
       const world = new BackupWorld(simulation, { intervalMs: INTERVAL_MS, keepMs: INTERVAL_MS });
       for (const plan of plans) world.subjects.create({ ...plan, createdMs: 0 }, plan.itemCount);
-      const write = () => {
-        world.subjects.write();
-        simulation.scheduler.after(writeMs, write);
-      };
-      write();
+      const schedule = (count: number) =>
+        simulation.scheduler.after(periodMs, () => {
+          act(world, count);
+          schedule(count + 1);
+        });
+      schedule(1);
+      let isDone = false;
       const boot = async (env: SimEnv<never>) => {
         expect((await world.run(env, true)).problems).toEqual([]);
         for (const { id, name } of world.subjects.image.subjects)
           timesMs.set(name, world.protectedMs.get(id) ?? []);
+        isDone = true;
       };
       simulation.process<never>({ name: peerName("client.runner"), streams: world.streams, boot });
-      return { isConverged: () => timesMs.size > 0 };
+      return { isConverged: () => isDone };
     },
   });
   expect({ outcome, reason }).toEqual({ outcome: "passed", reason: "" });
@@ -57,6 +66,7 @@ test("B30: a small subject keeps its schedule during large first backups", async
       { kind: "volume", name: "image", isLarge: true, itemCount: 50 },
     ],
     3_000,
+    write,
   );
   const small = timesMs.get("small") ?? [];
   const gapsMs = small.slice(1).map((timeMs, index) => timeMs - (small[index] ?? 0));
@@ -71,6 +81,28 @@ test("B30: a run ends even if every backup takes longer than the interval", asyn
   const timesMs = await runOnce(
     ["a", "b", "c"].map((name) => ({ ...plan, name })),
     100,
+    write,
   );
   expect([...timesMs.values()].flat().length).toBeGreaterThanOrEqual(3);
+}, 60_000);
+
+test("B29: consecutive slices have new IDs, and one timeline even if its marker is lost", async () => {
+  // A tree that seems small takes no turns, so no round issues an ID between its slices.
+  const plan = { kind: "fs", name: "a", isLarge: true, itemCount: 30, measuredBytes: 1 } as const;
+  const timesMs = await runOnce([plan], 1_000, ({ remote: { store } }) => {
+    for (const name of store.find("timeline")) store.objects.delete(name);
+  });
+  expect(timesMs.get("a")).toHaveLength(1);
+}, 60_000);
+
+test("B29: a new subject waits for the open backup of its namesake", async () => {
+  const plan = { kind: "fs", name: "a", isLarge: true, itemCount: 40 } as const;
+  await runOnce([plan], 4_000, ({ subjects }, count) => {
+    if (count === 1) subjects.create({ ...plan, isLarge: false, createdMs: 0 }, 1);
+  });
+}, 60_000);
+
+test("B29: the series of a removed subject is retired only after its open backup", async () => {
+  const plan = { kind: "volume", name: "a", isLarge: true, itemCount: 40 } as const;
+  await runOnce([plan], 4_000, ({ subjects }) => subjects.remove("a"));
 }, 60_000);

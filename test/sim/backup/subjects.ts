@@ -7,7 +7,7 @@ import { PAGE_CHUNKS, PAGE_SIZE } from "../../../admin/repository/series.ts";
 import type { Source } from "../../../admin/repository/writer.ts";
 import type { HistoryKind } from "../../../admin/view/history.ts";
 import type { Catalog } from "../../../block/volume/catalog.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { type Prng, randomBetween, randomInt } from "../../../cluster/base/prng.ts";
@@ -18,6 +18,7 @@ import type { BackupOracle } from "./oracle.ts";
 const LARGE_ITEM_BYTES = 32 << 20;
 const LARGE_READ_MS = 500;
 const REQUEST_MS = 5;
+const VOLUME_MARKER = "timeline";
 
 export interface Subject {
   readonly kind: HistoryKind;
@@ -25,6 +26,8 @@ export interface Subject {
   readonly id: string;
   readonly createdMs: number;
   readonly isLarge: boolean;
+  /** Replaces the size that the subject reports. */
+  readonly measuredBytes?: number;
   /** A backup sees `change`, which a rollback resets. `data` never repeats. */
   readonly items: readonly { readonly change: number; readonly data: string }[];
 }
@@ -47,6 +50,7 @@ export class ModelSubjects {
   readonly #prng: Prng;
   readonly #oracle: BackupOracle;
   #uniqueCount = 0;
+  #treeMarkerCount = 0;
 
   constructor(prng: Prng, oracle: BackupOracle) {
     this.#prng = prng;
@@ -81,6 +85,7 @@ export class ModelSubjects {
     const operate = async ([step]: Parameters<Catalog["operate"]>[0]) => {
       await sleepRandom(env, REQUEST_MS);
       const { markers } = this.image;
+      if (step?.type === "setOmapValues" && name !== VOLUME_MARKER) this.#treeMarkerCount += 1;
       if (step?.type === "setOmapValues")
         this.image = { ...this.image, markers: { ...markers, [name]: step.entries } };
       return { type: "done", results: [{ type: "entries", entries: markers[name] ?? [] }] };
@@ -96,7 +101,7 @@ export class ModelSubjects {
       if (subject === undefined) throw new OperationError("NOT_FOUND", "injected removal");
       this.heldIds.add(id);
       const atMs = this.#oracle.addInstant(seriesOf(subject), env.clock, describeContents(subject));
-      return { subject, atMs };
+      return { subject, atMs, markerCount: this.#treeMarkerCount };
     };
     let held: Awaited<ReturnType<typeof capture>> | undefined;
     const hold = async () => {
@@ -104,17 +109,19 @@ export class ModelSubjects {
     };
     return {
       ...{ name, id, createdMs, ...(kind === "bucket" && { hold }) },
-      measure: async () => items.length * (isLarge ? LARGE_ITEM_BYTES : 1),
+      measure: async () => listed.measuredBytes ?? items.length * (isLarge ? LARGE_ITEM_BYTES : 1),
       release: async () => {
         held = undefined;
         this.heldIds.delete(id);
       },
       withSource: async (_, body) => {
-        const { subject, atMs } =
+        const { subject, atMs, markerCount } =
           kind === "bucket" ? assertDefined(held, "a hold") : await capture();
-        if (kind !== "volume") return await body(openTree(env, subject, atMs));
+        const checkMarker = () =>
+          assert(this.#treeMarkerCount > markerCount, "a marker must follow the source's instant");
+        if (kind !== "volume") return await body(openTree(env, subject, atMs, checkMarker));
         const advance = () =>
-          this.advanceTimeline(env, assertDefined(repository, "the repository"), "timeline");
+          this.advanceTimeline(env, assertDefined(repository, "the repository"), VOLUME_MARKER);
         return await body(openImage(env, subject, atMs, advance));
       },
     };
@@ -130,7 +137,12 @@ async function readItem(env: SimEnv<never>, { isLarge }: Subject, data: string) 
   return utf8(data);
 }
 
-function openTree(env: SimEnv<never>, subject: Subject, createdMs: number): OpenTree {
+function openTree(
+  env: SimEnv<never>,
+  subject: Subject,
+  createdMs: number,
+  onList: () => void,
+): OpenTree {
   const items = subject.items.map(({ change, data }, index) => ({
     key: `${index}`.padStart(4, "0"),
     value: utf8(`${change}`),
@@ -139,7 +151,10 @@ function openTree(env: SimEnv<never>, subject: Subject, createdMs: number): Open
   }));
   return {
     ...{ createdMs, scope: subject.id, header: EMPTY_BYTES },
-    listItems: () => [items],
+    listItems() {
+      onList();
+      return [items];
+    },
     readVersion: async () => subject.items.map(({ change }) => change).join(),
     describeItem: ({ key }) => key,
     // The oracle compares all of the backup.

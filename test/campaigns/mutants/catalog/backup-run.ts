@@ -52,7 +52,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/series-updater.ts",
     find: "await ledger.takeId(series, id)",
     replace: "ledger.id",
-    killedBy: { scenario: "backup", seed: 1 },
+    killedBy: { test: SIMULATED, title: "consecutive slices" },
   },
   {
     name: "backup/run-keeps-holds",
@@ -100,7 +100,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/run.ts",
     find: "busyNames.has(name) ||",
     replace: "busyNames.has(id) ||",
-    killedBy: { scenario: "backup", seed: 1 },
+    killedBy: { test: SIMULATED, title: "backup of its namesake" },
   },
   {
     name: "backup/run-retires-open-series",
@@ -108,7 +108,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/run.ts",
     find: "[...names.values(), ...[...this.#queue].map(({ name }) => name)]",
     replace: "[...names.values()]",
-    killedBy: { scenario: "backup", seed: 1 },
+    killedBy: { test: SIMULATED, title: "retired only after" },
   },
   {
     name: "backup/run-marker-before-hold",
@@ -116,6 +116,14 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/run.ts",
     find: "this.#updater.expireTimeline();",
     replace: "",
-    killedBy: { scenario: "backup", seed: 1 },
+    killedBy: { test: SIMULATED, title: "keeps its schedule" },
+  },
+  {
+    name: "backup/run-timeline-per-slice",
+    invariant: "B20: All slices of a backup have the same scope.",
+    file: "admin/backup/series-updater.ts",
+    find: "(timeline ??= this.#getTimeline(job))",
+    replace: "timeline ?? this.#getTimeline(job)",
+    killedBy: { test: SIMULATED, title: "consecutive slices" },
   },
 ];
