@@ -53,7 +53,7 @@ export function createRunEnvironment(context: OperationContext) {
     },
 
     /** This client has used the OSDs of a held subject, so its map has any loss (invariant C24). */
-    readHolderMap: async () => (await openIndex(context)).client.map,
+    readHolderMap: async () => (await openIndex(context)).client.map ?? (await context.map()),
 
     describeMasterKeys: async () => JSON.stringify(await (await openMasterKeys(context)).list()),
 
