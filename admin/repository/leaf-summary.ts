@@ -22,6 +22,8 @@ export const leafSummary = versioned(
     /** The total size of the blobs. */
     size: u53,
     flawCount: u32,
+    /** The number of items that the source's `census` counts. */
+    count: u32,
     /** The positions of the blobs that have their own chunks. */
     runs: list(record({ first: u32, end: u32 }), { max: MAX_NODE_ITEMS }),
     /** The bytes used in each pack, by position. */
@@ -32,7 +34,7 @@ export const leafSummary = versioned(
 );
 export type LeafSummary = TypeOf<typeof leafSummary>;
 
-export function summarizeLeaf(items: readonly TreeItem[]): LeafSummary {
+export function summarizeLeaf(items: readonly TreeItem[], count = 0): LeafSummary {
   const runs: { first: number; end: number }[] = [];
   const packs = new Map<number, number>();
   let [size, flawCount] = [0, 0];
@@ -46,7 +48,7 @@ export function summarizeLeaf(items: readonly TreeItem[]): LeafSummary {
     else if (run?.end === position) run.end += 1;
     else runs.push({ first: position, end: position + 1 });
   }
-  return { size, flawCount, runs, packs };
+  return { size, flawCount, count, runs, packs };
 }
 
 /** Returns the packs that contribute least to a leaf, if a restore could not cache all of them. */

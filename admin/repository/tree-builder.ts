@@ -25,10 +25,13 @@ export interface BuilderOptions {
   findNode(digest: string): BlobRef | undefined;
   /** Returns the token for a new leaf without flaws. Only the first leaf has no `from`. */
   getToken(range: KeyRange): Promise<string | undefined>;
+  isCounted(key: ByteString): boolean;
 }
 
 export class TreeBuilder {
   readonly totals = { size: 0, missingCount: 0 };
+  /** The number of items so far for which `isCounted` holds. */
+  count = 0;
   readonly #options: BuilderOptions;
   /** The unfinished node of each level, from the leaf upwards. */
   readonly #levels: { items: TreeItem[]; bytes: number }[] = [];
@@ -43,6 +46,7 @@ export class TreeBuilder {
     if (this.#lastLeaf !== undefined) await this.#endLastLeaf(item.key);
     this.totals.size += item.blob?.length ?? 0;
     if (item.flaw !== undefined) this.totals.missingCount += 1;
+    if (this.#options.isCounted(item.key)) this.count += 1;
     await this.#addToNode(0, item);
   }
 
@@ -51,6 +55,7 @@ export class TreeBuilder {
     await this.#endLastLeaf(item.key);
     this.totals.size += summary.size;
     this.totals.missingCount += summary.flawCount;
+    this.count += summary.count;
     this.#options.heap.useLeaf(summary);
     await this.#addToNode(1, item);
   }
@@ -81,8 +86,9 @@ export class TreeBuilder {
     this.#levels[level] = { items: [], bytes: 0 };
     if (items[0] === undefined) return;
     const [{ key }, blob] = [items[0], await this.#storeNode(items)];
-    if (level > 0) await this.#addToNode(level + 1, { key, value: EMPTY_BYTES, blob });
-    else this.#lastLeaf = { key, blob, summary: summarizeLeaf(items) };
+    if (level > 0) return await this.#addToNode(level + 1, { key, value: EMPTY_BYTES, blob });
+    const counted = items.filter((item) => this.#options.isCounted(item.key));
+    this.#lastLeaf = { key, blob, summary: summarizeLeaf(items, counted.length) };
   }
 
   async #endLastLeaf(until: ByteString | undefined): Promise<void> {

@@ -48,6 +48,14 @@ export interface TreeSource {
    * asks in roughly ascending order, before or after it has listed the range.
    */
   readonly readVersion?: ((range: KeyRange) => Promise<string | undefined>) | undefined;
+  readonly census?: Census;
+}
+
+/** Lets a source check a total, although it lists only a part of its items. */
+export interface Census {
+  isCounted(key: ByteString): boolean;
+  /** Receives the count of the complete tree. Returns a flawed last item if that is too low. */
+  findLoss(count: number): Promise<TreeItem | undefined>;
 }
 
 /** A long backup is a sequence of slices, each of which but the last is stored as a partial backup. */
@@ -101,6 +109,7 @@ export class TreeWriter {
       heap,
       findNode: (digest) => base.nodes.get(digest),
       getToken: (range) => this.#getToken(range),
+      isCounted: (key) => source.census?.isCounted(key) ?? false,
     });
   }
 
@@ -113,12 +122,18 @@ export class TreeWriter {
       this.#resumeKey = readsSource ? await this.#mergeChanges(from) : from;
       if (this.#resumeKey !== undefined) await this.#keepUntil(undefined);
       while (this.#queue.length > 0) await this.#dequeue();
+      if (this.#resumeKey === undefined) await this.#addLoss();
       const root = await this.#builder.finish();
       const pages = await this.#heap.writeIndexes();
       return { resumeKey: this.#resumeKey, pages, ...root, ...this.#builder.totals };
     } finally {
       await Promise.allSettled([this.#heap.settle(), ...this.#queue.map(({ load }) => load?.data)]);
     }
+  }
+
+  async #addLoss(): Promise<void> {
+    const item = await this.#source.census?.findLoss(this.#builder.count);
+    if (item !== undefined) await this.#enqueue({ item });
   }
 
   /** Returns the key at which the slice has ended, if it has. */

@@ -1,5 +1,7 @@
 /** The two ways to read the tables that hold snapshots: in the server, or from another process. */
-import { DamageError } from "../store/errors.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { DamageError, ignoring } from "../store/errors.ts";
 import {
   type JournalHead,
   journalDamage,
@@ -8,7 +10,7 @@ import {
   readShardList,
 } from "../store/journal.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import type { StoreClient } from "../store/objects.ts";
+import { readAttributes, type StoreClient } from "../store/objects.ts";
 import { emptyPage, type PageContents, setItem } from "../store/page-cache.ts";
 import {
   END_KEY,
@@ -17,10 +19,12 @@ import {
   SNAPSHOT_TABLE,
   type Snapshot,
   type SnapshotList,
+  shardAddress,
   shardOf,
   type Table,
   type Versions,
 } from "../store/schema.ts";
+import { findSegments, listMarks } from "../store/segments.ts";
 import {
   type DirtyItems,
   ITEMS_PER_READ,
@@ -32,6 +36,7 @@ import { isLive, readSnapshots } from "../store/versions.ts";
 
 /** A direct reader starts over this often if the server's checkpoints overtake it. */
 const MAX_ATTEMPTS = 10;
+const MAX_CONCURRENT_READS = 16;
 
 export interface SnapshotSource {
   readonly client: StoreClient;
@@ -129,6 +134,19 @@ export class DirectSource implements SnapshotSource {
   async listShards(): Promise<number[]> {
     const journaled = [...this.#journaled.keys()].map(shardOf);
     return [...new Set([...journaled, ...(await this.#readShardList())])].sort((a, b) => a - b);
+  }
+
+  /** Returns the versions that the segments have in a listed snapshot, where known (invariant B32). */
+  async readSegmentVersions({ id }: Snapshot, shards: readonly number[]) {
+    const journaled = findSegments([...this.#journaled.keys()]);
+    const versions = new Map<number, string>();
+    await forEachConcurrently(shards, new Semaphore(MAX_CONCURRENT_READS), async (shard) => {
+      const read = readAttributes(this.client, shardAddress(this.#layout, shard));
+      for (const { segment, mark } of listMarks(shard, await ignoring(["IO"], read)))
+        if (mark !== undefined && mark.nextStamp <= id && !journaled.has(segment))
+          versions.set(segment, `${segment} ${mark.nextStamp} ${mark.wallMs}`);
+    });
+    return versions;
   }
 
   async #readShardList(): Promise<Set<number>> {

@@ -339,7 +339,7 @@ export class MetadataStore {
 
   async #checkpoint(): Promise<void> {
     const { clock } = this.#options;
-    const { nextIno } = this.#counters;
+    const counters = this.#counters;
     this.#journal.closeBatch();
     const sequence = this.#journal.lastSequence;
     const bytes = this.#unflushedBytes;
@@ -347,7 +347,7 @@ export class MetadataStore {
     this.#flushing = this.#dirty;
     this.#dirty = new Map();
     await this.#journal.untilSettled(sequence);
-    const { unwritten, listChanges } = await this.#shards.write(this.#flushing, nextIno);
+    const { unwritten, listChanges } = await this.#shards.write(this.#flushing, counters);
     if (unwritten.length > 0) await this.#carryOver(unwritten);
     await this.#journal.checkpoint(sequence, replies, listChanges);
     await this.#shards.deleteEmptied(listChanges);

@@ -13,6 +13,7 @@ import { type ItemChange, type ShardListChanges, splitChanges } from "./journal.
 import { checkResult, readRange, type StoreClient, succeedsWithin } from "./objects.ts";
 import { emptyPage, type PageContents } from "./page-cache.ts";
 import {
+  type Counters,
   codecOf,
   decodeKey,
   encodeKey,
@@ -23,6 +24,7 @@ import {
   shardOf,
   type Table,
 } from "./schema.ts";
+import { type CheckpointMark, markChanges, markCreation } from "./segments.ts";
 import type { WriteFence } from "./write-fence.ts";
 
 export const ITEMS_PER_READ = 256;
@@ -82,7 +84,8 @@ export class Shards {
   }
 
   /** Writes the items of a checkpoint. The journal must keep those that are returned as unwritten. */
-  async write(dirty: DirtyItems, nextIno: number) {
+  async write(dirty: DirtyItems, { nextIno, nextObject }: Counters) {
+    const mark = { nextStamp: nextObject, wallMs: Math.floor(this.#options.clock.wallMs()) };
     const byShard = new Map<number, ItemChange[]>();
     for (const [table, items] of dirty) {
       const changes = byShard.get(shardOf(table)) ?? [];
@@ -93,7 +96,7 @@ export class Shards {
     await forEachConcurrently(byShard, slots, async ([shard, changes]) => {
       if (this.#writers.has(shard)) return;
       const wasLagging = this.#lagging.has(shard);
-      const writer = this.#writeShard(shard, changes, nextIno)
+      const writer = this.#writeShard(shard, changes, nextIno, mark)
         .catch((error: unknown) => {
           if (error instanceof DamageError) this.#options.onDamage(error.message);
           if (!wasLagging)
@@ -124,12 +127,18 @@ export class Shards {
     await Promise.all(this.#writers.values());
   }
 
-  async #writeShard(shard: number, changes: readonly ItemChange[], nextIno: number): Promise<void> {
+  async #writeShard(
+    shard: number,
+    changes: readonly ItemChange[],
+    nextIno: number,
+    mark: CheckpointMark,
+  ) {
     const { client, layout } = this.#options;
     const address = shardAddress(layout, shard);
     if (!this.#existing.has(shard)) {
       // The creation carries no items, so that it is harmless if it executes late.
-      checkResult(await client.operate(address, [{ type: "create", isExclusive: false }]));
+      const creation = { type: "create", isExclusive: false } as const;
+      checkResult(await client.operate(address, [creation, markCreation(mark)]));
       this.#existing.add(shard);
       this.#listChanges.set(shard, true);
     }
@@ -137,7 +146,7 @@ export class Shards {
     const versions = changes.filter(({ table }) => isVersionTable(table));
     const others = changes.filter(({ table }) => !isVersionTable(table));
     for (const batch of splitChanges([...versions, ...others]))
-      await this.#writeItems(shard, batch);
+      await this.#writeItems(shard, batch, mark);
     // Only a shard that can get no new inodes stays empty.
     if (shard >= shardOf(inodeTable(nextIno)) || changes.some(({ item }) => item)) return;
     const remaining = await readRange(client, address, { from: EMPTY_BYTES, limit: 1 });
@@ -146,7 +155,7 @@ export class Shards {
     this.#listChanges.set(shard, false);
   }
 
-  async #writeItems(shard: number, changes: readonly ItemChange[]): Promise<void> {
+  async #writeItems(shard: number, changes: readonly ItemChange[], mark: CheckpointMark) {
     const entries: OmapEntry[] = [];
     const keys: Uint8Array[] = [];
     for (const { table, key, item } of changes) {
@@ -157,6 +166,7 @@ export class Shards {
       { type: "assertExists" },
       { type: "setOmapValues", entries },
       { type: "removeOmapKeys", keys },
+      markChanges(changes, mark),
       ALLOW_WHEN_FULL,
     ]);
     if (checkResult(result, "NOT_FOUND") === undefined) {

@@ -25,6 +25,10 @@ import { byteString, inodeCodec, measureXattr, OBJECT_SIZE } from "../../../fs/s
 import { damagedBackup, type TreeItem, type TreeReader } from "../../repository/tree.ts";
 
 export const MAX_PAGE_ENTRIES = 1_024;
+/** After this many inodes, a reader requests the packs and leaves that follow, up to either limit. */
+const PREFETCH_INTERVAL = 64;
+const PREFETCHED_PACKS = 8;
+const PREFETCHED_ITEMS = 1_024;
 
 /** The record has no handle secret. */
 export const fileTreeHeader = versioned(
@@ -69,6 +73,7 @@ const isText = (text = "", maxSize = limits.MAX_NAME_SIZE) =>
 /** Lost items come back as undefined. Items that no file system could have are errors. */
 export class FileTreeReader {
   readonly items: TreeReader;
+  #inodeCount = 0;
 
   constructor(items: TreeReader) {
     this.items = items;
@@ -84,6 +89,8 @@ export class FileTreeReader {
 
   async readInode(item: TreeItem): Promise<SavedInode | undefined> {
     const { ino } = parseKey(item.key);
+    // The read that needs a chunk retries it, and reports the error.
+    if (++this.#inodeCount % PREFETCH_INTERVAL === 0) this.#prefetch(item.key).catch(() => {});
     const blob = await this.#readBlob(item);
     if (blob === undefined) return undefined;
     const saved = decodeSaved(savedInode, blob, ino);
@@ -148,6 +155,18 @@ export class FileTreeReader {
         checkSaved(!length || (index >= 0 && item.key === from + formatKey(index)), ino);
         const digest = item.blob?.digest;
         yield length ? { index, length, digest, read: () => this.#readBlob(item) } : undefined;
+      }
+  }
+
+  async #prefetch(from: string): Promise<void> {
+    const packs = new Set<number>();
+    let count = 0;
+    for await (const items of this.items.scan({ from }))
+      for (const item of items) {
+        if (++count > PREFETCHED_ITEMS || packs.size === PREFETCHED_PACKS) return;
+        if (!item.blob || item.blob.digest || packs.has(item.blob.position)) continue;
+        packs.add(item.blob.position);
+        this.#readBlob(item).catch(() => {});
       }
   }
 

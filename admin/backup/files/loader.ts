@@ -21,7 +21,8 @@ import * as format from "./format.ts";
 import type { openLocalCopies } from "./local-copies.ts";
 
 const { ROOT_INO, inodeTable } = schema;
-const MAX_CONCURRENT_INODES = 256;
+/** The packs of this many files, and the prefetched ones, fit into the reader's cache. */
+const MAX_CONCURRENT_INODES = 128;
 const MAX_CONCURRENT_EXTENTS = 16;
 /** Maximum entries whose inodes have yet to be visited. */
 const MAX_PENDING_ENTRIES = 1 << 24;

@@ -55,18 +55,25 @@ function toSubject(
     },
     async withSource(_, body) {
       const { record, source, take } = await open(await fileSystems.catalog.require(listed));
+      // Until this feature is enabled, a server may change a segment without marking it.
+      const { features, poolSettings } = await context.map();
       const snapshot = await take(BACKUP_SNAPSHOT_PREFIX + randomUUID());
       const shards = await source.listShards();
-      const pool = (await context.map()).poolSettings.get(record.dataPool)?.name ?? "";
+      const versions = features.has("incremental-backups")
+        ? await source.readSegmentVersions(snapshot, shards)
+        : new Map();
+      const pool = poolSettings.get(record.dataPool)?.name ?? "";
       const options = { layout: record, clock: client.clock, ...(await openCaches(context)) };
       const view = new SnapshotView(source, snapshot, options);
-      const items = new SnapshotItems(view);
+      const items = new SnapshotItems(view, shards, versions);
       const header = { record: { ...record, secret: EMPTY_BYTES }, pool, ...snapshot };
       const result = body({
         scope: `${id} ${record.generation ?? 0}`,
         header: encode(fileTreeHeader, header),
         createdMs: snapshot.createdMs,
-        listItems: () => items.list(shards),
+        listItems: items.listItems,
+        readVersion: items.readVersion,
+        census: items.census,
         describeItem: ({ key }) => describeInode(view.tables, parseKey(key).ino),
         prove: (reader, sample) => items.prove(reader, sample),
       });

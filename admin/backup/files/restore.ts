@@ -22,6 +22,7 @@ import { openTimeline } from "../../history/file-timeline.ts";
 import type { RestoreReport } from "../../history/provider.ts";
 import type { Manifest, Series } from "../../repository/series.ts";
 import { TreeReader } from "../../repository/tree.ts";
+import { ProgressEstimate } from "../progress-estimate.ts";
 import type { BackupRestoreInput } from "../subjects/provider.ts";
 import { fillFileSystem } from "./fill.ts";
 import { FileTreeReader, type SavedInode } from "./format.ts";
@@ -31,6 +32,8 @@ import { listSavedFiles } from "./saved-files.ts";
 import { STAGING_SUFFIX, tryWithStagingLock } from "./staging.ts";
 
 const LOCK_POLL_MS = 1_000;
+/** For the progress, an inode counts like this much data. */
+const INODE_COST_BYTES = 32 << 10;
 const NOTHING = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0, items: [] };
 type Restore = Awaited<ReturnType<typeof openRestore>>;
 
@@ -207,14 +210,24 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   const { poolSettings } = await context.map();
   const { author, signal, progress } = context.caller;
   const dataPool = [...poolSettings.values()].find(({ name }) => name === header.pool)?.name;
-  const onProgress: LoadOptions["onProgress"] = ({ usedBytes }) => {
-    signal?.throwIfAborted();
-    progress?.showFraction("Downloading", Math.min(1, usedBytes / size), formatBytes(usedBytes));
+  const totalCost = size + header.inodeCount * INODE_COST_BYTES;
+  const trackProgress = (isWhole: boolean): LoadOptions["onProgress"] => {
+    const { clock } = environment;
+    const estimate = new ProgressEstimate(clock.nowMs());
+    return ({ usedBytes, inodeCount }) => {
+      signal?.throwIfAborted();
+      estimate.update((usedBytes + inodeCount * INODE_COST_BYTES) / totalCost, clock.nowMs());
+      // The backup does not record the size of a path.
+      const timeLeft = isWhole && estimate.label ? `, ${estimate.label}` : "";
+      progress?.showFraction("Downloading", estimate.fraction, formatBytes(usedBytes) + timeLeft);
+    };
   };
   const create = (name: string, options: CreateOptions) =>
     fileSystems.create(name, { origin, author, root: saved.root, dataPool, ...options });
-  const fill = (record: FileSystemRecord, options?: Partial<LoadOptions>) =>
-    fillFileSystem(environment, record, { reader, nextIno, onProgress, ...options });
+  const fill = (record: FileSystemRecord, options?: Partial<LoadOptions>) => {
+    const onProgress = trackProgress(!options?.stagedPath?.length);
+    return fillFileSystem(environment, record, { reader, nextIno, onProgress, ...options });
+  };
   const totals = { restored: header.inodeCount, bytes: size };
   const { newId } = environment;
   const source = { series, reader, saved, origin, usedMs, totals };

@@ -1,7 +1,8 @@
 /** Lists a snapshot's inodes as the items of a backup, and compares a backup with them. */
 import { hash } from "node:crypto";
+import { readAhead } from "../../../block/transfer/changes.ts";
 import { EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
-import { coalesce, waitForAll } from "../../../cluster/base/concurrency.ts";
+import { coalesce } from "../../../cluster/base/concurrency.ts";
 import { bool, encode, record, u32, u64 } from "../../../cluster/wire/codec.ts";
 import { findSlot, KEYS_PER_HASH } from "../../../fs/core/directories.ts";
 import { changeOf } from "../../../fs/core/inodes.ts";
@@ -10,51 +11,114 @@ import type { SnapshotView } from "../../../fs/core/snapshot-view.ts";
 import { SUPERUSER } from "../../../fs/core/types.ts";
 import { listXattrs } from "../../../fs/core/xattrs.ts";
 import { DamageError, FileError, ignoring } from "../../../fs/store/errors.ts";
+import { findKeyPosition } from "../../../fs/store/page-cache.ts";
 import * as schema from "../../../fs/store/schema.ts";
-import type { TreeReader } from "../../repository/tree.ts";
-import type { SourceItem } from "../../repository/tree-writer.ts";
+import { INODES_PER_SEGMENT, segmentOf } from "../../../fs/store/segments.ts";
+import type { KeyRange, TreeReader } from "../../repository/tree.ts";
+import type { Census, SourceItem } from "../../repository/tree-writer.ts";
 import type { Sample } from "../subjects/provider.ts";
 import * as format from "./format.ts";
 
 const { formatKey, entryPage, MAX_PAGE_ENTRIES } = format;
+const { INODES_PER_SHARD, INODES_PER_TABLE } = schema;
+const LOSS_VALUE = Uint8Array.of(0);
 const MAX_INLINE_BYTES = 128 << 10;
 const MEAN_PAGE_ENTRIES = 256;
 
 /** An overwrite keeps its data object, so extents also have the value of their inode. */
 const itemValue = record({ isDirectory: bool, change: u64, generation: u32 });
 
+/** A point from which the scan of an inode's extents or entries can continue. */
+interface ScanPosition {
+  readonly key: number;
+  /** The length of the extents, or the number of entries, before `key`. */
+  readonly total: number;
+}
+const START: ScanPosition = { key: 0, total: 0 };
+
+interface Part {
+  readonly index: number;
+  readonly start: ScanPosition;
+  readonly value: Uint8Array;
+  readonly size: number;
+  read(): Promise<Uint8Array>;
+}
+
 export class SnapshotItems {
   readonly #view: SnapshotView;
+  readonly #shards: readonly number[];
+  /** By segment. A segment that has to be listed in every backup has none (invariant B32). */
+  readonly #versions: Map<number, string>;
+  /** The listed files that are only held open. They count as inodes, but have no item. */
+  readonly #unlinked = new Set<number>();
   readonly #confirm = coalesce(() => this.#view.confirm());
+  /** The child that was listed last, at which the next slice continues. */
+  #lastChild: { ino: number; key: string; start: ScanPosition } | undefined;
 
-  constructor(view: SnapshotView) {
+  /** `shards` are in ascending order. */
+  constructor(view: SnapshotView, shards: readonly number[], versions: Map<number, string>) {
     this.#view = view;
+    this.#shards = shards;
+    this.#versions = versions;
   }
 
-  /** Always starts at the first inode, because only the total reveals a lost one. */
-  async *list(shards: readonly number[]): AsyncGenerator<SourceItem[]> {
-    const { INODES_PER_SHARD, INODES_PER_TABLE } = schema;
-    const { nextIno, inodeCount } = this.#view.snapshot;
-    let count = 0;
-    const readTable = async (from: number) => {
-      const table = schema.inodeTable(from);
-      const items: SourceItem[] = [];
-      for (let next = from, until = from + INODES_PER_TABLE; next < Math.min(until, nextIno); ) {
-        const page = await ignoring(["IO"], this.#view.tables.readPage(table, next, until));
-        const inodes = (page?.items ?? []) as schema.Inode[];
-        for (const inode of inodes) if (inode.nlink > 0) items.push(this.#toItem(inode));
-        count += inodes.length;
-        next = page?.until ?? until;
+  /** Only the total reveals a lost inode. */
+  readonly census: Census = {
+    isCounted: (key) => !key.includes("/"),
+    findLoss: async (count) => {
+      const { nextIno, inodeCount } = this.#view.snapshot;
+      await this.#confirm();
+      if (count + this.#unlinked.size >= inodeCount) return undefined;
+      return { key: formatKey(nextIno), value: LOSS_VALUE, flaw: "missing" };
+    },
+  };
+
+  readonly listItems = (from: string) =>
+    readAhead(this.#listRuns({ from }, INODES_PER_TABLE), (ino) => this.#readTable(ino));
+
+  readonly readVersion = async (range: KeyRange): Promise<string | undefined> => {
+    const runs = [...this.#listRuns(range, INODES_PER_SEGMENT)];
+    const versions = runs.map((ino) => this.#versions.get(segmentOf(ino)));
+    return versions.includes(undefined) ? undefined : versions.join();
+  };
+
+  /** Divides the shards into runs of `size` inodes, and yields the start of those that touch a range. */
+  *#listRuns({ from, until }: KeyRange, size: number): Generator<number> {
+    const first = from ? format.parseKey(from).ino : 0;
+    const last = Math.min(
+      until ? format.parseKey(until).ino : Infinity,
+      this.#view.snapshot.nextIno - 1,
+    );
+    const shards = this.#shards;
+    for (
+      let at = findKeyPosition(shards, Math.floor(first / INODES_PER_SHARD));
+      at < shards.length;
+      at++
+    ) {
+      const start = (shards[at] as number) * INODES_PER_SHARD;
+      for (let ino = start; ino < start + INODES_PER_SHARD; ino += size) {
+        if (ino > last) return;
+        if (ino + size > first) yield ino;
       }
-      return items;
-    };
-    for (const shard of shards) {
-      const read = (_: unknown, at: number) =>
-        readTable(shard * INODES_PER_SHARD + at * INODES_PER_TABLE);
-      yield* await waitForAll(Array.from({ length: INODES_PER_SHARD / INODES_PER_TABLE }, read));
     }
-    await this.#confirm();
-    if (count < inodeCount) yield [this.#toLoss(formatKey(nextIno))];
+  }
+
+  async #readTable(from: number): Promise<SourceItem[]> {
+    const items: SourceItem[] = [];
+    const until = Math.min(from + INODES_PER_TABLE, this.#view.snapshot.nextIno);
+    const table = schema.inodeTable(from);
+    for (let next = from; next < until; ) {
+      const page = await ignoring(["IO"], this.#view.tables.readPage(table, next, until));
+      const inodes = (page?.items ?? []) as schema.Inode[];
+      for (const inode of inodes) {
+        if (inode.nlink > 0) items.push(this.#toItem(inode));
+        else this.#unlinked.add(inode.ino);
+      }
+      if (page === undefined || inodes.some(({ nlink }) => nlink === 0))
+        this.#versions.delete(segmentOf(from));
+      next = page?.until ?? until;
+    }
+    return items;
   }
 
   async prove(items: TreeReader, { from, maxItems, maxBytes }: Sample): Promise<void> {
@@ -101,14 +165,16 @@ export class SnapshotItems {
     const isDirectory = inode.type === "directory";
     const value = encode(itemValue, { isDirectory, change: changeOf(inode), generation });
     const isSmall = size <= (isDirectory ? MEAN_PAGE_ENTRIES : MAX_INLINE_BYTES);
-    const listParts = () =>
-      isDirectory ? this.#listPages(inode) : this.#listExtents(inode, value);
+    const listParts = (start = START) =>
+      isDirectory ? this.#listPages(inode, start) : this.#listExtents(inode, value, start);
     const read = async () => {
       let contents: Uint8Array = EMPTY_BYTES;
       if (isSmall && size > 0) for await (const part of listParts()) contents = await part.read();
       return await this.#save(inode, contents);
     };
-    const listChildren = isSmall ? undefined : () => this.#toChildren(formatKey(ino), listParts());
+    const listChildren = isSmall
+      ? undefined
+      : (from: string) => this.#listChildren(ino, from, listParts);
     return { key: formatKey(ino), value, read: () => this.#guard(read()), listChildren };
   }
 
@@ -117,42 +183,58 @@ export class SnapshotItems {
     return encode(format.savedInode, { inode, xattrs: xattrs.map(({ item }) => item), contents });
   }
 
-  async *#toChildren(parent: string, parts: AsyncIterable<Part>) {
+  async *#listChildren(
+    ino: number,
+    from: string,
+    list: (start: ScanPosition) => AsyncIterable<Part>,
+  ) {
+    const [parent, last] = [formatKey(ino), this.#lastChild];
+    const parts = list(last?.ino === ino && last.key <= from ? last.start : START);
     try {
-      for await (const { index, read, ...part } of parts)
-        yield [{ key: `${parent}/${formatKey(index)}`, ...part, read: () => this.#guard(read()) }];
+      for await (const { index, start, value, size, read } of parts) {
+        const key = `${parent}/${formatKey(index)}`;
+        this.#lastChild = { ino, key, start };
+        yield [{ key, value, size, read: () => this.#guard(read()) }];
+      }
     } catch (error) {
       if (!(error instanceof FileError && error.code === "IO")) throw error;
       yield [this.#toLoss(`${parent}/${formatKey(schema.END_KEY)}`)];
     }
   }
 
-  async *#listExtents(inode: schema.Inode, value: Uint8Array): AsyncGenerator<Part> {
+  async *#listExtents(
+    inode: schema.Inode,
+    value: Uint8Array,
+    from: ScanPosition,
+  ): AsyncGenerator<Part> {
     const { ino, usedBytes, isTrimming, hasLostExtents } = inode;
     const count = Math.ceil(inode.size / schema.OBJECT_SIZE);
     const until = isTrimming ? schema.END_KEY : usedBytes && count;
-    let total = 0;
-    const extents = scanTable(this.#view.tables, schema.extentTable(ino), 0, until);
+    let { total } = from;
+    const extents = scanTable(this.#view.tables, schema.extentTable(ino), from.key, until);
     for await (const [index, extent] of extents) {
       const read = () => this.#view.readExtent(ino, extent);
+      const start = { key: index, total };
+      if (index < count) yield { index, start, value, size: extent.length, read };
       total += extent.length;
-      if (index < count) yield { index, value, size: extent.length, read };
     }
     if (total < usedBytes || hasLostExtents) throw new DamageError(`inode ${ino} has lost extents`);
   }
 
   /** Hashes select the ends of pages, so a new entry changes only one page. */
-  async *#listPages(inode: schema.Inode): AsyncGenerator<Part> {
+  async *#listPages(inode: schema.Inode, from: ScanPosition): AsyncGenerator<Part> {
     const page: schema.DirectoryEntry[] = [];
-    let count = 0;
+    let [start, count] = [from, from.total];
     const endPage = (index: number): Part => {
       const data = encode(entryPage, page.splice(0));
       const value = hash("sha256", data, "buffer");
-      return { index, value, size: data.length, read: async () => data };
+      return { index, start, value, size: data.length, read: async () => data };
     };
-    for await (const [key, entry] of scanTable(this.#view.tables, schema.entryTable(inode.ino))) {
+    const entries = scanTable(this.#view.tables, schema.entryTable(inode.ino), from.key);
+    for await (const [key, entry] of entries) {
       const isEnd =
         inode.size > MEAN_PAGE_ENTRIES && key % (MEAN_PAGE_ENTRIES * KEYS_PER_HASH) === 0;
+      if (page.length === 0) start = { key, total: count };
       count += 1;
       if (page.push(entry) === MAX_PAGE_ENTRIES || isEnd) yield endPage(key);
     }
@@ -161,7 +243,7 @@ export class SnapshotItems {
   }
 
   #toLoss(key: string): SourceItem {
-    return { key, value: Uint8Array.of(0), read: () => this.#confirm().then(() => undefined) };
+    return { key, value: LOSS_VALUE, read: () => this.#confirm().then(() => undefined) };
   }
 
   /** A result counts only if the snapshot has outlived the read (invariant F19). */
@@ -169,5 +251,3 @@ export class SnapshotItems {
     return ignoring(["IO"], read).finally(this.#confirm);
   }
 }
-
-type Part = { index: number; value: Uint8Array; size: number; read(): Promise<Uint8Array> };

@@ -56,6 +56,29 @@ test("restores everything, and downloads each chunk once", async () => {
   expect(await backup.restore("one", { stagedPath: ["dir", "7"] })).toMatchObject({ restored: 3 });
 });
 
+test.each([
+  { count: 520, size: 10 << 10, downloads: 4 },
+  { count: 1, size: 12 * OBJECT_SIZE, downloads: 12 },
+])("a restore of $count files overlaps its downloads", async ({ count, size, downloads }) => {
+  const { fixture, files } = await startFiles();
+  const add = async (_: unknown, n: number) => {
+    const { value } = await files.create(ROOT, at(`${n}`), { type: "file", attributes: {} });
+    await files.write(ROOT, value, 0, randomBytes(size));
+  };
+  await Promise.all(Array.from({ length: count }, add));
+  const backup = await fixture.backUp(files);
+  const { objects } = fixture.store;
+  let [running, peak] = [0, 0];
+  vi.spyOn(fixture.store, "get").mockImplementation(async (name) => {
+    peak = Math.max(peak, ++running);
+    for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
+    running -= 1;
+    return objects.get(name)?.data;
+  });
+  await backup.restore("copy");
+  expect(peak).toBeGreaterThanOrEqual(downloads);
+});
+
 test("rereads only changed inodes, even after an overwrite that keeps the mtime", async () => {
   const { fixture, files, large } = await startFiles(100);
   await files.write(ROOT, large, 0, randomBytes(3 * OBJECT_SIZE));

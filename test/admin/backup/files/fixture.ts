@@ -24,7 +24,7 @@ import { checkFileSystem } from "../../../../fs/check/check.ts";
 import type { FileSystem } from "../../../../fs/core/file-system.ts";
 import type { DirectSource } from "../../../../fs/core/snapshot-source.ts";
 import type { NewFile } from "../../../../fs/core/types.ts";
-import { OBJECT_SIZE, ROOT_INO } from "../../../../fs/store/schema.ts";
+import { OBJECT_SIZE, ROOT_INO, type Snapshot } from "../../../../fs/store/schema.ts";
 import { MemoryCluster } from "../../../block/volume/memory-cluster.ts";
 import { MemoryStorage, ROOT } from "../../../fs/core/fixture.ts";
 import { openDirectly } from "../../../fs/core/snapshot-fixture.ts";
@@ -49,31 +49,50 @@ export class FileBackupFixture extends MemoryStorage {
   readonly fileSystems = new FileSystems(this.environment);
   readonly store = new MemoryStore();
   readonly series = Series.named(new Repository(this.store, new Uint8Array(32)), "fs:home");
+  sliceItems = Infinity;
+  afterSnapshot = async (): Promise<unknown> => undefined;
   #id = 0;
+
+  /** Opens a snapshot as the provider does. */
+  async openItems(snapshot: Snapshot) {
+    const view = await openDirectly(this, snapshot, this.client);
+    const source = view.source as DirectSource;
+    const shards = await source.listShards();
+    return new SnapshotItems(view, shards, await source.readSegmentVersions(snapshot, shards));
+  }
 
   async backUp(
     files: FileSystem,
     forge = (item: SourceItem) => item,
     header: Uint8Array = Buffer.of(),
   ) {
-    const id = ++this.#id;
-    const snapshot = await files.snapshots.create(`${id}`);
-    const view = await openDirectly(this, snapshot, this.client);
-    const items = new SnapshotItems(view);
-    const listItems = async function* () {
-      for await (const batch of items.list(await (view.source as DirectSource).listShards()))
+    const snapshot = await files.snapshots.create(`${++this.#id}`);
+    await this.afterSnapshot();
+    const [items, id] = [await this.openItems(snapshot), this.#id];
+    let listedCount = 0;
+    const listItems = async function* (from: string) {
+      for await (const batch of items.listItems(from)) {
+        listedCount += batch.length;
         yield batch.map(forge);
+      }
     };
     const { newest: base } = await this.series.readNewest();
-    const retention = { intervalMs: 1, keepMs: 9 };
     const writer = new BackupWriter(this.series, {
       id,
       base,
-      retention,
+      // No leaf is ever due for its periodic comparison.
+      retention: { intervalMs: 1, keepMs: 2 ** 50 },
       checkLock: async () => {},
     });
-    const source = { name: "fs:home", createdMs: id, scope: "", header, listItems };
-    const manifest = await writer.writeTree(source, { isOver: () => false });
+    const { readVersion, census } = items;
+    const details = { name: "fs:home", createdMs: id, scope: "", header };
+    const source = { ...details, listItems, readVersion, census };
+    const writeSlice = (left: number) => writer.writeTree(source, { isOver: () => --left < 0 });
+    let manifest = await writeSlice(this.sliceItems);
+    while (manifest.backup.kind === "partial") {
+      writer.continueAs(++this.#id);
+      manifest = await writeSlice(this.sliceItems);
+    }
     const open = () => new TreeReader(this.series, manifest);
     const prove = () => items.prove(open(), { from: "", maxItems: Infinity, maxBytes: Infinity });
     const restore = async (name: string, options: Partial<LoadOptions> = {}) => {
@@ -84,7 +103,7 @@ export class FileBackupFixture extends MemoryStorage {
       const defaults = { reader: new FileTreeReader(open()), onProgress() {}, ...snapshot };
       return await fillFileSystem(this.environment, record, { ...defaults, ...options });
     };
-    return { ...writer.counts, ...manifest.tree, snapshot, open, prove, restore };
+    return { ...writer.counts, ...manifest.tree, snapshot, listedCount, open, prove, restore };
   }
 
   async openRestored(name: string) {

@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const FILES = "test/admin/backup/files/files.slow.test.ts";
+const INCREMENTAL = "test/admin/backup/files/incremental.slow.test.ts";
 
 export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   {
@@ -15,9 +16,33 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
     name: "backup/lost-inode-omitted",
     invariant: "B25: A lost inode is a flawed item.",
     file: "admin/backup/files/source.ts",
-    find: "count < inodeCount",
-    replace: "count < 0",
+    find: "count + this.#unlinked.size >= inodeCount",
+    replace: "count >= Math.min(0, inodeCount)",
     killedBy: { test: FILES, title: "flags lost" },
+  },
+  {
+    name: "backup/journaled-segment-trusted",
+    invariant: "B32: A segment with changes in the journal has no version.",
+    file: "fs/core/snapshot-source.ts",
+    find: " && !journaled.has(segment)",
+    replace: " && journaled.size >= 0",
+    killedBy: { test: INCREMENTAL, title: "no version while" },
+  },
+  {
+    name: "backup/later-checkpoint-trusted",
+    invariant: "B32: A segment that was written after the snapshot has no version.",
+    file: "fs/core/snapshot-source.ts",
+    find: "mark.nextStamp <= id",
+    replace: "id > 0",
+    killedBy: { test: INCREMENTAL, title: "no version while" },
+  },
+  {
+    name: "backup/unreadable-segment-trusted",
+    invariant: "B32: A segment that could not be read is listed again.",
+    file: "admin/backup/files/source.ts",
+    find: "page === undefined || ",
+    replace: "",
+    killedBy: { test: INCREMENTAL, title: "counts the inodes" },
   },
   {
     name: "backup/lost-extent-omitted",
