@@ -59,6 +59,8 @@ class Site extends FileBackupFixture {
 
   /** Runs a checkpoint. */
   async restart(whileClosed?: () => unknown): Promise<void> {
+    // A garbage collection that waits for the clock would block the close.
+    if (this.files) await waitUntilIdle(this, this.files);
     await this.files?.close();
     await whileClosed?.();
     this.files = await this.open({ isRetained: (ino) => this.held.has(ino) });
