@@ -2,7 +2,7 @@
 import { posix } from "node:path";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { sleep } from "../../cluster/base/clock.ts";
-import { formatBytes, sanitize } from "../../cluster/base/format.ts";
+import { formatBytes, formatDuration, sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -37,6 +37,8 @@ import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
 
 /** The first write waits this long, so that an OSD whose clock lags dates it after the undo time. */
 const UNDO_GAP_MS = 500;
+/** For the progress, restoring a key counts like copying this much data. */
+const KEY_COST_BYTES = 32 << 10;
 const EXPOSURE_WARNING = "these settings will apply to the restored objects; review them first:";
 const REVIVAL_NOTE =
   "The bucket comes back private, and without lifecycle, website, notification or replication rules.";
@@ -59,9 +61,10 @@ export async function restoreBucket(
   const owner = await findUser(context, (target ?? past.source).owner);
   await confirmExposure(context, input, { ...past, target });
   const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
-  const toFraction = (keys: number): number => keys / total;
-  const { counts, items, onKey } = createTally(context, input.isDryRun, toFraction);
-  const request = { ...input, ...past, targetPath: destination.path, signal, onKey };
+  const toFraction = (keys: number, bytes: number): number =>
+    (keys * KEY_COST_BYTES + bytes) / (total * KEY_COST_BYTES + surveyed.surveyedBytes);
+  const { counts, items, onKey, onData } = createTally(context, input.isDryRun, toFraction);
+  const request = { ...input, ...past, targetPath: destination.path, signal, onKey, onData };
   const surveyed = new BucketRestore(gateway, { ...request, target });
   const total = await surveyed.survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
@@ -161,23 +164,40 @@ export async function confirmExposure(
 }
 
 export function createTally(
-  { caller: { progress } }: OperationContext,
+  { caller: { progress }, clock }: OperationContext,
   isDryRun: boolean,
   toFraction: (keys: number, bytes: number) => number,
 ) {
   const counts = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };
   const items: RestoredItem[] = [];
+  /** The bytes that have been requested for each unfinished key. */
+  const partial = new Map<string, number>();
+  let doneBytes = 0;
+  let startMs: number | undefined;
+  const show = (): void => {
+    const done = toFraction(counts.restored + counts.unchanged + counts.failed, doneBytes);
+    const title = isDryRun ? "Comparing" : "Restoring";
+    startMs ??= clock.nowMs();
+    const leftMs = done > 0 ? ((clock.nowMs() - startMs) * (1 - done)) / done : 0;
+    const left = leftMs >= 1_000 ? `, about ${formatDuration(leftMs)} left` : "";
+    progress?.showFraction(title, Math.min(done || 0, 1), formatBytes(doneBytes) + left);
+  };
+  const onData = (key: string, bytes: number): void => {
+    partial.set(key, (partial.get(key) ?? 0) + bytes);
+    doneBytes += bytes;
+    show();
+  };
   const onKey = ({ key: path, ...item }: KeyResult): void => {
     counts[item.outcome] += 1;
+    if (item.outcome !== "deleted") doneBytes += item.bytes - (partial.get(path) ?? 0);
+    partial.delete(path);
     if (item.outcome === "restored") counts.bytes += item.bytes;
     if (item.outcome !== "unchanged" && counts[item.outcome] <= MAX_REPORTED_ITEMS)
       items.push({ path, ...item });
     else if (item.problem) progress?.printLine(sanitize(`failed: ${path}: ${item.problem}`));
-    const done = toFraction(counts.restored + counts.unchanged + counts.failed, counts.bytes);
-    const title = isDryRun ? "Comparing" : "Restoring";
-    progress?.showFraction(title, Math.min(done || 0, 1), formatBytes(counts.bytes));
+    show();
   };
-  return { counts, items, onKey };
+  return { counts, items, onKey, onData };
 }
 
 async function findSource(visible: VisibleBuckets, input: RestoreInput) {

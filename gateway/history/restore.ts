@@ -39,6 +39,7 @@ import {
   rangeOfPath,
   readPast,
 } from "./past.ts";
+import { MAX_REMOTE_KEYS, RemoteCopier } from "./remote-copy.ts";
 import { type HistoryStore, HOLD_MS, holdHistory, releaseHistory } from "./retention.ts";
 import { type ReadSegment, type StoredVersion, VersionWriter } from "./version-writer.ts";
 
@@ -74,6 +75,8 @@ export interface RestoreRequest {
   readonly checksData?: boolean;
   readonly signal?: AbortSignal | undefined;
   onKey(result: KeyResult): void;
+  /** Reports the start of each read of a key's data. */
+  onData?(key: string, bytes: number): void;
   /** A dry run calls this for each version whose data would be copied. */
   onCopy?(key: string, version: StoredVersion): void;
 }
@@ -112,6 +115,7 @@ export class BucketRestore {
   readonly #isInPlace: boolean;
   /** The room in the quota that this restore has made and not used. The stored usage lags behind. */
   readonly #room = { objects: 0, bytes: 0 };
+  readonly #copier = new RemoteCopier();
   readonly #holder: string;
   #heldAtMs: number | undefined;
 
@@ -205,7 +209,8 @@ export class BucketRestore {
   }
 
   #forEach<T>(items: AsyncIterable<T>, apply: (item: T) => Promise<void>): Promise<void> {
-    return forEachConcurrently(items, new Semaphore(CONCURRENCY), async (item) => {
+    const slots = new Semaphore(this.#request.listExternal ? MAX_REMOTE_KEYS : CONCURRENCY);
+    return forEachConcurrently(items, slots, async (item) => {
       await this.#proceed();
       await apply(item);
     });
@@ -327,11 +332,14 @@ export class BucketRestore {
         const writer = new VersionWriter(this.#gateway, target, key, version);
         if (this.#isInPlace && content.holder !== undefined)
           return await writer.revive(content.holder);
-        return await writer.copy(async (segment, range) => {
+        const read: ReadSegment = async (segment, range) => {
           await this.#proceed();
+          this.#request.onData?.(key, range.length);
           if (content.readSegment) return await content.readSegment(segment, range);
           return await readSmallRange(stripes, [segment], range, envelope && CIPHERTEXT);
-        });
+        };
+        const isRemote = content.readSegment !== undefined;
+        return await (isRemote ? this.#copier.copy(writer, version, read) : writer.copy(read));
       },
     );
     this.#takeRoom(0, Math.min(0, growth));

@@ -4,6 +4,7 @@ import type { IndexPosition } from "../../client/class/bucket-index/index-keys.t
 import { MAX_TIME_MS } from "../../client/class/bucket-index/index-values.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { HOUR_MS } from "../../cluster/base/units.ts";
+import { encodeMark, MARK_XATTRS } from "../../cluster/message/object-mark.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
@@ -26,7 +27,7 @@ import {
   readBucket,
 } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
-import { listMarked, type MarkListing } from "../store/marks.ts";
+import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import type { IndexPool } from "../store/operation.ts";
 import { rangeOfPath } from "./past.ts";
 
@@ -120,6 +121,34 @@ export async function holdHistory(
       `bucket ${bucket.name} has too many holds on its history; retry later`,
     );
   });
+}
+
+/** Extends a hold for which `holdHistory` has succeeded. Visits no shard, unless the hold is gone. */
+export async function renewHold(
+  store: HistoryStore,
+  bucket: Bucket,
+  holder: string,
+  fromMs: number,
+): Promise<void> {
+  const untilMs = (await readIndexTime(store, bucket)).wallMs + HOLD_MS;
+  await retryOnConflict(async () => {
+    const live = await findLive(store, bucket);
+    const old = live && readHistory(live).holds;
+    const hold = old?.get(holder);
+    if (!live || !old || !hold || hold.fromMs > fromMs)
+      return await holdHistory(store, bucket, holder, fromMs);
+    const holds = new Map(old).set(holder, { ...hold, untilMs });
+    const next = await store.buckets.setHoldEnds(live, holds);
+    // Any other mark means that the expiry job has yet to complete an earlier change.
+    const value = encodeMark(findFirstEnd(old));
+    const compare = { type: "compareAttribute", name: MARK_XATTRS.history, value } as const;
+    await annotateBucket(store, next, compare, markStep("history", true, findFirstEnd(holds)));
+    return next;
+  });
+}
+
+function findFirstEnd(holds: HistorySetting["holds"]): number {
+  return Math.min(...Array.from(holds.values(), ({ untilMs }) => untilMs));
 }
 
 export async function releaseHistory(

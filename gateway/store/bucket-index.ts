@@ -199,10 +199,10 @@ export class BucketIndex {
   }
 
   /** Fetches a page of a listing, and caches the shard in which the listing would continue. */
-  async listPage<Query extends PageQuery, Page extends Pick<ShardHeader, "to" | "next">>(
-    method: ClassMethod<Query, Page>,
-    query: Query,
-  ): Promise<Page> {
+  async listPage<
+    Query extends Pick<PageQuery, "from">,
+    Page extends Pick<ShardHeader, "to" | "next">,
+  >(method: ClassMethod<Query, Page>, query: Query): Promise<Page> {
     const page = await this.callAt(method, query.from, query);
     const successor = successorOfShard(page);
     if (successor !== undefined) this.#locator.remember(successor);

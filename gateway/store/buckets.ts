@@ -34,9 +34,11 @@ import {
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import {
   closingSteps,
+  type HistorySetting,
   recordDeletion,
   supersedeDeleted,
   withDefaultHistory,
+  withHistory,
 } from "./bucket-history.ts";
 import { BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
 import {
@@ -320,6 +322,15 @@ export class Buckets {
     await this.#updateCatalog(bucket);
   }
 
+  /** Stores other ends for the holds of `bucket`, which its shards do not know. Keeps its marks. */
+  async setHoldEnds(bucket: Bucket, holds: HistorySetting["holds"]): Promise<Bucket> {
+    const next = withHistory(nextGeneration(bucket, false), { holds });
+    const step = toSettingStep("history", next.settings.get("history"));
+    await this.#updateRecord(bucket, next, [step]);
+    await this.#updateCatalog(bucket);
+    return next;
+  }
+
   /** Changes the owner and replaces the given settings, atomically. They must include the ACL. */
   async transfer(
     bucket: Bucket,
@@ -369,6 +380,10 @@ export class Buckets {
 
   get hasHistory(): boolean {
     return this.#options.features?.()?.has("history") ?? false;
+  }
+
+  get hasShardStamps(): boolean {
+    return this.#options.features?.()?.has("incremental-backups") ?? false;
   }
 
   advanceCheckpoint(bucket: BucketName, from: number): Promise<number> {

@@ -20,6 +20,8 @@ import { savedBucket } from "../state/archive.ts";
 export const MAX_EMBEDDED_BYTES = 1 << 20;
 /** In plaintext bytes. A piece holds whole encryption blocks. */
 export const PIECE_BYTES = 2 << 20;
+/** Sorts after all item keys. */
+export const END_KEY = "\xff";
 const SEQUENCE_SIZE = 8;
 
 export const savedBucketHeader = versioned(1, record({ saved: savedBucket, hasPolicy: bool }));

@@ -15,7 +15,8 @@ import type { ByteString } from "../../../fs/store/schema.ts";
 import { type KeyRange, listChanges, readPage } from "../../../gateway/history/past.ts";
 import type { PastVersion } from "../../../gateway/history/restore.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
-import { toByteString, versionKey } from "./format.ts";
+import { END_KEY, toByteString, versionKey } from "./format.ts";
+import type { ShardStamps } from "./shard-stamps.ts";
 
 /** Each batch of a key's versions reads all changes of that key, so it can span many pages. */
 const MAX_BATCH_VERSIONS = 20_000;
@@ -23,13 +24,20 @@ const MAX_BATCH_VERSIONS = 20_000;
 type Entry = Omit<PastVersion, "from">;
 
 /** Yields batches of versions with their item keys, in order. */
-export async function* listVersionsAt(bucket: Bucket, atMs: number, firstKey: string) {
+export async function* listVersionsAt(
+  bucket: Bucket,
+  atMs: number,
+  firstKey: string,
+  stamps?: ShardStamps,
+) {
   let [from, live] = [positionOfKey(firstKey), [] as Entry[]];
   for (let next: IndexPosition | undefined = from; next !== undefined; ) {
+    await stamps?.beforeListing(next);
     const page = await readPage(bucket, next, MAX_PAGE_ITEMS, true);
     const versions = page.items.flatMap((item) => (item.type === "version" ? [item] : []));
     live.push(...versions);
     next = page.end ?? page.to;
+    stamps?.afterListing(next);
     const isOneKey = page.end !== undefined && versions[0]?.key === versions.at(-1)?.key;
     if (isOneKey && live.length < MAX_BATCH_VERSIONS) continue;
     yield await undoChanges(bucket, atMs, { from, until: next }, live);
@@ -65,7 +73,7 @@ async function undoChanges(bucket: Bucket, atMs: number, range: KeyRange, live: 
   }
   for (const { key, version } of live) add(key, version);
   const from = toByteString(range.from);
-  const until = range.until ? toByteString(range.until) : "\xff";
+  const until = range.until ? toByteString(range.until) : END_KEY;
   return [...found]
     .filter(([item]) => item >= from && item < until)
     .sort(([left], [right]) => (left < right ? -1 : 1));

@@ -95,9 +95,9 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
       // A bucket with another ID got its settings from the restore of the cluster's state.
       if (live?.id === record.id)
         await confirmExposure(context, input, { source: live, target: live, atMs });
-      const { counts, items, onKey } = createTally(context, isDryRun, (_, bytes) => bytes / size);
+      const { counts, items, ...hooks } = createTally(context, isDryRun, (_, done) => done / size);
       const keepsAcls = !hasPolicy || bucket.settings.has("policy");
-      const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, onKey };
+      const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, ...hooks };
       const measure = () => measureRebuilds(storage, reader, [request]);
       const bound = await boundCopies(context, size);
       await requirePathSpace(context, { kind: "bucket", input, bound, measure });

@@ -7,6 +7,7 @@ import { isOperationError, OperationError } from "../../../cluster/base/operatio
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { type KeyRange, listChanges, rangeOfKey } from "../../../gateway/history/past.ts";
+import { MAX_REMOTE_KEYS, RemoteCopier } from "../../../gateway/history/remote-copy.ts";
 import { isDataLost, isKeyError, type RestoreRequest } from "../../../gateway/history/restore.ts";
 import { VersionWriter, withoutNotifications } from "../../../gateway/history/version-writer.ts";
 import { BUCKET_OWNER_ACL, storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
@@ -18,15 +19,12 @@ import { isIndexError, toServiceError } from "../../../gateway/store/operation.t
 import { tallyCopies } from "../../history/bucket-restore.ts";
 import type { TreeReader } from "../../repository/tree.ts";
 import { mapAcl } from "../state/bucket-plan.ts";
-import { MAX_EMBEDDED_BYTES } from "./format.ts";
 import { listKeys, openVersion } from "./reader.ts";
-
-const MAX_KEYS_IN_FLIGHT = 64;
-const MAX_LARGE_COPIES = 2;
 
 type OpenVersion = Awaited<ReturnType<typeof openVersion>>;
 
-export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey" | "onCopy"> {
+export interface Rebuild
+  extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey" | "onData" | "onCopy"> {
   readonly bucket: Bucket;
   /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant A7). */
   readonly keepsAcls: boolean;
@@ -46,7 +44,7 @@ export async function measureRebuilds(gateway: Gateway, reader: TreeReader, requ
 
 export async function rebuildBucket(gateway: Gateway, reader: TreeReader, request: Rebuild) {
   const { bucket, keepsAcls, mapUserId, isDryRun, signal, onKey } = request;
-  const largeCopies = new Semaphore(MAX_LARGE_COPIES);
+  const copier = new RemoteCopier();
 
   /** Returns false if the bucket has the version. */
   async function add(key: string, saved: OpenVersion, orderTimeMs: number) {
@@ -76,20 +74,19 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
         ? encode(storedAcl, mapAcl(old, owner, mapUserId))
         : BUCKET_OWNER_ACL;
     const mapped = { summary: { ...stored.summary, owner }, details: { ...stored.details, acl } };
-    const write = () =>
-      new VersionWriter(gateway, bucket, key, { ...stored, ...mapped, copy }).copy((...range) => {
-        signal?.throwIfAborted();
-        return readSegment(...range);
-      });
-    const isLarge = version.summary.size > MAX_EMBEDDED_BYTES;
-    const { splitNeed, isExisting } = await (isLarge ? largeCopies.run(write) : write());
+    const writer = new VersionWriter(gateway, bucket, key, { ...stored, ...mapped, copy });
+    const { splitNeed, isExisting } = await copier.copy(writer, stored, async (segment, range) => {
+      signal?.throwIfAborted();
+      request.onData?.(key, range.length);
+      return await readSegment(segment, range);
+    });
     // The next write repeats a split that fails.
     if (splitNeed !== "none") await bucket.index.split(key).catch(() => {});
     return !isExisting;
   }
 
   const keys = listKeys(reader, request.lostRange);
-  await forEachConcurrently(keys, new Semaphore(MAX_KEYS_IN_FLIGHT), async (group) => {
+  await forEachConcurrently(keys, new Semaphore(MAX_REMOTE_KEYS), async (group) => {
     const { key, items } = group;
     // The index orders copies by time, but a key's timestamps need not ascend.
     let orderTimeMs = 0;

@@ -17,12 +17,13 @@ import { KEPT_SETTINGS } from "../../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { isIndexError } from "../../../gateway/store/operation.ts";
 import { readSmallRange } from "../../../gateway/store/stripes.ts";
-import type { TreeItem, TreeReader } from "../../repository/tree.ts";
+import type { KeyRange, TreeItem, TreeReader } from "../../repository/tree.ts";
 import type { SourceItem } from "../../repository/tree-writer.ts";
 import type { OpenTree, Sample } from "../subjects/provider.ts";
 import * as format from "./format.ts";
 import { listVersionsAt } from "./listing.ts";
 import { openVersion } from "./reader.ts";
+import { ShardStamps } from "./shard-stamps.ts";
 
 const DIGEST_SIZE = 14;
 
@@ -32,6 +33,7 @@ export class BucketSource implements OpenTree {
   readonly createdMs: number;
   readonly #gateway: ObjectServiceOptions;
   readonly #bucket: Bucket;
+  readonly #stamps: ShardStamps | undefined;
 
   constructor(gateway: ObjectServiceOptions, bucket: Bucket, atMs: number) {
     const kept = [...bucket.settings].filter(([name]) => KEPT_SETTINGS.includes(name));
@@ -42,10 +44,16 @@ export class BucketSource implements OpenTree {
     this.createdMs = atMs;
     this.#gateway = gateway;
     this.#bucket = bucket;
+    this.#stamps = gateway.buckets.hasShardStamps ? new ShardStamps(bucket, atMs) : undefined;
   }
 
   async *listItems(from: ByteString) {
-    for await (const batch of this.#list(from)) yield batch.map((entry) => this.#toItem(...entry));
+    for await (const batch of this.#list(from, this.#stamps))
+      yield batch.map((entry) => this.#toItem(...entry));
+  }
+
+  async readVersion(range: KeyRange): Promise<string | undefined> {
+    return await this.#stamps?.readVersion(range);
   }
 
   describeItem({ key }: TreeItem): string {
@@ -84,8 +92,8 @@ export class BucketSource implements OpenTree {
     }
   }
 
-  #list(from: ByteString) {
-    return listVersionsAt(this.#bucket, this.createdMs, format.parseItemKey(from).key);
+  #list(from: ByteString, stamps?: ShardStamps) {
+    return listVersionsAt(this.#bucket, this.createdMs, format.parseItemKey(from).key, stamps);
   }
 
   #toItem(key: ByteString, past: PastVersion): SourceItem {

@@ -7,6 +7,7 @@ import {
   type HistoryStore,
   holdHistory,
   releaseHistory,
+  renewHold,
 } from "../../../gateway/history/retention.ts";
 import type { ObjectServiceOptions } from "../../../gateway/service/object-service.ts";
 import { readHistory, readIndexTime } from "../../../gateway/store/bucket-history.ts";
@@ -29,7 +30,7 @@ export async function* listBuckets(
     let bucket: Bucket = { index: buckets.getIndex(listed.id, listed), ...listed };
     let mayBeHeld = readHistory(bucket).holds.has(HOLDER);
     let atMs: number | undefined;
-    const readTime = async () => atMs ?? (await readIndexTime(gateway, bucket)).wallMs;
+    const readTime = async () => (await readIndexTime(gateway, bucket)).wallMs;
     yield {
       name: formatBucketName(bucket),
       id: bucket.id,
@@ -37,6 +38,8 @@ export async function* listBuckets(
       findExclusion: () => findExclusion(bucket),
       measure: async () => (await buckets.usage(bucket)).bytes,
       async hold() {
+        if (atMs !== undefined)
+          return await renewHold(gateway, bucket, HOLDER, atMs - MAX_CLOCK_SKEW_MS);
         mayBeHeld = true;
         bucket = await holdHistory(gateway, bucket, HOLDER, (await readTime()) - MAX_CLOCK_SKEW_MS);
         // If history is off, every shard records changes only from now on.

@@ -42,6 +42,7 @@ import {
   shardCounts,
   shardHeader,
   shardReplication,
+  shardStamp,
   startedUpload,
   storedDetails,
   storedEvent,
@@ -506,6 +507,19 @@ export const indexClass = declareClass("bucket-index", {
   listWithExtras: query(
     { ...pageFields, hasAllVersions: bool },
     { items: versionItems, ...pageEndFields },
+  ),
+
+  /** Describes the shard that owns `from`. Needs the feature "incremental-backups". */
+  readStamp: query(
+    { bucket: id, from: position },
+    {
+      from: position,
+      to: optional(position),
+      next: optional(id),
+      stamp: optional(shardStamp),
+      /** The expiry mark (invariant G25). It is unset if no version has an expiry time. */
+      expiresAtMs: optional(u53),
+    },
   ),
 
   /**

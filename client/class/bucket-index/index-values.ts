@@ -383,6 +383,14 @@ const shardSplit = record({
   changes: u32,
 });
 
+/** Identifies the state of a shard's versions (invariant B31). */
+export const shardStamp = record({
+  /** Increases with each change of a version. */
+  count: u53,
+  /** No such change is dated later. It also tells equal counts apart after the shard has reverted. */
+  changedMs: u53,
+});
+
 const headerFields = {
   /** Bucket ID. */
   bucket: str,
@@ -426,6 +434,7 @@ export const shardHeader = extendedRecord(
     history: optional(record({ ...historyPolicyFields, sinceMs: u53 })),
     retained: optional(retainedCounts),
   },
+  { stamp: optional(shardStamp) },
 );
 export type ShardHeader = TypeOf<typeof shardHeader>;
 export type ShardSettings = Pick<ShardHeader, "generation" | "versioning" | "replication">;

@@ -15,7 +15,7 @@ import { gcMethods } from "./gc.ts";
 import { historyMethods } from "./history.ts";
 import { listingMethods } from "./listings.ts";
 import { markMethods } from "./mark-methods.ts";
-import { setMark } from "./marks.ts";
+import { readMark, setMark } from "./marks.ts";
 import { mergingMethods } from "./merging.ts";
 import { intentCodec, objectMethods } from "./objects.ts";
 import { pendingMethods } from "./pending.ts";
@@ -35,6 +35,12 @@ const shardMethods = {
   },
   header(context) {
     return { header: readHeader(context) };
+  },
+  readStamp(context, { bucket, from }) {
+    const shard = openShard(context, bucket);
+    if (shard.header.state === "filling") failWith(context, "BUSY");
+    if (!shard.owns(from)) failWith(context, "ELSEWHERE");
+    return { expiresAtMs: readMark(context, "expiry"), ...shard.header };
   },
   configure(context, { bucket, ...settings }) {
     const shard = openUnsealed(context, bucket);

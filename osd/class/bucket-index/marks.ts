@@ -48,6 +48,11 @@ export function setMark(context: MethodContext, mark: Mark, timeMs: number | und
   context.setAttribute(MARK_XATTRS[mark], timeMs === undefined ? undefined : encodeMark(timeMs));
 }
 
+export function readMark({ attributes }: MethodContext, mark: Mark): number | undefined {
+  const stored = attributes.get(MARK_XATTRS[mark]);
+  return stored && decodeMark(stored);
+}
+
 function hasMark({ attributes }: MethodContext, mark: Mark): boolean {
   return attributes.has(MARK_XATTRS[mark]);
 }
@@ -75,8 +80,7 @@ export function markHistory(context: MethodContext, { history, retained }: Shard
   const dueMs = canExpire
     ? periodMs && retained.oldestMs + periodMs + expirySlackOf(periodMs)
     : undefined;
-  const old = context.attributes.get(MARK_XATTRS.history);
-  if (dueMs !== (old && decodeMark(old))) setMark(context, "history", dueMs);
+  if (dueMs !== readMark(context, "history")) setMark(context, "history", dueMs);
 }
 
 /** Updates the marks that follow from the header. `before` is the header that the method found. */

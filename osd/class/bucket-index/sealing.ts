@@ -43,6 +43,8 @@ export const sealingMethods = {
     shard.endSplit();
     header.to = sealed.to;
     header.next = sealed.next;
+    // The shard may have had these bounds before a split, and then also the keys that it moved.
+    shard.advanceStamp();
     header.sequence = Math.max(header.sequence, sealed.sequence);
     if ((sealed.fencedThroughMs ?? -1) > (header.fencedThroughMs ?? -1))
       header.fencedThroughMs = sealed.fencedThroughMs;

@@ -59,6 +59,9 @@ const OVERDUE_FACTOR = 4;
 /** Abort a split after this many concurrent changes. It is retried when the shard is less busy. */
 const MAX_SPLIT_CHANGES = 10_000;
 
+/** Each change of a version, or of its details, rewrites an entry of one of these kinds. */
+const [CURRENT_KIND, NONCURRENT_KIND] = Buffer.from("ev");
+
 const NOTHING_RETAINED = { objects: 0, bytes: 0, entries: 0, entryBytes: 0, oldestMs: Infinity };
 
 export class Shard {
@@ -208,6 +211,13 @@ export class Shard {
     return fill > 1 ? "due" : "none";
   }
 
+  /** Records a change of the shard's versions (invariant B31). `save` adds the first stamp. */
+  advanceStamp(atMs = this.wallMs): void {
+    const { stamp } = this.header;
+    if (stamp === undefined) return;
+    this.header.stamp = { count: stamp.count + 1, changedMs: Math.max(stamp.changedMs, atMs) };
+  }
+
   endSplit(): void {
     if (this.header.split === undefined) return;
     this.header.split = undefined;
@@ -222,6 +232,12 @@ export class Shard {
   }
 
   save(): void {
+    const { header, context } = this;
+    if (header.stamp === undefined && context.features.has("incremental-backups")) {
+      // A primary whose clock is ahead may have dated the changes in the history.
+      const changedMs = this.wallMs + (header.retained ? MAX_CLOCK_SKEW_MS : 0);
+      header.stamp = { count: 0, changedMs };
+    }
     this.context.setAttribute(HEADER_XATTR, encode(shardHeader, this.header));
     markHeader(this.context, this.#initialHeader, this.header);
     // During a split this omits the change log and the moved entries that await trimming.
@@ -235,6 +251,7 @@ export class Shard {
   #recordChange(key: Uint8Array, oldSize: number, newSize: number): void {
     const entries = Number(newSize > 0) - Number(oldSize > 0);
     this.count({ entries, entryBytes: entries * key.byteLength + newSize - oldSize });
+    if (key[0] === CURRENT_KIND || key[0] === NONCURRENT_KIND) this.advanceStamp();
     const { split } = this.header;
     if (split === undefined || compareBytes(positionOfEntry(key), split.at) < 0) return;
     if (split.isFrozen) failWith(this.context, "BUSY");

@@ -138,6 +138,7 @@ export const indexTarget = trialTarget({
     generation: 2,
     heldFromMs: 2e6,
   }),
+  IndexReadStamp: fuzzHistory(indexClass.readStamp, CHANGES),
   IndexListChanges: fuzzHistory(indexClass.listChanges, { ...CHANGES, limit: 1 }),
   IndexReadPast: fuzzHistory(indexClass.readPast, { ...KEY, ref: { id: "null", from: 1 } }),
   IndexRevive: fuzzHistory(indexClass.revive, { ...PUT, holder: 3 }),

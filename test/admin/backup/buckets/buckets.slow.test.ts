@@ -6,6 +6,7 @@ import { listBackupCopies } from "../../../../admin/backup/buckets/reader.ts";
 import { TreeReader } from "../../../../admin/repository/tree.ts";
 import type { SourceItem, TreeSource } from "../../../../admin/repository/tree-writer.ts";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { poolId } from "../../../../cluster/base/ids.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
@@ -228,7 +229,8 @@ test("a backup reads only changes, including those of an ACL", async () => {
   await old.withSource(async (source) => {
     const operate = vi.spyOn(old.gateway.client, "operate");
     expect((await old.write(source)).newBytes).toBeLessThan(1_000);
-    expect(operate).toHaveBeenCalledTimes(2);
+    // The stamp, the versions and the changes.
+    expect(operate).toHaveBeenCalledTimes(3);
   });
   await put(old, "/large?acl", "", { "x-amz-acl": "authenticated-read" });
   const backup = await old.backUp();
@@ -357,6 +359,30 @@ test("a restore of a path adds private versions, and fetches only their data", a
     });
   expect((await site.alice.get("/bucket/copy", SSE_C)).text === LARGE).toBe(true);
 });
+
+test.each(["rebuild", "path"])(
+  "a restore downloads later parts while it writes: %s",
+  async (mode) => {
+    const [old, fresh] = [await startSite(), await startSite()];
+    await putParts(old, "a", [LARGE, LARGE, LARGE, "end"]);
+    const backup = await old.withSource(old.write);
+    let [bytes, bytesBeforeWrite] = [0, 0];
+    const onData = (_: string, length: number) => {
+      bytes += length;
+    };
+    fresh.gateway.client.before("intend", async () => {
+      bytesBeforeWrite = bytes;
+    });
+    const restore =
+      mode === "path" ? fresh.restore(backup, "a", { onData }) : fresh.rebuild(backup, { onData });
+    expect(await restore).toEqual({ restored: ["a"] });
+    expect([bytesBeforeWrite, bytes]).toEqual([
+      2 * LARGE.length + STRIPE_BYTES,
+      3 * LARGE.length + 3,
+    ]);
+    expect((await fresh.alice.get("/bucket/a")).text === `${LARGE.repeat(3)}end`).toBe(true);
+  },
+);
 
 test("a gap in the backup neither deletes a key nor restores an older version", async () => {
   const site = await startSite();

@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const test = "test/admin/backup/buckets/buckets.slow.test.ts";
+const incremental = "test/admin/backup/buckets/incremental.slow.test.ts";
 
 export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   {
@@ -90,5 +91,69 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
     find: '"commonPrefix") return undefined;',
     replace: '"commonPrefix") continue;',
     killedBy: { test, title: "nothing but repositories" },
+  },
+  {
+    name: "backup-objects/misses-noncurrent-change",
+    invariant: "B31: a change of any version advances the stamp.",
+    file: "osd/class/bucket-index/shard.ts",
+    find: " || key[0] === NONCURRENT_KIND",
+    replace: "",
+    killedBy: { test: incremental, title: "but an ACL changes it" },
+  },
+  {
+    name: "backup-objects/stamp-covers-undone-change",
+    invariant: "B31: a stamp counts only if it is not later than the backup.",
+    file: "admin/backup/buckets/shard-stamps.ts",
+    find: " && stamp.changedMs <= this.#atMs",
+    replace: "",
+    killedBy: { test: incremental, title: "has changed since the backup" },
+  },
+  {
+    name: "backup-objects/stamp-follows-listing",
+    invariant: "B31: a stamp is read before its keys are listed.",
+    file: "admin/backup/buckets/shard-stamps.ts",
+    find: "if (until > this.#end) this.#append(until, undefined);",
+    replace: "",
+    killedBy: { test: incremental, title: "that a merge adds to a page" },
+  },
+  {
+    name: "backup-objects/stamp-survives-merge",
+    invariant: "B31: a merge advances the stamp.",
+    file: "osd/class/bucket-index/sealing.ts",
+    find: "shard.advanceStamp();",
+    replace: "",
+    killedBy: { test: incremental, title: "emptied and merged back" },
+  },
+  {
+    name: "backup-objects/stamp-predates-moved-change",
+    invariant: "B31: a stamp is not older than the changes that a split has copied.",
+    file: "osd/class/bucket-index/changes.ts",
+    find: "if (sign === 1) shard.advanceStamp(change.atMs);",
+    replace: "",
+    killedBy: { test: incremental, title: "the target of a split" },
+  },
+  {
+    name: "backup-objects/stamp-covers-expired-object",
+    invariant: "B31: a shard with an expired object has no version.",
+    file: "admin/backup/buckets/shard-stamps.ts",
+    find: " && (expiresAtMs ?? Infinity) > this.#atMs",
+    replace: "",
+    killedBy: { test: incremental, title: "objects has expired" },
+  },
+  {
+    name: "backup-objects/stamp-repeats",
+    invariant: "B31: a reverted shard does not repeat a version.",
+    file: "admin/backup/buckets/shard-stamps.ts",
+    find: ", stamp?.changedMs]",
+    replace: "]",
+    killedBy: { test: incremental, title: "a reverted shard" },
+  },
+  {
+    name: "backup-objects/renewal-hides-change",
+    invariant: "H4: renewing a hold leaves an unfinished change to the expiry job.",
+    file: "gateway/history/retention.ts",
+    find: "next, compare, markStep(",
+    replace: "next, markStep(",
+    killedBy: { test: incremental, title: "interrupted before a renewal" },
   },
 ];

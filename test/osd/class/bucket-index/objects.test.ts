@@ -30,7 +30,11 @@ test("without versioning, the last write wins", async () => {
   await fixture.remove("a");
   expect(await fixture.etag("a")).toBe("NO_KEY");
   expect(await fixture.remove("a")).toBeUndefined();
-  expect(await fixture.header()).toEqual({ ...HEADER, sequence: expect.any(Number) });
+  expect(await fixture.header()).toEqual({
+    ...HEADER,
+    stamp: expect.anything(),
+    sequence: expect.any(Number),
+  });
 });
 
 test("the ACL and tags can be replaced independently", async () => {

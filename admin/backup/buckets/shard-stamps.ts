@@ -1,0 +1,81 @@
+/**
+ * Derives the version of a key range from the stamps of its index shards (invariant B31).
+ *
+ * Each stamp is read once, in key order, and before the listing of its keys. A change that a listing
+ * might miss therefore leaves a stamp that this backup has not seen.
+ */
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import type { IndexPosition } from "../../../client/class/bucket-index/index-keys.ts";
+import type { ByteString } from "../../../fs/store/schema.ts";
+import type { Bucket } from "../../../gateway/store/buckets.ts";
+import type { KeyRange } from "../../repository/tree.ts";
+import { END_KEY, toByteString } from "./format.ts";
+
+/** The tree writer asks about a range soon after listing it, so older stamps are dropped. */
+const MAX_KEPT_STAMPS = 1_024;
+/** A range that spans more shards has no version, and so cannot displace the stamps of its own keys. */
+const MAX_RANGE_SHARDS = 256;
+
+interface StampedRange {
+  readonly from: ByteString;
+  readonly until: ByteString;
+  readonly version: string | undefined;
+}
+
+/** Calls must not overlap. */
+export class ShardStamps {
+  readonly #bucket: Bucket;
+  readonly #atMs: number;
+  /** Adjacent ranges, in ascending order. */
+  readonly #ranges: StampedRange[] = [];
+  #end: ByteString = "";
+
+  constructor(bucket: Bucket, atMs: number) {
+    this.#bucket = bucket;
+    this.#atMs = atMs;
+  }
+
+  async readVersion({ from = "", until = END_KEY }: KeyRange): Promise<string | undefined> {
+    const versions: string[] = [];
+    for (let at = from; at < until; ) {
+      const range = await this.#find(at);
+      if (range?.version === undefined || versions.length === MAX_RANGE_SHARDS) return undefined;
+      versions.push(range.version);
+      at = range.until;
+    }
+    return versions.join();
+  }
+
+  async beforeListing(from: IndexPosition): Promise<void> {
+    await this.#find(toByteString(from));
+  }
+
+  /** After a merge of shards, a page can include keys whose stamp has not been read. */
+  afterListing(end: IndexPosition | undefined): void {
+    const until = end ? toByteString(end) : END_KEY;
+    if (until > this.#end) this.#append(until, undefined);
+  }
+
+  async #find(key: ByteString): Promise<StampedRange | undefined> {
+    while (this.#end <= key && this.#end !== END_KEY) await this.#readNext();
+    return this.#ranges.findLast(({ from, until }) => from <= key && key < until);
+  }
+
+  async #readNext(): Promise<void> {
+    const { id, index } = this.#bucket;
+    const query = { bucket: id, from: Buffer.from(this.#end, "latin1") };
+    const { from, to, stamp, expiresAtMs } = await index.listPage(indexClass.readStamp, query);
+    const until = to ? toByteString(to) : END_KEY;
+    // Otherwise the items depend on the backup's time, which undoes changes and hides expired versions.
+    const isSettled = stamp !== undefined && stamp.changedMs <= this.#atMs;
+    const isTimeless = isSettled && (expiresAtMs ?? Infinity) > this.#atMs;
+    const version = JSON.stringify([toByteString(from), until, stamp?.count, stamp?.changedMs]);
+    this.#append(until, isTimeless ? version : undefined);
+  }
+
+  #append(until: ByteString, version: string | undefined): void {
+    this.#ranges.push({ from: this.#end, until, version });
+    if (this.#ranges.length > MAX_KEPT_STAMPS) this.#ranges.shift();
+    this.#end = until;
+  }
+}
