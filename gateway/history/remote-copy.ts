@@ -29,7 +29,11 @@ export class RemoteCopier {
         assert(next?.segment === segment && next.offset === offset, "reads must be in order");
         return next.result;
       });
-      return await copied.finally(() => Promise.allSettled(started.map(({ result }) => result)));
+      try {
+        return await copied;
+      } finally {
+        await Promise.allSettled(started.map(({ result }) => result));
+      }
     });
   }
 }

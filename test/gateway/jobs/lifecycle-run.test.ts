@@ -407,7 +407,7 @@ test("lists only the prefixes of enabled rules, each once", async () => {
   const listPage = vi.spyOn(index, "listPage");
   await run(fixture, gateway);
   expect((await alice.get("/bucket")).all("Key")).toEqual(["a", "b", "d", "e"]);
-  const prefixes = listPage.mock.calls.map(([, { prefix }]) => prefix);
+  const prefixes = listPage.mock.calls.map(([, query]) => "prefix" in query && query.prefix);
   expect(prefixes).toEqual(["c", "c", "\uff21", "\u{1f600}"]);
 });
 
