@@ -2,6 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { listKeptBackups } from "../backup/kept-backups.ts";
 import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
 import {
@@ -17,6 +18,7 @@ import type { Caller } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 import { defineRoute, describeOperation, limitOperations, serve, serveEmpty } from "./routing.ts";
 
+const MAX_BACKUP_LISTINGS = 8;
 const MAX_RESTORES = 8;
 const MAX_FINISHED_RESTORES = 256;
 const WAIT_MS = 1_000;
@@ -50,6 +52,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
     return { id, fraction: report ? 1 : job.fraction, report };
   };
   return {
+    "GET /backups/kept": serve(listKeptBackups, { respond: limitOperations(MAX_BACKUP_LISTINGS) }),
     "GET /history": serve(listHistory, { respond }),
     "GET /history/usage": serve(sumHistoryUsage),
     "PUT /history": serveEmpty(setHistory, {

@@ -34,3 +34,18 @@ export const backupStatusView = json.object({
   ),
 });
 export type BackupStatusView = View<typeof backupStatusView>;
+
+const keptBackup = json.object({
+  id: count,
+  createdMs: timeMs,
+  size: count,
+  isPinned: json.boolean({ description: "It is the last backup before a loss." }),
+  followsLoss: json.boolean(),
+  doubt: json.optional(json.enum(["unverified", "suspect"])),
+  command: json.optional(json.string({ description: "Restores a copy under a new name." })),
+});
+export type KeptBackupView = View<typeof keptBackup>;
+export const keptBackupsView = json.object({
+  backups: json.array(keptBackup, { description: "Newest first." }),
+  problems: json.array(text),
+});

@@ -11,11 +11,12 @@ import { DURATION_UNITS } from "../../../cluster/base/units.ts";
 import { capitalize } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
-import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { Button, ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
-import { FormDialog, openDialog } from "../../ui/overlays.tsx";
+import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { printable } from "../buckets/names.tsx";
+import { showBackups } from "./kept-backups.tsx";
 import { RemotesCard } from "./remotes.tsx";
 
 /** Each request reads the whole bucket catalog. */
@@ -31,6 +32,11 @@ const TONES = {
   protected: "good",
   replica: "neutral",
 } as const;
+const SCHEMES: Record<string, string> = {
+  bucket: "s3://",
+  volume: "volume:",
+  "file system": "fs:",
+};
 
 const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
   {
@@ -45,12 +51,20 @@ const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
       ),
   },
   { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
-  { title: "Age of copy", cell: ({ ageMs }) => ageMs !== undefined && formatDuration(ageMs) },
+  { title: "Age", cell: ({ ageMs }) => ageMs !== undefined && formatDuration(ageMs) },
   {
     title: "Restore tested",
+    kind: "secondary",
     cell: ({ proofAgeMs: ms }) => ms !== undefined && `${formatDuration(ms)} ago`,
   },
   { title: "Detail", kind: "secondary", cell: ({ detail }) => printable(detail) },
+  {
+    title: "Backups",
+    kind: "actions",
+    cell: ({ kind, name }) =>
+      SCHEMES[kind] &&
+      name !== "*" && <Button onClick={() => showBackups(SCHEMES[kind] + name)}>Backups</Button>,
+  },
 ];
 
 export function BackupPage() {
@@ -80,9 +94,15 @@ function CopiesCard({ groups }: ProtectionView) {
       ({ kind, total, atRisk, items }) =>
         ` Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`,
     );
+  const target = useInput();
+  const { onSubmit } = useSubmit(async () => showBackups(target.value));
   return (
     <Card title="Copies" description={["To replicate a bucket, open its settings.", counts]}>
       <Table label="Copies" columns={COLUMNS} rows={rows} keyOf={(row) => row.kind + row.name} />
+      <form class="row" onSubmit={onSubmit}>
+        <input required aria-label="Unlisted name" placeholder="s3://deleted-bucket" {...target} />
+        <Button type="submit">Find backups</Button>
+      </form>
     </Card>
   );
 }

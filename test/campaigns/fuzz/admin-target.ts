@@ -279,6 +279,7 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminListReminders: createDraft("GET /v1/reminders"),
     AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),
+    AdminListKeptBackups: createDraft(`GET /v1/backups/kept?target=volume:${name}`),
     AdminEnableBackups: json("PUT /v1/backups", {
       target: "none/a/b",
       intervalMs: 60_000,

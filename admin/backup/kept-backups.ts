@@ -1,0 +1,99 @@
+/** Lists one subject's backups with their restore commands. It reveals nothing of their contents. */
+import { randomBytes } from "node:crypto";
+import { shellQuote } from "../../cluster/base/format.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { attempt } from "../cluster/probes.ts";
+import { defineOperation } from "../core/operation.ts";
+import { findLoss, type History, readHistories } from "../repository/listing.ts";
+import { openBackupKey } from "../repository/plan.ts";
+import { Repository } from "../repository/repository.ts";
+import { type S3Store, tooManyObjects } from "../repository/s3-store.ts";
+import { numberOf } from "../repository/series.ts";
+import { keptBackupsView } from "../view/backup-schemas.ts";
+import { formatBucketName, parseBucketName } from "../view/buckets.ts";
+import { formatInstant, formatTarget } from "../view/history.ts";
+import { json } from "../view/json-schema.ts";
+import { checkLockedUrl, requirePlan, withStore } from "./access.ts";
+import { parseSeriesName } from "./subjects.ts";
+
+const TIMEOUT_MS = 15_000;
+/** Each slice of a long backup has a manifest too, and locked ones outlast their retention. */
+export const MAX_LISTED_MANIFESTS = 20_000;
+const NO_INVENTORY = "the remote has no inventory; if a run has finished, see kelp backup ls";
+
+type Scanner = Pick<S3Store, "scan">;
+
+export const listKeptBackups = defineOperation({
+  name: "backup.kept.list",
+  summary: "List the backups that the remote has of one bucket, volume or file system",
+  allow: ["apiAdmin"],
+  input: { target: json.string({ description: "s3://BUCKET, volume:NAME or fs:NAME" }) },
+  output: keptBackupsView,
+  async run(context, { target }) {
+    const { series } = parseSeriesName(target);
+    const plan = await requirePlan(context);
+    const key = openBackupKey(context.session.keyring, plan);
+    const { value, error } = await withStore(context, plan.target, (store) => {
+      checkLockedUrl(plan, store);
+      return attempt(readKeptBackups(store, new Repository(store, key), series), TIMEOUT_MS);
+    });
+    if (value !== undefined) return value;
+    throw new OperationError("IO", `cannot list the backups on ${plan.target}: ${error}`);
+  },
+  audit: "read-only",
+});
+
+export async function readKeptBackups(store: Scanner, repository: Repository, name: string) {
+  const { histories, hasInventory } = await readHistories(repository, [name]);
+  const history = histories[0] as History;
+  const { series, backups: kept, damaged } = history;
+  const newest = kept.at(-1);
+  const pins = (newest && (await series.readManifest(newest.id)))?.pins ?? [];
+  const times = await listSelectingTimes(store, series.pathOf("manifest"));
+  const backups = kept
+    .filter(({ kind }) => kind === "complete")
+    .map(({ id, createdMs, size, doubt }) => {
+      const isPinned = pins.some((pin) => pin.id === id);
+      const followsLoss = pins.some((pin) => id > (pin.id ?? 0));
+      const atMs = times.get(id);
+      const command = atMs === undefined ? undefined : composeCommand(name, atMs);
+      return { id, createdMs, size, isPinned, followsLoss, doubt, command };
+    });
+  const problems = [
+    damaged.length > 0 && `backup ${damaged[0]} is damaged`,
+    findLoss(history),
+    !hasInventory && !newest && NO_INVENTORY,
+  ];
+  return { backups: backups.reverse(), problems: problems.flatMap((each) => each || []) };
+}
+
+/**
+ * A restore uses the highest ID that the remote dates before --at (invariant B23), so a backup's own
+ * time would select its predecessor. No time selects one whose date is not before all its successors'.
+ */
+async function listSelectingTimes(store: Scanner, directory: string) {
+  const manifests: { id: number; modifiedMs: number }[] = [];
+  for await (const { name, modifiedMs } of store.scan(directory, { includesDeleted: false })) {
+    if (manifests.length === MAX_LISTED_MANIFESTS) throw tooManyObjects(directory);
+    manifests.push({ id: numberOf(name) || 0, modifiedMs });
+  }
+  const times = new Map<number, number>();
+  let successorMs = Infinity;
+  for (const { id, modifiedMs } of manifests.sort((left, right) => right.id - left.id)) {
+    if (modifiedMs < successorMs) times.set(id, modifiedMs + 1);
+    successorMs = Math.min(successorMs, modifiedMs);
+  }
+  return times;
+}
+
+/** The copy has a random name, or another user could create that bucket first and get the data. */
+export function composeCommand(series: string, atMs: number): string {
+  const source = parseSeriesName(series);
+  const { tenant, name } = parseBucketName(source.name);
+  // A new bucket needs a valid S3 name of up to 63 characters, even if it copies a Swift container.
+  const stem = name.toLowerCase().replaceAll(/[^a-z0-9]/g, "-");
+  const copy = { tenant, name: `restored-${stem.slice(0, 40)}-${randomBytes(4).toString("hex")}` };
+  const to = formatTarget({ ...source, name: formatBucketName(copy) });
+  const options = `--from-backup --at ${formatInstant(atMs)} --to ${shellQuote(to)}`;
+  return `kelp restore ${shellQuote(formatTarget(source))} ${options}`;
+}
