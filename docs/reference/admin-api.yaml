@@ -5660,6 +5660,74 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/backups/kept:
+    get:
+      summary: List the backups that the remote has of one bucket, volume or file system
+      parameters:
+        - schema:
+            type: string
+          in: query
+          name: target
+          required: true
+          description: s3://BUCKET, volume:NAME or fs:NAME
+      x-operation: backup.kept.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - backups
+                  - problems
+                properties:
+                  backups:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - id
+                        - createdMs
+                        - size
+                        - isPinned
+                        - followsLoss
+                      properties:
+                        id:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        createdMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        isPinned:
+                          type: boolean
+                          description: It is the last backup before a loss.
+                        followsLoss:
+                          type: boolean
+                        doubt:
+                          enum:
+                            - unverified
+                            - suspect
+                        command:
+                          type: string
+                          description: Restores a copy under a new name.
+                    description: Newest first.
+                  problems:
+                    type: array
+                    items:
+                      type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/history:
     get:
       summary: List what keeps history, including removed buckets, volumes and file

@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
 import { expect, test, vi } from "vitest";
 import {
-  MAX_LISTED_MANIFESTS,
   composeCommand,
+  MAX_LISTED_MANIFESTS,
   readKeptBackups,
 } from "../../../admin/backup/kept-backups.ts";
 import { backupInventory, Repository } from "../../../admin/repository/repository.ts";
