@@ -21,15 +21,17 @@ function BackupsDialog({ target, onClose }: { target: string; onClose: () => voi
   const { backups = [], problems = [] } = query.data ?? {};
   const [chosenId, choose] = useState<number>();
   const chosen = backups.find(({ id }) => id === chosenId) ?? backups[0];
-  const renderChoice = ({ id, createdMs }: KeptBackupView) => (
-    <label class="checkbox">
+  const renderChoice = ({ id, createdMs, isPinned, followsLoss, doubt }: KeptBackupView) => (
+    <label class="row">
       <input type="radio" name="backup" checked={id === chosen?.id} onChange={() => choose(id)} />
       <Time ms={createdMs} />
+      {isPinned && <Badge tone="good">pinned</Badge>}
+      {followsLoss && <Badge tone="warning">after a loss</Badge>}
+      {doubt && <Badge tone="warning">{doubt}</Badge>}
     </label>
   );
   const columns: Column<KeptBackupView>[] = [
     { title: "Taken", cell: renderChoice },
-    { title: "Notes", cell: renderNotes },
     { title: "ID", kind: "number secondary", cell: ({ id }) => id },
     { title: "Size", kind: "number", cell: ({ size }) => formatBytes(size) },
   ];
@@ -46,12 +48,4 @@ function BackupsDialog({ target, onClose }: { target: string; onClose: () => voi
       {chosen?.command && <Copyable text={chosen.command} label="Copy the command" />}
     </Dialog>
   );
-}
-
-function renderNotes({ isPinned, followsLoss, doubt }: KeptBackupView) {
-  return [
-    isPinned && <Badge tone="good">pinned</Badge>,
-    followsLoss && <Badge tone="warning">after a loss</Badge>,
-    doubt && <Badge tone="warning">{doubt}</Badge>,
-  ];
 }
