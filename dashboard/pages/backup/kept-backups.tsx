@@ -22,12 +22,14 @@ function BackupsDialog({ target, onClose }: { target: string; onClose: () => voi
   const [chosenId, choose] = useState<number>();
   const chosen = backups.find(({ id }) => id === chosenId) ?? backups[0];
   const renderChoice = ({ id, createdMs, isPinned, followsLoss, doubt }: KeptBackupView) => (
-    <label class="row">
+    <label class="checkbox">
       <input type="radio" name="backup" checked={id === chosen?.id} onChange={() => choose(id)} />
-      <Time ms={createdMs} />
-      {isPinned && <Badge tone="good">pinned</Badge>}
-      {followsLoss && <Badge tone="warning">after a loss</Badge>}
-      {doubt && <Badge tone="warning">{doubt}</Badge>}
+      <span class="row">
+        <Time ms={createdMs} />
+        {isPinned && <Badge tone="good">pinned</Badge>}
+        {followsLoss && <Badge tone="warning">after a loss</Badge>}
+        {doubt && <Badge tone="warning">{doubt}</Badge>}
+      </span>
     </label>
   );
   const columns: Column<KeptBackupView>[] = [
