@@ -280,6 +280,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       budgetBytes: 2 ** 40,
     }),
     AdminGetBackups: createDraft("GET /v1/backups"),
+    AdminListKeptBackups: createDraft(`GET /v1/backups/kept?target=volume:${name}`),
     AdminEnableBackups: json("PUT /v1/backups", {
       target: "none/a/b",
       intervalMs: 60_000,
