@@ -1,4 +1,5 @@
 /** Lists and restores off-site backups. */
+import { readAhead } from "../../block/transfer/changes.ts";
 import { checkName } from "../../block/volume/record.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import {
@@ -33,6 +34,7 @@ import type { RestoreReport } from "./state/archive.ts";
 import { EMPTY_BUCKET_NOTE } from "./state/bucket-plan.ts";
 import { restoreState } from "./state/restore.ts";
 import type { BackupRestoreInput } from "./subjects/provider.ts";
+import { chooseParents, type SavedVolume } from "./subjects/volume-clones.ts";
 import { findResumableId } from "./subjects/volume-images.ts";
 import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
 
@@ -52,6 +54,7 @@ const restoreInput = {
   allowDamage: optionalFlag,
 };
 type RestoreInput = Shape<typeof restoreInput>;
+type PlannedHistory = History & Pick<BackupRestoreInput, "parent">;
 type NamedBackup = KeptBackup & { readonly name: string };
 
 /** How long a restore from history waits for the remote to show a newer backup. */
@@ -160,7 +163,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     if (mergesState) restored.push(describeBackup(history, manifest));
   };
 
-  const restoreOne = async (history: History, fail: (problem: string) => void) => {
+  const restoreOne = async (history: PlannedHistory, fail: (problem: string) => void) => {
     const { series } = history;
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined) {
@@ -179,6 +182,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
       ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
       pool: input.pool,
+      parent: history.parent,
       confirm(...warnings) {
         if (!isDryRun && warnings.length > 0) context.caller.confirm?.(warnings.join("\n  "));
         notes.push(...warnings);
@@ -197,9 +201,10 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
     if (lacksInventory)
       problems.push("the inventory is missing or damaged; check that nothing is left out");
-    if (mergesState) await requireTotalSpace(context, input, histories);
+    const planned = isNamed ? histories : await planClones(context, input, histories);
+    if (mergesState) await requireTotalSpace(context, input, planned);
     if (!isDryRun) await context.audit("started restoring off-site backups");
-    for (const history of histories) {
+    for (const history of planned) {
       const isState = history.name === STATE;
       const list = isState && !mergesState ? notes : problems;
       const fail = (problem: string) =>
@@ -232,12 +237,33 @@ async function selectSource(context: OperationContext, input: RestoreInput, hist
   return { volume, manifest };
 }
 
-async function requireTotalSpace(context: OperationContext, input: RestoreInput, all: History[]) {
-  const estimate = async (history: History) => {
+/** Gives each volume that shares data a parent, and moves it behind that parent. */
+async function planClones(context: OperationContext, input: RestoreInput, all: History[]) {
+  const volumes = all.filter(({ name }) => name !== STATE && !name.includes(":"));
+  const sources = readAhead(volumes, async (history) => {
+    // The restore of the volume reports a damaged backup.
+    const source = await selectSource(context, input, history).catch(() => undefined);
+    return source?.manifest?.shared ? [{ series: history.series, manifest: source.manifest }] : [];
+  });
+  const saved: SavedVolume[] = [];
+  for await (const source of sources) saved.push(...source);
+  const parents = chooseParents(saved);
+  const ranks = new Map([...parents.keys()].map((name, rank) => [name, rank]));
+  return all
+    .map((history) => ({ ...history, parent: parents.get(history.name) }))
+    .sort((left, right) => (ranks.get(left.name) ?? -1) - (ranks.get(right.name) ?? -1));
+}
+
+async function requireTotalSpace(
+  context: OperationContext,
+  input: RestoreInput,
+  all: PlannedHistory[],
+) {
+  const estimate = async (history: PlannedHistory) => {
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined || (volume && !volume.transfer)) return undefined;
     const { kind, name } = parseSeriesName(history.name);
-    const options = { name: input.as ?? name, pool: input.pool };
+    const options = { name: input.as ?? name, pool: input.pool, parent: history.parent };
     return await (await PROVIDERS[kind](context)).estimate(history.series, manifest, options);
   };
   const total = new Demand();
@@ -247,7 +273,9 @@ async function requireTotalSpace(context: OperationContext, input: RestoreInput,
     // One damaged backup must not stop the others. Its own restore checks again, or reports it.
     const demand = await estimate(history).catch(() => undefined);
     for (const [pool, bytes] of demand?.pools ?? []) total.add(pool, bytes);
-    if (demand?.bytes) parts.push({ target: seriesToTarget(history.name), demand });
+    // A clone that is restored alone also needs room for its parent's data.
+    if (demand?.bytes && !history.parent)
+      parts.push({ target: seriesToTarget(history.name), demand });
   }
   parts.sort((left, right) => right.demand.bytes - left.demand.bytes);
   await requireSpace(context, total, async (fits) => parts.find(({ demand }) => fits(demand)));

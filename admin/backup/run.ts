@@ -47,6 +47,7 @@ import { backupInventory, Repository } from "../repository/repository.ts";
 import { advanceTimeline } from "../repository/rollback-marker.ts";
 import type { S3Store } from "../repository/s3-store.ts";
 import { listKept, Series, STATE } from "../repository/series.ts";
+import { listUnusedShared, measureSpace } from "../repository/shared-series.ts";
 import { damagedBackup, TreeReader } from "../repository/tree.ts";
 import {
   BackupWriter,
@@ -332,7 +333,7 @@ class BackupRun {
         if (kind === "partial") return;
         if (isRetry) result = { retriedMs: createdMs };
         await this.#locks?.lockBackup(series, manifest);
-        result = { ...result, newestMs: createdMs, keyDigest };
+        result = { ...result, newestMs: createdMs, keyDigest, space: measureSpace(manifest) };
         await proveBackup(series, id, source).catch((error: unknown) => {
           if (!isOperationError(error, "IO")) throw error;
           result = { ...result, isSuspect: true };
@@ -411,6 +412,10 @@ class BackupRun {
     const present = [...names.values(), ...this.#paused];
     for (const series of await listRetiredSeries(repository, present, await this.#context.map()))
       await this.#retire(series);
+    const wanted = [...covered, ...this.#tasks.values()].flatMap(
+      ({ subject }) => subject.shared ?? [],
+    );
+    for (const series of await listUnusedShared(repository, wanted)) await this.#retire(series);
   }
 
   /** Adds an empty backup, so that the earlier ones expire like all others. */

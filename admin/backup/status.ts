@@ -13,6 +13,7 @@ import {
   type ReplicationReport,
   STALE_STATUS_MS,
 } from "../../gateway/store/replication-status.ts";
+import { estimateFreeBytes } from "../cluster/capacity.ts";
 import { attempt } from "../cluster/probes.ts";
 import type { OperationContext, Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
@@ -32,6 +33,8 @@ import { listSubjects } from "./subjects.ts";
 
 const MAX_ITEMS_PER_KIND = 100;
 const TIMEOUT_MS = 20_000;
+/** The rest of the status needs no controller, and must not wait long for one. */
+const CAPACITY_TIMEOUT_MS = 2_000;
 
 type Rating = Omit<ProtectionItem, "name">;
 
@@ -49,6 +52,7 @@ function shareInFlight<T>(read: (context: OperationContext) => Promise<T>): type
 const readBackups = shareInFlight((context) => getBackupStatus.run(context, {}));
 const readBuckets = shareInFlight(listBuckets);
 const readFileSystems = shareInFlight((context) => rateSubjects(context, "fs"));
+const readSpace = shareInFlight(readRestoreSpace);
 
 export const getProtection = defineOperation({
   name: "protection.get",
@@ -65,10 +69,11 @@ export async function readProtection(
   timeoutMs: number,
 ): Promise<ProtectionView> {
   const nowMs = Math.floor(context.session.client.clock.wallMs());
-  const [{ value: status, error }, buckets, fileSystems] = await Promise.all([
+  const [{ value: status, error }, buckets, fileSystems, space] = await Promise.all([
     attempt(readBackups(context), timeoutMs),
     attempt(readBuckets(context), timeoutMs),
     attempt(readFileSystems(context), timeoutMs),
+    attempt(readSpace(context), timeoutMs),
   ]);
   const { schedule, running, risks, problems = [] } = status ?? {};
   const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
@@ -86,7 +91,38 @@ export async function readProtection(
     summarize("volume", volumes?.map(demote), error),
     summarize("file system", fileSystems.value?.map(demote), fileSystems.error),
   ];
-  return { error, schedule, running, problems, risks, groups };
+  return { error, schedule, running, problems, risks, restore: space.value, groups };
+}
+
+async function readRestoreSpace(context: OperationContext): Promise<ProtectionView["restore"]> {
+  const { client } = context.session;
+  const bytes = sumRestoreBytes((await readResults(client, await readPlan(client))).values());
+  if (bytes === undefined) return undefined;
+  const { value: capacityBytes } = await attempt(readCapacity(context), CAPACITY_TIMEOUT_MS);
+  return { bytes, capacityBytes };
+}
+
+/** Returns undefined if there is no backup, or if an earlier build has made one of the newest. */
+export function sumRestoreBytes(results: Iterable<Result | undefined>): number | undefined {
+  const shared = new Map<string, number>();
+  let total: number | undefined;
+  for (const result of results) {
+    if (result?.newestMs === undefined) continue;
+    if (result.space === undefined) return undefined;
+    total = (total ?? 0) + result.space.ownBytes;
+    for (const [name, bytes] of result.space.shared) {
+      total += Math.max(0, bytes - (shared.get(name) ?? 0));
+      shared.set(name, Math.max(bytes, shared.get(name) ?? 0));
+    }
+  }
+  return total;
+}
+
+async function readCapacity(context: OperationContext): Promise<number | undefined> {
+  const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
+  const freeBytes = await estimateFreeBytes(context);
+  if (freeBytes === undefined) return undefined;
+  return Math.floor(rows.reduce((sum, { storedBytes }) => sum + storedBytes, freeBytes));
 }
 
 /** A listing that fails becomes one unknown item, so that it does not look like an empty one. */

@@ -77,8 +77,7 @@ export class LockingStore implements ObjectStore {
       this.#uploads.delete(id);
       // The upper limit keeps a forged receipt from suspending the locks for ever.
       const isLocked = untilMs > minMs && untilMs <= maxMs + MIN_RETENTION_MS;
-      if (!isLocked)
-        await this.#extend(series.pathOf(page, version.name), maxMs, version.versionId);
+      if (!isLocked) await this.#extend(version.name, maxMs, version.versionId);
       locks.set(id, isLocked ? untilMs : maxMs);
     });
     if ([...locks].every(([id, untilMs]) => known?.get(id) === untilMs)) return;
@@ -86,22 +85,28 @@ export class LockingStore implements ObjectStore {
     await series.repository.write(path, encode(lockReceipt, locks));
   }
 
-  /** Throws unless the page's current versions are the ones that the index has recorded. */
+  /** Throws unless the page's current versions are the ones that the index has recorded. Returns full names. */
   async #findVersions(series: Series, page: number, index: string, receiptName: string) {
     const entries = await series.readIndex(page, index);
     if (entries === undefined) throw damagedBackup(`the index ${index}`);
-    const etags = new Map<string, string | undefined>([[index, undefined]]);
-    for (const { object } of entries) if (object) etags.set(object.name, object.etag);
+    const etags = new Map<string, string | undefined>([[series.pathOf(page, index), undefined]]);
+    const directories = new Set([series.pathOf(page)]);
+    for (const { object, shared } of entries) {
+      const directory = series.holderOf({ shared }).pathOf(page);
+      directories.add(directory);
+      if (object) etags.set(directory + object.name, object.etag);
+    }
     const needed: StoredVersion[] = [];
     let receipt: StoredVersion | undefined;
-    for await (const version of this.#store.scan(series.pathOf(page))) {
-      const { name, etag, isCurrent } = version;
-      if (name === receiptName) receipt = version;
-      // A later backup may have uploaded an object of a pinned one again.
-      const isEligible = isCurrent || (receiptName !== LOCK_RECEIPT && !version.isDeleteMarker);
-      if (isEligible && (etags.get(name) ?? etag) === etag && etags.delete(name))
-        needed.push(version);
-    }
+    for (const directory of directories)
+      for await (const version of this.#store.scan(directory)) {
+        const [name, { etag, isCurrent }] = [directory + version.name, version];
+        if (name === series.pathOf(page, receiptName)) receipt = version;
+        // A later backup may have uploaded an object of a pinned one again.
+        const isEligible = isCurrent || (receiptName !== LOCK_RECEIPT && !version.isDeleteMarker);
+        if (isEligible && (etags.get(name) ?? etag) === etag && etags.delete(name))
+          needed.push({ ...version, name });
+      }
     for (const name of etags.keys()) throw damagedBackup(`the object ${name}`);
     return { needed, receipt };
   }

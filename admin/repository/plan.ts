@@ -16,7 +16,9 @@ import {
   bytes,
   encode,
   list,
+  map,
   optional,
+  record,
   str,
   type TypeOf,
   tryDecode,
@@ -25,6 +27,7 @@ import {
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import { MAX_SHARED_SERIES } from "./series.ts";
 
 export const MAX_EXCLUDED = 1_000;
 /** The time in which the backups download and check all data that they reuse. 0 turns that off. */
@@ -109,6 +112,10 @@ export const backupResult = extendedRecord(
     retriedMs: optional(u53),
     /** Identifies the master keys in the state's backup. */
     keyDigest: optional(str),
+  },
+  {
+    /** The bytes that a restore of the newest backup stores. Needs the feature "incremental-backups". */
+    space: optional(record({ ownBytes: u53, shared: map(str, u53, { max: MAX_SHARED_SERIES }) })),
   },
 );
 export type Result = TypeOf<typeof backupResult>;

@@ -5,12 +5,14 @@
  *   SERIES/PAGE/ID-index-HASH    the chunks of one page, which covers 1 GiB
  *   SERIES/PAGE/ID-chunk-HASH    1 MiB of data; chunks of zeros are not stored
  *   SERIES/PAGE/locks            when the locks of the page's objects end (see locks.ts)
+ *   shared/SERIES/...            the chunks that several volumes refer to (see shared-series.ts)
  *
  * An object's name has the ID of the backup that uploaded it. The manifest is written last and
  * describes the whole image, so there is no chain of increments to replay.
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { MAX_GRANTS } from "../../block/volume/record.ts";
+import type { ByteRange } from "../../client/striping.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import {
   bytes,
@@ -35,7 +37,10 @@ export const PAGE_SIZE = PAGE_CHUNKS * CHUNK_SIZE;
 export const MAX_PAGES = 1 << 16;
 export const MAX_BACKUPS = 500;
 export const MAX_PINS = 16;
+/** Maximum shared series that one backup refers to. */
+export const MAX_SHARED_SERIES = 16;
 export const LOCK_RECEIPT = "locks";
+export const SHARED_DIRECTORY = "shared/";
 /** The name of the cluster state's series, which is not a valid name for a volume. */
 export const STATE = "@state";
 
@@ -60,6 +65,9 @@ export type KeptBackup = BackupSummary & Partial<BackupNote>;
 /** `id` is the last complete backup before the cause. The next backup began at `supersededMs`. */
 const backupPin = record({ cause: str, id: optional(u53), supersededMs: u53 });
 export type Pin = TypeOf<typeof backupPin>;
+
+/** The backups from `firstId` to `lastId` may refer to the shared series. The last one used `bytes` of it. */
+const sharedUse = record({ name: str, firstId: u53, lastId: u53, bytes: u53, peakBytes: u53 });
 
 export const backupManifest = extendedRecord(
   {
@@ -97,6 +105,10 @@ export const backupManifest = extendedRecord(
   {
     /** The first page that a partial tree has yet to check on the remote. Needs the feature "incremental-backups". */
     surveyFrom: optional(u32),
+    /** The size of the data that is not in a shared series, before compression. */
+    ownBytes: optional(u53),
+    /** Covers this backup and the earlier ones (invariant B33). */
+    shared: optional(list(sharedUse, { max: MAX_SHARED_SERIES * (MAX_BACKUPS + MAX_PINS + 1) })),
   },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
@@ -119,12 +131,18 @@ const entryFields = {
   object: optional(record({ name: str, etag: str })),
 };
 /** The chunks of a tree also have their size, and how much of it the tree refers to. */
-const indexEntry = record({ ...entryFields, size: optional(u32), usedBytes: optional(u32) });
+const treeFields = { ...entryFields, size: optional(u32), usedBytes: optional(u32) };
+/** `shared` names the shared series that has the object. It needs the feature "incremental-backups". */
+const indexEntry = record({ ...treeFields, shared: optional(str) });
 export type IndexEntry = TypeOf<typeof indexEntry>;
 export const backupIndex = extended(
-  versioned(1, record({ chunks: list(record(entryFields), { max: PAGE_CHUNKS }) })),
+  extended(
+    versioned(1, record({ chunks: list(record(entryFields), { max: PAGE_CHUNKS }) })),
+    record({ chunks: list(record(treeFields), { max: PAGE_CHUNKS }) }),
+    ({ chunks }) => chunks[0]?.size !== undefined,
+  ),
   record({ chunks: list(indexEntry, { max: PAGE_CHUNKS }) }),
-  ({ chunks }) => chunks[0]?.size !== undefined,
+  ({ chunks }) => chunks.some(({ shared }) => shared !== undefined),
 );
 
 /** Returns the number at the start of a name. For a foreign name it is NaN, which no comparison matches. */
@@ -140,9 +158,15 @@ export class Series {
     return new Series(repository, `${repository.digest(name)}/`);
   }
 
-  static async list(repository: Repository): Promise<Series[]> {
-    const entries = await repository.store.list(repository.directory);
-    return entries.flatMap(({ name }) => (name.endsWith("/") ? new Series(repository, name) : []));
+  static shared(repository: Repository, name: string): Series {
+    return new Series(repository, `${SHARED_DIRECTORY}${repository.digest(name)}/`);
+  }
+
+  static async list(repository: Repository, parent = ""): Promise<Series[]> {
+    const entries = await repository.store.list(repository.directory + parent);
+    return entries.flatMap(({ name }) =>
+      name.endsWith("/") && name !== SHARED_DIRECTORY ? new Series(repository, parent + name) : [],
+    );
   }
 
   private constructor(repository: Repository, subdirectory: string) {
@@ -152,6 +176,11 @@ export class Series {
 
   pathOf(page: number | "manifest", name: string | number = ""): string {
     return `${this.directory}${page}/${name}`;
+  }
+
+  /** Returns the series that stores an entry's object. */
+  holderOf({ shared }: Pick<IndexEntry, "shared">): Series {
+    return shared === undefined ? this : Series.shared(this.repository, shared);
   }
 
   /** Returns the newest readable manifest, and the IDs of any newer ones. */
@@ -192,9 +221,11 @@ export class Series {
   /** Returns undefined unless the data has the hash in the chunk's name (invariant B11). */
   async readChunk(
     page: number,
-    { position, object, size }: IndexEntry,
+    { position, object, size, shared }: IndexEntry,
   ): Promise<Uint8Array | undefined> {
     if (object === undefined) return undefined;
+    if (shared !== undefined)
+      return await this.holderOf({ shared }).readChunk(page, { position, object });
     if (size === undefined) return await this.#readHashed(page, object.name, this.pathOf(page));
     return await this.repository.readMatching(this.pathOf(page, object.name), (data) =>
       object.name.endsWith(
@@ -215,15 +246,30 @@ export class Series {
     );
   }
 
-  /** Yields the entries of the chunks that `readChunks` would yield, from the indexes alone. */
-  async *listChunks({ pages }: Manifest, from = 0) {
-    for await (const entries of readAhead([...pages], (page) => this.readIndex(...page)))
-      for (const { position, object } of entries ?? [])
-        if (object !== undefined && position * CHUNK_SIZE >= from) yield { position, object };
+  /** Yields the entries of the chunks that `readChunks` would yield, except those that `other` has too. */
+  async *listChunks({ pages }: Manifest, from = 0, other?: { series: Series; manifest: Manifest }) {
+    const indexes = readAhead([...pages], async ([page, name]) => {
+      const known = await other?.series.readIndex(page, other.manifest.pages.get(page));
+      const names = new Map(known?.map(({ position, object }) => [position, object?.name]));
+      const entries = (await this.readIndex(page, name)) ?? [];
+      return entries.filter(
+        ({ position, object }) => object && object.name !== names.get(position),
+      );
+    });
+    for await (const entries of indexes)
+      yield* entries.filter(({ position }) => position * CHUNK_SIZE >= from);
   }
 
-  /** Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error. */
-  async *readChunks({ backup, pages }: Manifest, from = 0, onDamage?: (problem: string) => void) {
+  /**
+   * Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error.
+   * A chunk is not downloaded if `readLocal` returns data that has its hash (invariant B34).
+   */
+  async *readChunks(
+    { backup, pages }: Manifest,
+    from = 0,
+    onDamage?: (problem: string) => void,
+    readLocal?: (range: ByteRange) => Promise<Uint8Array | undefined>,
+  ) {
     const report = (offset: number, length: number): void => {
       const last = Math.min(offset + length, backup.size) - 1;
       const problem = `bytes ${offset} to ${last} of backup ${backup.id} are missing or damaged`;
@@ -235,12 +281,16 @@ export class Series {
       if ((page + 1) * PAGE_SIZE <= from) continue;
       const entries = await this.readIndex(page, name);
       if (entries === undefined) report(page * PAGE_SIZE, PAGE_SIZE);
-      const results = readAhead(entries ?? [], async ({ position, object }) => {
+      const results = readAhead(entries ?? [], async ({ position, object, shared }) => {
         const offset = position * CHUNK_SIZE;
         if (object === undefined || offset < from) return [];
-        const data = await this.readChunk(page, { position, object });
+        const length = Math.min(CHUNK_SIZE, backup.size - offset);
+        const local = length > 0 ? await readLocal?.({ offset, length }) : undefined;
+        const scope = this.holderOf({ shared }).pathOf(page);
+        const isLocal = local && object.name.endsWith(this.repository.digest(local, scope));
+        const data = isLocal ? local : await this.readChunk(page, { position, object, shared });
         if (data === undefined) report(offset, CHUNK_SIZE);
-        return data === undefined ? [] : [{ offset, data }];
+        return data === undefined ? [] : [{ offset, data, local }];
       });
       for await (const chunks of results) yield* chunks;
     }

@@ -9,6 +9,7 @@ import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
+import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { refusalError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ByteString } from "../../fs/store/schema.ts";
@@ -32,9 +33,13 @@ import {
   PAGE_SIZE,
   type Series,
 } from "./series.ts";
+import { openShared, type SharedSeries, updateShared } from "./shared-series.ts";
 import { TreeReader } from "./tree.ts";
 import { hashKey } from "./tree-builder.ts";
 import { type Slice, type TreeSource, TreeWriter } from "./tree-writer.ts";
+
+/** The pages of an image whose listings and indexes are read at the same time. */
+const SURVEYED_PAGES = 8;
 
 export interface SourceChunk {
   readonly position: number;
@@ -42,12 +47,16 @@ export interface SourceChunk {
   readonly origin?: string;
   /** The origin that builds without timelines recorded. It only serves to detect their errors. */
   readonly legacyOrigin?: string;
+  /** The shared series in which other volumes would look for this chunk. */
+  readonly shared?: string | undefined;
   read(): Promise<Uint8Array>;
 }
 
 export interface Source
   extends Omit<BackupSummary, "id">,
     Pick<Manifest, "name" | "volume" | "pool" | "owner" | "historyMs"> {
+  /** The shared series that the chunks name, the oldest snapshot first. */
+  readonly shared?: readonly string[];
   /** In ascending order. The gaps are zeros. */
   listChunks(page: number): Promise<SourceChunk[]>;
 }
@@ -103,6 +112,28 @@ interface TreeCursor {
   readonly from: ByteString;
 }
 
+/** What a new backup may reuse in one page of its own or of a shared series. */
+interface Survey {
+  readonly series: Series;
+  /** The ID of the series' newest manifest, or 0. */
+  readonly baseId: number;
+  /** The ETags of the reusable objects that the remote has. */
+  readonly listed: Map<string, string>;
+  readonly known: readonly IndexEntry[];
+  /** The reusable names, by the part after the ID. */
+  readonly reusable: ReadonlyMap<string, string>;
+  /** The reusable indexes, which have just been read. */
+  readonly indexes: readonly string[];
+}
+
+interface OpenPage {
+  readonly page: number;
+  readonly chunks: readonly SourceChunk[];
+  readonly own: Survey;
+  /** By the value of `IndexEntry.shared`, so this includes `own`. */
+  readonly surveys: ReadonlyMap<string | undefined, Survey>;
+}
+
 type NotedBackup = BackupSummary & BackupNote;
 
 export class BackupWriter {
@@ -121,20 +152,31 @@ export class BackupWriter {
   }
 
   async write(source: Source): Promise<Manifest> {
-    const { id, retention, onPage } = this.#options;
+    const { id, retention, onPage, isIncremental } = this.#options;
     const { name, volume, pool, owner, historyMs, size, kind, createdMs } = source;
     const settings = { volume, pool, owner, historyMs };
     const backup = { id, createdMs, size, kind };
     const history = await this.#trimHistory(createdMs);
     const earlier = selectKept(this.#omitPinned(history), backup, retention);
     const pages = new Map<number, string>();
-    for (let page = 0; page * PAGE_SIZE < size; page++) {
-      const chunks = await source.listChunks(page);
-      if (chunks.length === 0) continue;
-      pages.set(page, await this.#writePage(page, chunks, size));
-      if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
+    const shared = isIncremental
+      ? await openShared(this.#series.repository, this.#options, source.shared ?? [])
+      : new Map<string, SharedSeries>();
+    const used = new Map([...shared.keys()].map((each) => [each, 0]));
+    let ownBytes = 0;
+    for await (const opened of this.#openPages(source, shared)) {
+      const { index, entries } = await this.#writePage(opened, size);
+      pages.set(opened.page, index);
+      for (const entry of entries) {
+        const bytes = entry.object ? Math.min(CHUNK_SIZE, size - entry.position * CHUNK_SIZE) : 0;
+        if (entry.shared === undefined) ownBytes += bytes;
+        else used.set(entry.shared, (used.get(entry.shared) ?? 0) + bytes);
+      }
+      const end = (opened.page + 1) * PAGE_SIZE;
+      if (end < size) await onPage?.(end / size);
     }
-    return await this.#commit({ name, backup, earlier, pages, ...settings }, history, true);
+    const fields = { name, backup, earlier, pages, ownBytes, ...settings };
+    return await this.#commit(fields, history, true, used);
   }
 
   /** Stores one slice of a tree. If the backup is partial, call `continueAs` and then this again, with the same source. */
@@ -227,15 +269,22 @@ export class BackupWriter {
     return due[count]?.[0];
   }
 
-  async #commit(fields: Manifest, history: readonly NotedBackup[], hasScrubbed: boolean) {
-    const { id, base, checkLock, scrubCycle } = this.#options;
+  async #commit(
+    fields: Manifest,
+    history: readonly NotedBackup[],
+    hasScrubbed: boolean,
+    sharedBytes: ReadonlyMap<string, number> = new Map(),
+  ) {
+    const { id, base, checkLock, scrubCycle, isIncremental } = this.#options;
     const causes = (await this.#options.listPinCauses?.(fields)) ?? [];
     const pins = updatePins(base, history, causes, fields.backup);
     // A backup that loses its pin stays until the next run, because `selectKept` has not judged its age.
     const earlier = addPinned(fields.earlier, history, [...(base?.pins ?? []), ...(pins ?? [])]);
     const notes = this.#buildNotes(earlier);
     const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle && hasScrubbed ? 1 : 0);
-    const manifest: Manifest = { ...fields, earlier, scrubCount, notes, pins };
+    const shared = updateShared(base, { ...fields, earlier }, sharedBytes);
+    const ownBytes = isIncremental ? (fields.ownBytes ?? fields.backup.size) : undefined;
+    const manifest: Manifest = { ...fields, earlier, scrubCount, notes, pins, shared, ownBytes };
     await checkLock();
     await this.#series.repository.write(
       this.#series.pathOf("manifest", id),
@@ -315,37 +364,92 @@ export class BackupWriter {
     for await (const damaged of results) yield* damaged;
   }
 
-  /** Returns the name of the page's index. */
-  async #writePage(page: number, chunks: readonly SourceChunk[], size: number): Promise<string> {
+  /** Yields the pages that have chunks. No request is in flight while the caller has one. */
+  async *#openPages(source: Source, shared: ReadonlyMap<string, SharedSeries>) {
+    const open = async (page: number): Promise<OpenPage[]> => {
+      const chunks = await source.listChunks(page);
+      if (chunks.length === 0) return [];
+      const own = await this.#surveyPage(this.#series, this.#options.base, page);
+      const surveys = new Map<string | undefined, Survey>([[undefined, own]]);
+      const names = new Set([...own.known, ...chunks].map((each) => each.shared));
+      for (const [name, { series, retirement }] of shared)
+        if (names.has(name)) surveys.set(name, await this.#surveyPage(series, retirement, page));
+      return [{ page, chunks, own, surveys }];
+    };
+    const pageCount = Math.ceil(source.size / PAGE_SIZE);
+    for (let first = 0; first < pageCount; first += SURVEYED_PAGES) {
+      const length = Math.min(SURVEYED_PAGES, pageCount - first);
+      yield* (await waitForAll(Array.from({ length }, (_, step) => open(first + step)))).flat();
+    }
+  }
+
+  /** Returns the page's entries, and the name of their index. */
+  async #writePage({ page, chunks, own, surveys }: OpenPage, size: number) {
     const { id, verify, onProgress } = this.#options;
     const { repository } = this.#series;
-    const { listed, known, reusable, indexes } = await this.#surveyPage(page);
-    for await (const name of this.#scrub(page, known)) listed.delete(name);
-    const byOrigin = new Map(known.map((entry) => [entry.origin, entry]));
-    const recordedEtags = new Map(known.map(({ object }) => [object?.name, object?.etag]));
-    const isUnchanged = ({ name, etag }: StoredObject) => listed.get(name) === etag;
+    for await (const name of this.#scrub(page, own.known))
+      for (const { listed } of surveys.values()) listed.delete(name);
+    const byOrigin = new Map(own.known.map((entry) => [entry.origin, entry]));
+    const byPosition = new Map(own.known.map((entry) => [entry.position, entry]));
+    const known = [...surveys.values()].flatMap((survey) => survey.known);
+    const recorded = new Set(known.map(({ object }) => `${object?.name} ${object?.etag}`));
+    const isUnchanged = (survey: Survey | undefined, { name, etag }: StoredObject) =>
+      survey?.listed.get(name) === etag;
+    /** The predecessor's name comes first, unless it is from before the retirement of a shared series. */
+    const findName = (survey: Survey, suffix: string) => {
+      const name = own.reusable.get(suffix);
+      return name && numberOf(name) > survey.baseId ? name : survey.reusable.get(suffix);
+    };
 
-    const store = async (suffix: string, data: Uint8Array): Promise<StoredObject> => {
-      const name = reusable.get(suffix) ?? id + suffix;
-      const [path, etag] = [this.#series.pathOf(page, name), listed.get(name)];
-      const isTrusted = verify !== "all" && etag === recordedEtags.get(name);
+    const changed = new Set<Survey>();
+    const store = async (survey: Survey, suffix: string, data: Uint8Array) => {
+      const name = findName(survey, suffix) ?? id + suffix;
+      const [path, etag] = [survey.series.pathOf(page, name), survey.listed.get(name)];
+      const isRecorded = recorded.has(`${name} ${etag}`);
+      if (!isRecorded) changed.add(survey);
       const read = () => repository.readMatching(path, (found) => equalBytes(found, data));
-      if (etag !== undefined && (isTrusted || (await read()))) return { name, etag };
+      if (etag !== undefined && ((isRecorded && verify !== "all") || (await read())))
+        return { name, etag };
       // A repair keeps the object's name, and so also repairs the earlier backups.
-      if (reusable.has(suffix)) this.counts.repairedObjects++;
+      if (findName(survey, suffix)) this.counts.repairedObjects++;
       this.counts.newBytes += data.byteLength;
+      changed.add(survey);
       return { name, etag: await repository.write(path, data) };
     };
+    /** Prefers a series that has the data already, so that neither cloning nor flattening uploads it again. */
+    const chooseSeries = (chunk: SourceChunk, data: Uint8Array) => {
+      const place = (shared: string | undefined) => {
+        const survey = surveys.get(shared);
+        if (survey === undefined) return [];
+        const suffix = `-chunk-${repository.digest(data, survey.series.pathOf(page))}`;
+        return { shared, survey, suffix };
+      };
+      // The hash of a legacy chunk is compared below, which needs the same scope.
+      const isLegacy = byOrigin.has(chunk.legacyOrigin ?? "");
+      const wanted = surveys.has(chunk.shared) && !isLegacy ? chunk.shared : undefined;
+      const names = [wanted, byPosition.get(chunk.position)?.shared, undefined];
+      const places = [...new Set(names)].flatMap(place);
+      const existing = places.find(({ survey, suffix }) => findName(survey, suffix));
+      return existing ?? assertDefined(places[0], "a series");
+    };
+    /** A volume gives up its copy once a clone has uploaded the chunk to their shared series. */
+    const canMove = ({ position, shared }: SourceChunk, previous: IndexEntry) =>
+      shared !== undefined &&
+      shared !== previous.shared &&
+      surveys.get(shared)?.known.some((each) => each.position === position);
     const stored = new Map<string, Promise<StoredObject>>();
-    const results = readAhead(chunks, async ({ position, origin, read }): Promise<IndexEntry> => {
+    const results = readAhead(chunks, async (chunk): Promise<IndexEntry> => {
+      const { position, origin, read } = chunk;
       const previous = origin === undefined || verify ? undefined : byOrigin.get(origin);
-      if (previous && (previous.object === undefined || isUnchanged(previous.object)))
-        return { position, origin, object: previous.object };
+      if (previous && previous.object === undefined) return { position, origin };
+      const isIntact =
+        previous?.object && isUnchanged(surveys.get(previous.shared), previous.object);
+      if (isIntact && !canMove(chunk, previous)) return { ...previous, position };
       const data = await read();
       if (findNonZero(data).length === 0) return { position, origin };
-      const suffix = `-chunk-${repository.digest(data, this.#series.pathOf(page))}`;
-      if (!stored.has(suffix)) stored.set(suffix, store(suffix, data));
-      return { position, origin, object: await stored.get(suffix) };
+      const { shared, survey, suffix } = chooseSeries(chunk, data);
+      if (!stored.has(suffix)) stored.set(suffix, store(survey, suffix, data));
+      return { position, origin, object: await stored.get(suffix), shared };
     });
     const entries: IndexEntry[] = [];
     for await (const entry of results) {
@@ -357,21 +461,31 @@ export class BackupWriter {
       onProgress?.((entry.position * CHUNK_SIZE) / size);
     }
 
-    const index = encode(backupIndex, { chunks: entries });
-    const suffix = `-index-${repository.digest(index)}`;
+    // The index of a shared series has the ETags that spare the other clones a download.
+    for (const [name, survey] of surveys) {
+      if (survey === own || !changed.has(survey)) continue;
+      const all = [...survey.known, ...entries.filter(({ shared }) => shared === name)];
+      const merged = new Map(all.map(({ position, object }) => [position, { position, object }]));
+      await this.#writeIndex(survey, page, [...merged.values()]);
+    }
+    return { index: await this.#writeIndex(own, page, entries), entries };
+  }
+
+  /** Returns the name of the index. */
+  async #writeIndex({ series, indexes }: Survey, page: number, chunks: readonly IndexEntry[]) {
+    const index = encode(backupIndex, { chunks });
+    const suffix = `-index-${series.repository.digest(index)}`;
     const existing = indexes.find((name) => name.endsWith(suffix));
-    if (existing === undefined)
-      await repository.write(this.#series.pathOf(page, id + suffix), index);
-    return existing ?? id + suffix;
+    const name = existing ?? this.#options.id + suffix;
+    if (existing === undefined) await series.repository.write(series.pathOf(page, name), index);
+    return name;
   }
 
   /**
    * Finds the objects that the base refers to, and those of interrupted backups since. No other
    * object may be reused, because a previous writer may be about to delete it (invariant B12).
    */
-  async #surveyPage(page: number) {
-    const { base } = this.#options;
-    const series = this.#series;
+  async #surveyPage(series: Series, base: Manifest | undefined, page: number): Promise<Survey> {
     const baseIndex = base?.pages.get(page);
     const [objects, baseEntries] = await Promise.all([
       series.repository.store.list(series.pathOf(page)),
@@ -390,11 +504,12 @@ export class BackupWriter {
     ]);
     const entries = [...(baseEntries ?? []), ...(lastEntries ?? [])];
     return {
-      listed: new Map(objects.map(({ name, etag }) => [name, etag])),
-      known: entries.filter(({ object }) => object === undefined || names.has(object.name)),
-      /** The reusable names, by the part after the ID. */
+      series,
+      baseId: base?.backup.id ?? 0,
+      listed: new Map(objects.flatMap(({ name, etag }) => (names.has(name) ? [[name, etag]] : []))),
+      // The survey of a shared series decides whether its objects may be reused.
+      known: entries.filter(({ object, shared }) => !object || shared || names.has(object.name)),
       reusable: new Map([...names].map((name) => [suffixOf(name), name])),
-      /** The reusable indexes, which have just been read. */
       indexes: [baseEntries && baseIndex, lastEntries && lastIndex].flatMap((name) => name ?? []),
     };
   }

@@ -1,4 +1,5 @@
 /** The overview of what has an off-site copy. */
+import { formatBytes, formatPercent } from "../../cluster/base/format.ts";
 import { backupScheduleView } from "./backup-schemas.ts";
 import { count, json, optionalText, text, type View } from "./json-schema.ts";
 
@@ -30,6 +31,20 @@ export const protectionView = json.object({
   running: optionalText,
   problems: json.array(text),
   risks: json.optional(json.array(text)),
+  restore: json.optional(
+    json.object(
+      {
+        bytes: json.integer({
+          description: "The data in the newest backups. Clones share theirs.",
+        }),
+        capacityBytes: json.optional(json.integer({ description: "What this cluster can store." })),
+      },
+      {
+        description:
+          "The approximate space that a restore of everything needs, before replication.",
+      },
+    ),
+  ),
   groups: json.array(
     json.object({
       kind: json.enum(["cluster", "bucket", "volume", "file system"]),
@@ -46,6 +61,16 @@ export type ProtectionView = View<typeof protectionView>;
 /** Returns the name that `kelp restore` accepts. The series of volumes are stored without a scheme. */
 export function seriesToTarget(name: string): string {
   return name.includes(":") ? name : `volume:${name}`;
+}
+
+/** Says whether the backups would fit into a cluster like this one. */
+export function describeRestoreSpace({ restore }: Pick<ProtectionView, "restore">): string[] {
+  if (restore === undefined) return [];
+  const { bytes, capacityBytes } = restore;
+  const need = `A restore of everything needs about ${formatBytes(bytes)} before replication`;
+  if (!capacityBytes) return [`${need}.`];
+  const part = bytes > capacityBytes ? "more than" : `${formatPercent(bytes / capacityBytes)} of`;
+  return [`${need}, which is ${part} this cluster's ${formatBytes(capacityBytes)}.`];
 }
 
 /** Says what the schedule leaves out, and whether the backups are locked. */

@@ -22,6 +22,7 @@ export interface ImportStep {
   /** The offset in the input at which the import resumes once this step is stored. */
   readonly position: number;
 }
+type ImportSteps = AsyncIterable<ImportStep>;
 
 export interface ImportContext extends TransferOptions {
   readonly volumes: Volumes;
@@ -87,12 +88,12 @@ export class ImportRun {
   }
 
   /** Stores the steps, and grows the volume if they go beyond its end. */
-  async store(steps: AsyncIterable<ImportStep>): Promise<void> {
+  async store(steps: ImportSteps | ((attachment: Attachment) => ImportSteps)): Promise<void> {
     const { volumes } = this.#context;
     const { name } = this.#volume;
     const attachment = await volumes.attach({ name }, { prepare: this.#checkOwner });
     try {
-      await this.#storeAll(attachment, steps);
+      await this.#storeAll(attachment, typeof steps === "function" ? steps(attachment) : steps);
     } catch (error) {
       if (isOperationError(error, "DETACHED"))
         this.#checkOwner(await volumes.catalog.require({ name }));
@@ -116,7 +117,7 @@ export class ImportRun {
     });
   }
 
-  async #storeAll(attachment: Attachment, steps: AsyncIterable<ImportStep>): Promise<void> {
+  async #storeAll(attachment: Attachment, steps: ImportSteps): Promise<void> {
     const { clock, signal, input, onProgress } = this.#context;
     const running: { readonly stored: Promise<unknown>; readonly position: number }[] = [];
     let savedAtMs = clock.nowMs();

@@ -47,6 +47,8 @@ export interface CloneOptions {
   readonly historyMs?: number | undefined;
   /** The source is a history point, whose volume may have been removed. */
   readonly isRestore?: boolean;
+  /** Replaces fields of the new record, for a clone into which a backup is imported. */
+  readonly restored?: Pick<VolumeRecord, "transfer" | "owner" | "origin">;
 }
 
 export interface CloneRequest extends CloneOptions {
@@ -144,6 +146,7 @@ export class Cloner {
         ),
         parent,
         origin: request.isRestore ? undefined : formatSpec(request.source),
+        ...request.restored,
       };
       const older = volume.snapshots.filter((each) => isHidden(each) && each.layer < parent.layer);
       const base = countClones(volume, parent.layer, 1);

@@ -6,6 +6,7 @@ import type { Manifest, Series } from "../../repository/series.ts";
 import type { TreeItem, TreeReader } from "../../repository/tree.ts";
 import type { TreeSource } from "../../repository/tree-writer.ts";
 import type { Source } from "../../repository/writer.ts";
+import type { SavedVolume } from "./volume-clones.ts";
 import type { RestoreOptions } from "./volume-images.ts";
 
 /** Long methods report to the caller's `progress`, and stop at its `signal`. */
@@ -16,7 +17,7 @@ export interface BackupProvider {
   estimate(
     series: Series,
     manifest: Manifest,
-    input: Pick<BackupRestoreInput, "name" | "pool">,
+    input: Pick<BackupRestoreInput, "name" | "pool" | "parent">,
   ): Promise<Demand>;
   /** Creates the destination if it is missing. Repeating a restore resumes it. */
   restore(series: Series, manifest: Manifest, input: BackupRestoreInput): Promise<RestoreReport>;
@@ -33,6 +34,8 @@ export interface BackupSubject {
   findExclusion?(): Promise<string | undefined>;
   /** The subject is still being created, and has nothing to protect yet. */
   readonly isUnfinished?: boolean;
+  /** The shared series to which a backup may upload. They must not be retired meanwhile (invariant B33). */
+  readonly shared?: readonly string[];
   /** Returns the approximate size of the data. */
   measure(): Promise<number>;
   /** The first call fixes the instant that `withSource` shows. Later calls renew the hold. */
@@ -61,6 +64,8 @@ export interface Sample {
 export interface BackupRestoreInput extends RestoreInput, Pick<RestoreOptions, "onDamage"> {
   /** The pool for a new volume's data. */
   readonly pool?: string | undefined;
+  /** A new volume becomes a clone of this one, if that has been restored. */
+  readonly parent?: SavedVolume | undefined;
   /** Set when a cluster is rebuilt: all that is missing comes back as it was, and nothing is replaced. */
   readonly rebuild?: {
     /** Translates a user's ID in the backup. Returns undefined if that user does not exist here. */

@@ -8,9 +8,11 @@
 import { createHash, type Hash } from "node:crypto";
 import { ImportRun, identifySource } from "../../../block/transfer/import-run.ts";
 import type { TransferOptions } from "../../../block/transfer/transfer.ts";
+import type { Attachment } from "../../../block/volume/attachment.ts";
 import { addPoint } from "../../../block/volume/history.ts";
 import { RESTORED_LAYER_GAP } from "../../../block/volume/layers.ts";
 import { checkUnused } from "../../../block/volume/liveness.ts";
+import type { ReadPart } from "../../../block/volume/reader.ts";
 import {
   checkComplete,
   checkSize,
@@ -23,7 +25,7 @@ import { addSnapshot } from "../../../block/volume/snapshots.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { formatFork } from "../../../client/forks.ts";
-import { splitRange } from "../../../client/striping.ts";
+import { type ByteRange, splitRange } from "../../../client/striping.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
@@ -31,17 +33,20 @@ import type { Repository } from "../../repository/repository.ts";
 import { advanceTimeline } from "../../repository/rollback-marker.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, type Series } from "../../repository/series.ts";
 import type { Source } from "../../repository/writer.ts";
+import { type ClonedSnapshot, findOldestWith } from "./volume-clones.ts";
+
+interface SourceOptions extends Pick<TransferOptions, "signal"> {
+  readonly name: string;
+  readonly id: number;
+  readonly volumeId?: string;
+  readonly cloned?: readonly ClonedSnapshot[];
+}
 
 /** The snapshot is not attached, so users can still remove it or its volume, which fails `body`. */
 export async function withVolumeSource<T>(
   volumes: Volumes,
   repository: Repository,
-  {
-    name,
-    id,
-    volumeId,
-    signal,
-  }: { name: string; id: number; volumeId?: string; signal?: AbortSignal | undefined },
+  { name, id, volumeId, signal, cloned = [] }: SourceOptions,
   body: (source: Source) => Promise<T>,
 ): Promise<T> {
   const snapshot = `kelp-backup-${id}.tmp`;
@@ -49,7 +54,7 @@ export async function withVolumeSource<T>(
   try {
     if (volume.id !== (volumeId ?? volume.id))
       throw new OperationError("NOT_FOUND", `volume ${name} was replaced during the run`);
-    return await body(openSource(volumes, repository, volume, snapshot));
+    return await body(openSource(volumes, repository, volume, snapshot, cloned));
   } finally {
     await removeBackupSnapshots(volumes, volume, signal);
   }
@@ -77,6 +82,7 @@ function openSource(
   repository: Repository,
   volume: VolumeRecord,
   snapshot: string,
+  cloned: readonly ClonedSnapshot[],
 ): Source {
   const { name, objectSize, grants, branches } = volume;
   const { size, createdMs } = requireSnapshot(volume, snapshot);
@@ -87,18 +93,16 @@ function openSource(
     offset: index * unit,
     length: Math.min(unit, size - index * unit),
   });
-  const read = async (position: number) => {
-    const parts = await reader.read(rangeOf(position, CHUNK_SIZE));
-    return Buffer.concat(
-      parts.map((part) => (typeof part === "number" ? Buffer.alloc(part) : part)),
-    );
-  };
-  let timeline: string | undefined;
+  let advanced: Promise<string> | undefined;
   const listChunks = async (page: number) => {
     // This upload is deferred until the writer has made room on a full remote.
-    timeline ??= await advanceTimeline(volumes.catalog, repository);
+    advanced ??= advanceTimeline(volumes.catalog, repository);
+    const timeline = await advanced;
+    /** For each chunk, the position in `cloned` of the oldest snapshot that has all of its objects. */
+    const oldest = new Map<number, number>();
     const origins = new Map<number, Hash>();
     for await (const { address, index, length } of reader.listAllocated(rangeOf(page, PAGE_SIZE))) {
+      const position = findOldestWith(cloned, address);
       for (const part of splitRange({ offset: index * objectSize, length }, CHUNK_SIZE)) {
         const origin =
           origins.get(part.index) ??
@@ -106,6 +110,7 @@ function openSource(
             JSON.stringify([repair?.layer, rangeOf(part.index, CHUNK_SIZE)]),
           );
         origins.set(part.index, origin.update(`${formatFork(address)}\n`));
+        oldest.set(part.index, Math.max(oldest.get(part.index) ?? 0, position));
       }
     }
     return [...origins].map(([position, hash]) => {
@@ -114,11 +119,17 @@ function openSource(
         position,
         origin: legacyOrigin + timeline,
         legacyOrigin,
-        read: () => read(position),
+        shared: cloned[oldest.get(position) ?? Infinity]?.name,
+        read: async () => joinParts(await reader.read(rangeOf(position, CHUNK_SIZE))),
       };
     });
   };
-  return { name, size, createdMs, kind: "complete", volume: { objectSize, grants }, listChunks };
+  const settings = { volume: { objectSize, grants }, shared: cloned.map((each) => each.name) };
+  return { name, size, createdMs, kind: "complete", ...settings, listChunks };
+}
+
+function joinParts(parts: readonly ReadPart[]): Uint8Array {
+  return Buffer.concat(parts.map((part) => (typeof part === "number" ? Buffer.alloc(part) : part)));
 }
 
 export interface RestoreOptions extends TransferOptions {
@@ -127,6 +138,8 @@ export interface RestoreOptions extends TransferOptions {
   readonly owner?: string | undefined;
   readonly historyMs?: number | undefined;
   readonly restoresGrants?: boolean | undefined;
+  /** A new volume becomes a clone of this one, and stores only what differs (invariant B34). */
+  readonly cloneOf?: VolumeRecord | undefined;
   /** Overwrites the existing volume, after taking a snapshot of it. */
   readonly replaces?: boolean;
   /** If given, damaged ranges are reported and left as zeros. */
@@ -146,7 +159,7 @@ export async function restoreVolume(
   manifest: Manifest,
   options: RestoreOptions,
 ): Promise<Snapshot | undefined> {
-  const { name, pool, owner, historyMs, signal, onDamage } = options;
+  const { name, pool, owner, historyMs, signal, onDamage, cloneOf } = options;
   checkHistoryPeriod(historyMs ?? 0);
   const { id, size } = manifest.backup;
   const input = { size, fingerprint: async () => series.directory + id };
@@ -170,27 +183,65 @@ export async function restoreVolume(
   };
   const replaced = options.replaces ? await volumes.changeDated({ name, signal }, mark) : undefined;
   const creator = owner === undefined ? volumes : volumes.restrictTo(owner);
+  const restored = { transfer: layout.transfer, owner, origin: undefined };
+  const create = () =>
+    cloneOf
+      ? volumes.clone(cloneOf, undefined, name, { pool, historyMs, signal, restored })
+      : creator.create(name, layout);
   const run =
-    (await ImportRun.resume(context, name, source)) ??
-    new ImportRun(context, await creator.create(name, layout));
+    (await ImportRun.resume(context, name, source)) ?? new ImportRun(context, await create());
   await run.resize(size);
   const hasOldData = run.position === 0 && (await volumes.catalog.read(name))?.snapshots.length;
-  async function* readSteps() {
-    if (hasOldData) yield { extents: [{ offset: 0, length: size }], position: 0 };
-    for await (const { offset: start, data } of series.readChunks(
-      manifest,
-      run.position,
-      onDamage,
-    )) {
-      const extents = findNonZero(data).map(({ offset, length }) => {
+  await run.store(async function* (attachment) {
+    let position = run.position;
+    // A replaced volume may be damaged, so it is cleared instead of compared.
+    if (hasOldData) yield { extents: [{ offset: 0, length: size }], position };
+    const compared = hasOldData ? undefined : attachment;
+    const readLocal = compared && ((range: ByteRange) => readStored(compared, range));
+    const chunks = series.readChunks(manifest, position, onDamage, readLocal);
+    for await (const { offset: start, data, local } of chunks) {
+      if (compared) yield* clearGap(compared, run, position, start);
+      const extents = findChanges(data, local).map(({ offset, length }) => {
         return { offset: start + offset, length, data: data.subarray(offset, offset + length) };
       });
-      yield { extents, position: start + data.byteLength };
+      position = start + data.byteLength;
+      yield { extents, position };
     }
-  }
-  await run.store(readSteps());
+    if (compared) yield* clearGap(compared, run, position, size);
+  });
   const grants = options.restoresGrants ? manifest.volume?.grants : undefined;
   for (const [client, access] of grants ?? []) await volumes.setGrant(name, client, access);
   await run.complete();
   return replaced?.snapshots.at(-1);
+}
+
+/** Returns undefined for a hole. */
+async function readStored(attachment: Attachment, range: ByteRange) {
+  const parts = await attachment.read(range);
+  return parts.every((part) => typeof part === "number") ? undefined : joinParts(parts);
+}
+
+/** Returns the ranges in which `data` differs from `old`, or by default from zeros. */
+function findChanges(data: Uint8Array, old: Uint8Array | undefined): ByteRange[] {
+  if (data === old) return [];
+  return findNonZero(old ? data.map((byte, at) => byte ^ (old[at] ?? 0)) : data);
+}
+
+/** Yields the steps that clear a clone's inherited data where the backup has no chunks. */
+async function* clearGap(
+  attachment: Attachment,
+  { objectSize }: ImportRun,
+  start: number,
+  end: number,
+) {
+  const first = Math.min(end, Math.ceil(start / objectSize) * objectSize);
+  const last = Math.max(first, end - (end % objectSize));
+  // Clearing a part of an object copies the rest of it, so zeros at the edges are left alone.
+  const hasData = async (range: ByteRange) =>
+    range.length > 0 && findNonZero(joinParts(await attachment.read(range))).length > 0;
+  const head = { offset: start, length: first - start };
+  const tail = { offset: last, length: end - last };
+  if (await hasData(head)) yield { extents: [head], position: start };
+  if (last > first) yield { extents: [{ offset: first, length: last - first }], position: start };
+  if (await hasData(tail)) yield { extents: [tail], position: start };
 }

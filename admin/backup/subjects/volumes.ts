@@ -1,6 +1,7 @@
 /** Lists and restores volumes for the backup operations. */
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import { findUndoTime } from "../../../block/volume/history.ts";
+import { isHidden, type VolumeRecord } from "../../../block/volume/record.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -12,6 +13,7 @@ import type { Repository } from "../../repository/repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_CHUNKS, type Series } from "../../repository/series.ts";
 import { openVolumes } from "../../volumes/volumes.ts";
 import type { BackupProvider } from "./provider.ts";
+import { findClonedSnapshots } from "./volume-clones.ts";
 import {
   findResumableId,
   removeBackupSnapshots,
@@ -33,7 +35,9 @@ export async function openVolumeBackups(
   const estimate: BackupProvider["estimate"] = async (series, manifest, input) => {
     const current = await volumes.catalog.read(input.name);
     const isResumed = findResumableId(series, current) === manifest.backup.id;
-    const list = () => series.listChunks(manifest, isResumed ? current?.transfer?.offset : 0);
+    const from = isResumed ? current?.transfer?.offset : 0;
+    const list = () =>
+      series.listChunks(manifest, from, current && !current.parent ? undefined : input.parent);
     const named = current ? poolSettings.get(current.pool)?.name : input.pool;
     const pool = named ?? choosePool(manifest) ?? BLOCK_SERVICE.poolName;
     let count = 0;
@@ -44,13 +48,20 @@ export async function openVolumeBackups(
   };
   return {
     async *listSubjects() {
-      for await (const volume of volumes.catalog.listVisible()) {
-        if (!(await needsBackup(volumes.catalog, volume))) continue;
+      const [all, covered]: [VolumeRecord[], VolumeRecord[]] = [[], []];
+      for await (const volume of volumes.catalog.list()) {
+        all.push(volume);
+        if (!isHidden(volume) && (await needsBackup(volumes.catalog, volume))) covered.push(volume);
+      }
+      const listCloned = findClonedSnapshots(all, covered);
+      for (const volume of covered) {
+        const cloned = listCloned(volume);
         const { name, owner, historyMs } = volume;
         const pool = poolSettings.get(volume.pool)?.name;
         const settings = features.has("full-backup") ? { pool, owner, historyMs } : { pool };
         yield {
           ...volume,
+          shared: cloned.map((each) => each.name),
           isUnfinished: volume.transfer !== undefined && volume.snapshots.length === 0,
           measure: async () =>
             volume.parent
@@ -59,7 +70,7 @@ export async function openVolumeBackups(
           release: () => removeBackupSnapshots(volumes, volume, signal),
           withSource(id, body) {
             assert(repository !== undefined, "a backup needs the repository");
-            const options = { name, id, volumeId: volume.id, signal };
+            const options = { name, id, volumeId: volume.id, signal, cloned };
             return withVolumeSource(volumes, repository, options, (source) =>
               body({ ...source, ...settings }),
             );
@@ -79,14 +90,19 @@ export async function openVolumeBackups(
         throw new OperationError("EXISTS", `volume ${name} already exists; restore to a new name`);
       const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: size };
       const report = { ...counts, usedMs: createdMs, items: [], notes: [] };
-      await requireSpace(context, await estimate(series, manifest, { ...input, name }));
+      const relative = input.parent && (await volumes.catalog.read(input.parent.manifest.name));
+      const isUsable = relative?.isRemoving === false && relative.transfer === undefined;
+      const cloneOf =
+        isUsable && relative.objectSize === manifest.volume?.objectSize ? relative : undefined;
+      const parent = cloneOf || input.isDryRun ? input.parent : undefined;
+      await requireSpace(context, await estimate(series, manifest, { ...input, name, parent }));
       if (input.isDryRun) return report;
       // Until the download ends, only the history has a complete state of the volume. A restore to
       // any time completes it again.
       if (replaces) await recordRestore(context.session.client, `volume:${name}`, "", Infinity);
       const owner = isCopy ? undefined : manifest.owner && rebuild?.mapUserId(manifest.owner);
       const undo = await restoreVolume(volumes, series, manifest, {
-        ...{ name, owner, signal, replaces, onDamage },
+        ...{ name, owner, signal, replaces, onDamage, cloneOf },
         restoresGrants: rebuild && !isCopy,
         historyMs: features.has("history") ? manifest.historyMs : undefined,
         clock: context.session.client.clock,

@@ -1,7 +1,11 @@
 /** `kelp backup status`: what has an off-site copy, and how old that is. */
 import type { Command } from "@commander-js/extra-typings";
 import { getProtection } from "../../../admin/backup/status.ts";
-import { listScheduleNotes, type ProtectionView } from "../../../admin/view/protection.ts";
+import {
+  describeRestoreSpace,
+  listScheduleNotes,
+  type ProtectionView,
+} from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -22,7 +26,7 @@ export function registerStatus(backup: Command): void {
 }
 
 function formatStatus(
-  { schedule, running, problems, risks, groups }: ProtectionView,
+  { schedule, running, problems, risks, restore, groups }: ProtectionView,
   options: TableOptions,
 ) {
   const rows = groups.flatMap(({ kind, items }) => items.map((item) => ({ kind, ...item })));
@@ -49,6 +53,7 @@ function formatStatus(
       ? `Backups go to ${schedule.target} every ${formatDuration(schedule.intervalMs)}, and are kept for ${formatDuration(schedule.keepMs)}.`
       : "To back up everything, run kelp backup enable REMOTE/BUCKET.",
     ...listScheduleNotes({ schedule, risks }),
+    ...describeRestoreSpace({ restore }),
     ...(risks ?? []).map((risk) => `Warning: ${risk}.`),
     ...(running ? [`Running: ${running}`] : []),
     ...problems.map((problem) => `Problem: ${problem}`),

@@ -28,7 +28,13 @@ export const seriesIn = (store: ObjectStore) => Series.named(new Repository(stor
 export async function backUp(
   store: S3Store,
   id: number,
-  { keepDays = 2, isLocked = true, isAbsent = false, causes = [] as string[] } = {},
+  {
+    keepDays = 2,
+    isLocked = true,
+    isAbsent = false,
+    causes = [] as string[],
+    shared = [] as string[],
+  } = {},
 ) {
   const [keepMs, createdMs] = [keepDays * DAY_MS, id * DAY_MS];
   const locks = isLocked ? new LockingStore(store, keepMs) : undefined;
@@ -38,6 +44,7 @@ export async function backUp(
     id,
     base: (await series.readNewest()).newest,
     retention: { intervalMs: DAY_MS, keepMs },
+    isIncremental: shared.length > 0,
     checkLock: async () => {},
     listPinCauses: async () => causes,
   });
@@ -46,10 +53,12 @@ export async function backUp(
     createdMs,
     kind: isAbsent ? "absent" : "complete",
     size: isAbsent ? 0 : 2 * CHUNK_SIZE,
+    shared,
     listChunks: async () =>
       ["day ", `${id}`].map((origin, position) => ({
         position,
         origin,
+        shared: shared[position],
         read: async () => utf8(origin),
       })),
   });

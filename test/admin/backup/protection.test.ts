@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { rateBackup, rateBucket, readProtection } from "../../../admin/backup/status.ts";
+import {
+  rateBackup,
+  rateBucket,
+  readProtection,
+  sumRestoreBytes,
+} from "../../../admin/backup/status.ts";
 import { parseSeriesName } from "../../../admin/backup/subjects.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { seriesToTarget } from "../../../admin/view/protection.ts";
@@ -52,6 +57,16 @@ test.each([
     isKeySaved,
   };
   expect(rateBackup(outcome, schedule, NOW_MS).state).toBe(state);
+});
+
+test("a restore needs each shared series once, and an unknown size is not zero", () => {
+  const resultOf = (ownBytes: number, shared: number) => {
+    const space = { ownBytes, shared: new Map([["template", shared]]) };
+    return { repositoryId: "", newestMs: 1, space };
+  };
+  const results = [resultOf(1, 90), resultOf(2, 100), resultOf(4, 80), { repositoryId: "" }];
+  expect(sumRestoreBytes(results)).toBe(107);
+  expect(sumRestoreBytes([...results, { repositoryId: "", newestMs: 1 }])).toBeUndefined();
 });
 
 test("a status that times out is an error, and not a cluster without backups", async () => {

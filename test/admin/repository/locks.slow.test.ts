@@ -44,6 +44,17 @@ test("every backup within the retention survives an intruder", async () => {
   ]);
 });
 
+test("B33: the chunks of a shared series stay locked, and are restored as of a time", async () => {
+  const { remote, store } = await start();
+  let timeMs = 0;
+  for (let id = 1; id <= 6; id++) timeMs = await remote.runDay(id, { shared: ["template"] });
+  const shared = seriesIn(store).holderOf({ shared: "template" });
+  expect(await store.list(shared.pathOf(0))).toHaveLength(2);
+  await remote.attack();
+  await shared.removeUpTo(Infinity, 0);
+  expect(await restore(new AsOfStore(store, timeMs))).toEqual(["day 6"]);
+});
+
 test("a restore skips forged chunks from before its time, and refuses an overwritten manifest", async () => {
   const { remote, store, series, repository } = await start();
   const restoreNow = () => restore(new AsOfStore(store, remote.clock.wallMs() + 1_000));

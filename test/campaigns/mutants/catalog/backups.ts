@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const test = "test/admin/backup/backups.slow.test.ts";
+const clones = "test/admin/backup/clones.slow.test.ts";
 
 export const BACKUP_MUTANTS: readonly Mutant[] = [
   {
@@ -58,6 +59,46 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
     find: "Math.max(keepMs, retention.keepMs)",
     replace: "retention.keepMs",
     killedBy: { test, title: "outlasts a shorter one" },
+  },
+  {
+    name: "backup/shared-series-forgotten",
+    invariant: "B33: A shared series stays for as long as a kept backup refers to it.",
+    file: "admin/repository/shared-series.ts",
+    find: "kept.id >= firstId && kept.id <= lastId",
+    replace: "kept.id > lastId && kept.id >= firstId",
+    killedBy: { test: clones, title: "until the last backup that needs it has expired" },
+  },
+  {
+    name: "backup/shared-series-behind-damage",
+    invariant: "B33: No shared series is retired while a manifest cannot be read.",
+    file: "admin/repository/shared-series.ts",
+    find: "if (damaged.length > 0) return [];",
+    replace: "if (damaged.length < 0) return [];",
+    killedBy: { test: clones, title: "while a manifest is damaged" },
+  },
+  {
+    name: "backup/retired-chunk-reused",
+    invariant: "B33: A backup reuses nothing that a shared series had when it was retired.",
+    file: "admin/repository/writer.ts",
+    find: "this.#surveyPage(series, retirement, page)",
+    replace: "this.#surveyPage(series, retirement && undefined, page)",
+    killedBy: { test: clones, title: "deletions that arrive late" },
+  },
+  {
+    name: "backup/parent-trusted",
+    invariant: "B34: A restored clone inherits only data that has its backup's hash.",
+    file: "admin/repository/series.ts",
+    find: "local && object.name.endsWith(this.repository.digest(local, scope))",
+    replace: "local && scope",
+    killedBy: { test: clones, title: "whatever its parent contains" },
+  },
+  {
+    name: "backup/parent-shows-through",
+    invariant: "B34: A restored clone has zeros where its backup has no chunks.",
+    file: "admin/backup/subjects/volume-images.ts",
+    find: "if (last > first) yield",
+    replace: "if (last < first) yield",
+    killedBy: { test: clones, title: "whatever its parent contains" },
   },
   {
     name: "backup/sequencer-reused",

@@ -1,0 +1,55 @@
+/** Decides which volumes share data, on the remote and after a rebuild. A wrong choice only costs space. */
+import { parseObjectName } from "../../../block/volume/object-map.ts";
+import { MAX_LINEAGE, type Parent, type VolumeRecord } from "../../../block/volume/record.ts";
+import type { ForkAddress } from "../../../client/forks.ts";
+import { MAX_SHARED_SERIES, type Manifest, type Series } from "../../repository/series.ts";
+import { listShared } from "../../repository/shared-series.ts";
+
+/** `name` is that of the snapshot's shared series. */
+export type ClonedSnapshot = Pick<Parent, "name" | "id" | "layer">;
+export type SavedVolume = Readonly<{ series: Series; manifest: Manifest }>;
+
+/** Returns a function that lists the snapshots in a volume's lineage on which `covered` depend, oldest first. */
+export function findClonedSnapshots(all: readonly VolumeRecord[], covered: typeof all) {
+  const parents = new Map(all.map(({ id, parent }) => [id, parent]));
+  const listAncestors = (id: string, depth = 1): Parent[] => {
+    const parent = depth < MAX_LINEAGE ? parents.get(id) : undefined;
+    return parent ? [...listAncestors(parent.id, depth + 1), parent] : [];
+  };
+  const layers = new Map<string, Set<number>>();
+  for (const { id, layer } of covered.flatMap((volume) => listAncestors(volume.id)))
+    layers.set(id, (layers.get(id) ?? new Set<number>()).add(layer));
+  const listUpTo = ({ id, layer: top }: ClonedSnapshot) =>
+    [...(layers.get(id) ?? [])]
+      .sort((left, right) => left - right)
+      .flatMap((layer) => (layer <= top ? { name: `${id}.${layer}`, id, layer } : []));
+  return (volume: VolumeRecord): ClonedSnapshot[] =>
+    [...listAncestors(volume.id), volume].flatMap(listUpTo).slice(0, MAX_SHARED_SERIES);
+}
+
+/** Returns the position of the oldest snapshot that has this version, or Infinity. */
+export function findOldestWith(snapshots: readonly ClonedSnapshot[], address: ForkAddress): number {
+  const object = snapshots.length > 0 ? parseObjectName(address.object) : undefined;
+  const written = address.fork ?? object?.data?.layer ?? Infinity;
+  const position = snapshots.findIndex(({ id, layer }) => id === object?.id && layer >= written);
+  return position < 0 ? Infinity : position;
+}
+
+/**
+ * Returns the volume to clone for each name, in the order of the restores. The users of a shared series
+ * become clones of the one that has most of it.
+ */
+export function chooseParents(saved: readonly SavedVolume[]) {
+  const firstBytes = ({ manifest }: SavedVolume) => listShared(manifest)[0]?.bytes ?? 0;
+  const ownBytes = ({ manifest }: SavedVolume) => manifest.ownBytes ?? 0;
+  const parents = new Map<string, SavedVolume | undefined>();
+  const firstUsers = new Map<string, SavedVolume>();
+  const compare = (left: SavedVolume, right: SavedVolume) =>
+    firstBytes(right) - firstBytes(left) || ownBytes(left) - ownBytes(right);
+  for (const volume of saved.toSorted(compare)) {
+    const names = listShared(volume.manifest).map(({ name }) => name);
+    parents.set(volume.manifest.name, names.flatMap((name) => firstUsers.get(name) ?? []).at(-1));
+    for (const name of names) if (!firstUsers.has(name)) firstUsers.set(name, volume);
+  }
+  return parents;
+}

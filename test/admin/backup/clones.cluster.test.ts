@@ -1,0 +1,83 @@
+/** The tests run in order. The second cluster is both the remote and the place of the restore. */
+import { randomBytes } from "node:crypto";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { Series } from "../../../admin/repository/series.ts";
+import { digest } from "../../block/transfer/fixture.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { useSite } from "./site.ts";
+
+const SIZE = 8 << 20;
+const CLONES = ["vm1", "vm2", "vm3", "vm4", "vm5", "vm6"];
+const [home, away] = [useSite(), useSite()];
+const directory = useTemporaryDirectory(beforeAll);
+const [imageFile, keyFile] = [join(directory, "image"), join(directory, "key")];
+const image = randomBytes(SIZE);
+const restore = `backup restore --from vault/backups --backup-key ${keyFile}`;
+
+async function measureRemote(): Promise<number> {
+  const s3 = away.connect();
+  const { Contents = [] } = await s3.listObjectsV2({ Bucket: "backups" });
+  s3.destroy();
+  return Contents.reduce((sum, { Size = 0 }) => sum + Size, 0);
+}
+
+async function expectImage(name: string): Promise<void> {
+  await away.json(`volume export ${name} ${imageFile} --force`);
+  expect(digest(readFileSync(imageFile)), name).toBe(digest(image));
+}
+
+test("stores a template and six clones once, and shows the space that a restore needs", async () => {
+  for (const site of [home, away]) await site.addRemote(away.cluster.info.s3);
+  writeFileSync(imageFile, image);
+  await home.json(`volume import ${imageFile} template`);
+  for (const name of CLONES) await home.json(`volume clone template ${name}`);
+  await home.json("backup enable vault/backups --no-lock");
+  writeFileSync(keyFile, (await home.json("backup key")).key);
+  await home.json("backup run");
+  const { restore: space } = await home.json("backup status");
+  for (const bytes of [await measureRemote(), space.bytes]) {
+    console.log("FIGURE", bytes / SIZE, space);
+    expect(bytes).toBeGreaterThan(SIZE);
+    expect(bytes).toBeLessThan(1.2 * SIZE);
+  }
+  expect(space.capacityBytes).toBeGreaterThan(space.bytes);
+}, 120_000);
+
+test("rebuilds them as clones, although the restore is interrupted", async () => {
+  const { readChunks } = Series.prototype;
+  let count = 0;
+  const spy = vi.spyOn(Series.prototype, "readChunks");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(async function* (this: Series, ...request) {
+    for await (const chunk of readChunks.apply(this, request)) {
+      // The state and the template have nine chunks, so this fails in the second clone.
+      if (++count > 20) throw new Error("interrupted");
+      yield chunk;
+    }
+  });
+  expect((await away.run(restore)).exitCode).toBe(1);
+  spy.mockRestore();
+  expect((await away.json(restore)).existing).toHaveLength(2);
+  for (const name of ["template", ...CLONES]) await expectImage(name);
+  const usages: { totalBytes: number }[] = await away.json("volume du");
+  const total = usages.reduce((sum, { totalBytes }) => sum + totalBytes, 0);
+  console.log("FIGURE", total / SIZE);
+  expect(total).toBeLessThan(1.2 * SIZE);
+}, 120_000);
+
+test("restores one clone after the template's backups have expired, and frees the data last", async () => {
+  await home.json("volume rm template --yes");
+  await home.json(`backup enable --every 2s --keep 2s --exclude ${CLONES.slice(1).join(" ")}`);
+  await home.json("backup run --shorten-retention --yes");
+  const poll = { timeout: 60_000, interval: 1_000 };
+  await expect.poll(async () => (await home.json("backup ls template")).backups, poll).toEqual([]);
+  await home.json("backup enable --every 1d --keep 1d");
+  await away.json(`${restore} vm1 --as copy`);
+  await expectImage("copy");
+  await home.json("volume rm vm1 --yes");
+  await home.json("backup enable --every 2s --keep 2s");
+  await home.json("backup run --shorten-retention --yes");
+  await expect.poll(measureRemote, poll).toBeLessThan(SIZE / 8);
+}, 180_000);
