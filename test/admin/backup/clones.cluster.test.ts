@@ -8,7 +8,7 @@ import { digest } from "../../block/transfer/fixture.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { useSite } from "./site.ts";
 
-const SIZE = 8 << 20;
+const SIZE = 4 << 20;
 const CLONES = ["vm1", "vm2", "vm3", "vm4", "vm5", "vm6"];
 const [home, away] = [useSite(), useSite()];
 const directory = useTemporaryDirectory(beforeAll);
@@ -38,7 +38,6 @@ test("stores a template and six clones once, and shows the space that a restore 
   await home.json("backup run");
   const { restore: space } = await home.json("backup status");
   for (const bytes of [await measureRemote(), space.bytes]) {
-    console.log("FIGURE", bytes / SIZE, space);
     expect(bytes).toBeGreaterThan(SIZE);
     expect(bytes).toBeLessThan(1.2 * SIZE);
   }
@@ -52,8 +51,8 @@ test("rebuilds them as clones, although the restore is interrupted", async () =>
   onTestFinished(() => spy.mockRestore());
   spy.mockImplementation(async function* (this: Series, ...request) {
     for await (const chunk of readChunks.apply(this, request)) {
-      // The state and the template have nine chunks, so this fails in the second clone.
-      if (++count > 20) throw new Error("interrupted");
+      // The state and the template have five chunks, so this fails in the second clone.
+      if (++count > 10) throw new Error("interrupted");
       yield chunk;
     }
   });
@@ -63,21 +62,24 @@ test("rebuilds them as clones, although the restore is interrupted", async () =>
   for (const name of ["template", ...CLONES]) await expectImage(name);
   const usages: { totalBytes: number }[] = await away.json("volume du");
   const total = usages.reduce((sum, { totalBytes }) => sum + totalBytes, 0);
-  console.log("FIGURE", total / SIZE);
   expect(total).toBeLessThan(1.2 * SIZE);
 }, 120_000);
 
-test("restores one clone after the template's backups have expired, and frees the data last", async () => {
+test("deletes only the shared series that no backup needs, and restores one clone alone", async () => {
+  const s3 = away.connect();
+  onTestFinished(() => s3.destroy());
+  const Bucket = "backups";
+  const listShared = async () => {
+    const { Contents = [] } = await s3.listObjectsV2({ Bucket });
+    return Contents.flatMap(({ Key }) => (Key?.includes("/shared/") ? Key : []));
+  };
+  const needed = await listShared();
+  const Key = needed[0]?.replace(/shared\/\w+/, `shared/${"0".repeat(32)}`);
+  await s3.putObject({ Bucket, Key, Body: "unused" });
   await home.json("volume rm template --yes");
-  await home.json(`backup enable --every 2s --keep 2s --exclude ${CLONES.slice(1).join(" ")}`);
-  await home.json("backup run --shorten-retention --yes");
-  const poll = { timeout: 60_000, interval: 1_000 };
-  await expect.poll(async () => (await home.json("backup ls template")).backups, poll).toEqual([]);
-  await home.json("backup enable --every 1d --keep 1d");
+  await home.json(`backup enable --exclude ${CLONES.join(" ")}`);
+  for (const _ of [1, 2]) await home.json("backup run --shorten-retention --yes");
+  expect(await listShared()).toEqual(needed);
   await away.json(`${restore} vm1 --as copy`);
   await expectImage("copy");
-  await home.json("volume rm vm1 --yes");
-  await home.json("backup enable --every 2s --keep 2s");
-  await home.json("backup run --shorten-retention --yes");
-  await expect.poll(measureRemote, poll).toBeLessThan(SIZE / 8);
-}, 180_000);
+}, 120_000);
