@@ -60,6 +60,7 @@ type NamedBackup = KeptBackup & { readonly name: string };
 /** How long a restore from history waits for the remote to show a newer backup. */
 const LOOKUP_TIMEOUT_MS = 10_000;
 const AFTER_LOSS = "the backup was made after a loss, and may lack data";
+const NO_INVENTORY = "the inventory is missing or damaged; check that nothing is left out";
 const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
 const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
 
@@ -164,7 +165,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   };
 
   const restoreOne = async (history: PlannedHistory, fail: (problem: string) => void) => {
-    const { series } = history;
+    const { series, parent } = history;
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined) {
       const last = history.backups.findLast(
@@ -180,9 +181,8 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     for (const doubt of listDoubts(backup, manifest)) fail(doubt);
     if (isDryRun && mergesState && kind !== "volume") return void restored.push(backup);
     const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
-      ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
+      ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun, parent },
       pool: input.pool,
-      parent: history.parent,
       confirm(...warnings) {
         if (!isDryRun && warnings.length > 0) context.caller.confirm?.(warnings.join("\n  "));
         notes.push(...warnings);
@@ -199,8 +199,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
 
   const selected = { ...input, state: input.state || (isNamed && !to) };
   await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
-    if (lacksInventory)
-      problems.push("the inventory is missing or damaged; check that nothing is left out");
+    if (lacksInventory) problems.push(NO_INVENTORY);
     const planned = isNamed ? histories : await planClones(context, input, histories);
     if (mergesState) await requireTotalSpace(context, input, planned);
     if (!isDryRun) await context.audit("started restoring off-site backups");

@@ -2574,6 +2574,19 @@ paths:
                     type: array
                     items:
                       type: string
+                  restore:
+                    type: object
+                    required:
+                      - bytes
+                    description: The approximate space that a restore of everything needs, before
+                      replication.
+                    properties:
+                      bytes:
+                        type: integer
+                        description: The data in the newest backups. Clones share theirs.
+                      capacityBytes:
+                        type: integer
+                        description: What this cluster can store.
                   groups:
                     type: array
                     items:

@@ -1,4 +1,5 @@
 /** Lists and restores volumes for the backup operations. */
+import type { Catalog } from "../../../block/volume/catalog.ts";
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import { findUndoTime } from "../../../block/volume/history.ts";
 import { isHidden, type VolumeRecord } from "../../../block/volume/record.ts";
@@ -48,14 +49,7 @@ export async function openVolumeBackups(
   };
   return {
     async *listSubjects() {
-      const [all, covered]: [VolumeRecord[], VolumeRecord[]] = [[], []];
-      for await (const volume of volumes.catalog.list()) {
-        all.push(volume);
-        if (!isHidden(volume) && (await needsBackup(volumes.catalog, volume))) covered.push(volume);
-      }
-      const listCloned = findClonedSnapshots(all, covered);
-      for (const volume of covered) {
-        const cloned = listCloned(volume);
+      for (const { volume, cloned } of await listCovered(volumes.catalog)) {
         const { name, owner, historyMs } = volume;
         const pool = poolSettings.get(volume.pool)?.name;
         const settings = features.has("full-backup") ? { pool, owner, historyMs } : { pool };
@@ -114,6 +108,17 @@ export async function openVolumeBackups(
       return { ...report, notes: [`The replaced data is in the snapshot ${name}@${undo.name}.`] };
     },
   };
+}
+
+/** Returns the volumes that need backups, each with the cloned snapshots in its lineage. */
+async function listCovered(catalog: Catalog) {
+  const [all, covered]: [VolumeRecord[], VolumeRecord[]] = [[], []];
+  for await (const volume of catalog.list()) {
+    all.push(volume);
+    if (!isHidden(volume) && (await needsBackup(catalog, volume))) covered.push(volume);
+  }
+  const listCloned = findClonedSnapshots(all, covered);
+  return covered.map((volume) => ({ volume, cloned: listCloned(volume) }));
 }
 
 /** Estimates the bytes that a restore stores. It skips runs of zeros, which the indexes do not show. */

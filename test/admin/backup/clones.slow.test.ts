@@ -308,7 +308,11 @@ test("the pages of an image are surveyed together, and none is in flight during 
     return await list(directory);
   };
   site.day = 1;
-  site.writeOptions = { onPage: async () => void (counts.atPause += counts.inFlight) };
+  site.writeOptions = {
+    async onPage() {
+      counts.atPause += counts.inFlight;
+    },
+  };
   await site.addBackup(site.seriesOf("a"), {
     ...{ name: "a", kind: "complete", createdMs: 0, size: 20 * PAGE_SIZE },
     listChunks: async (page) => [
