@@ -16,6 +16,7 @@ import { guardBackupRetention } from "../core/safeguards.ts";
 import { ageOf, readPlan, readResults } from "../repository/plan.ts";
 import { backupInventory, type Repository } from "../repository/repository.ts";
 import { Series, STATE } from "../repository/series.ts";
+import { listUnusedShared } from "../repository/shared-series.ts";
 import { sourceFromBytes } from "../repository/writer.ts";
 import { optionalFlag } from "../view/json-schema.ts";
 import { notEnabledError } from "./access.ts";
@@ -297,6 +298,9 @@ class BackupRun {
     // A retirement would be a second writer in the series of an open backup (invariant B29).
     const present = [...names.values(), ...[...this.#queue].map(({ name }) => name)];
     for (const series of await listRetiredSeries(repository, present, await ledger.context.map()))
+      await this.#updater.retire(series);
+    const wanted = [...covered, ...this.#queue].flatMap(({ subject }) => subject.shared ?? []);
+    for (const series of await listUnusedShared(repository, wanted))
       await this.#updater.retire(series);
   }
 

@@ -13,6 +13,7 @@ import {
 } from "../repository/pins.ts";
 import { DEFAULT_VERIFY_MS, type Result } from "../repository/plan.ts";
 import { listKept, Series } from "../repository/series.ts";
+import { measureSpace } from "../repository/shared-series.ts";
 import { damagedBackup, TreeReader } from "../repository/tree.ts";
 import {
   BackupWriter,
@@ -81,7 +82,8 @@ export class SeriesUpdater {
         if (kind === "partial") return;
         if (isRetry) result = { retriedMs: createdMs };
         await locks?.lockBackup(series, manifest);
-        result = { ...result, newestMs: createdMs, keyDigest: job.keyDigest };
+        const space = measureSpace(manifest);
+        result = { ...result, newestMs: createdMs, keyDigest: job.keyDigest, space };
         await proveBackup(series, id, source).catch((error: unknown) => {
           if (!isOperationError(error, "IO")) throw error;
           result = { ...result, isSuspect: true };
