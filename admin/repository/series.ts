@@ -12,8 +12,8 @@
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { MAX_GRANTS } from "../../block/volume/record.ts";
-import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { ByteRange } from "../../client/striping.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import {

@@ -1,12 +1,12 @@
 import { expect, test, vi } from "vitest";
+import { ChunkHeap } from "../../../admin/repository/chunk-heap.ts";
 import {
   backupIndex,
   backupManifest,
   listKept,
   type Manifest,
 } from "../../../admin/repository/series.ts";
-import { TreeReader, type TreeItem, treeNode } from "../../../admin/repository/tree.ts";
-import { ChunkHeap } from "../../../admin/repository/chunk-heap.ts";
+import { type TreeItem, TreeReader, treeNode } from "../../../admin/repository/tree.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { createPrng, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
