@@ -379,7 +379,10 @@ export class BackupWriter {
     const pageCount = Math.ceil(source.size / PAGE_SIZE);
     for (let first = 0; first < pageCount; first += SURVEYED_PAGES) {
       const length = Math.min(SURVEYED_PAGES, pageCount - first);
-      yield* (await waitForAll(Array.from({ length }, (_, step) => open(first + step)))).flat();
+      const batch = await waitForAll(Array.from({ length }, (_, step) => open(first + step)));
+      // During a pause, another clone may have uploaded the chunks of the pages that were opened ahead.
+      for (const [step, opened] of batch.flat().entries())
+        yield* step > 0 && hasNewSharedChunks(opened) ? await open(opened.page) : [opened];
     }
   }
 
@@ -513,6 +516,11 @@ export class BackupWriter {
       indexes: [baseEntries && baseIndex, lastEntries && lastIndex].flatMap((name) => name ?? []),
     };
   }
+}
+
+function hasNewSharedChunks({ chunks, own, surveys }: OpenPage): boolean {
+  const origins = new Set(own.known.map(({ origin }) => origin));
+  return chunks.some(({ shared, origin }) => shared && surveys.has(shared) && !origins.has(origin));
 }
 
 function addPinned(kept: Manifest["earlier"], all: readonly NotedBackup[], pins: Manifest["pins"]) {

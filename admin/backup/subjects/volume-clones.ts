@@ -1,9 +1,11 @@
-/** Decides which volumes share data, on the remote and after a rebuild. A wrong choice only costs space. */
+/** Decides which volumes share data, on the remote and after a rebuild. */
 import { parseObjectName } from "../../../block/volume/object-map.ts";
 import { MAX_LINEAGE, type Parent, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { ForkAddress } from "../../../client/forks.ts";
+import { concerns, type Loss } from "../../../cluster/coordination/loss-list.ts";
 import { MAX_SHARED_SERIES, type Manifest, type Series } from "../../repository/series.ts";
 import { listShared } from "../../repository/shared-series.ts";
+import { seriesToTarget } from "../../view/protection.ts";
 
 /** `name` is that of the snapshot's shared series. */
 export type ClonedSnapshot = Pick<Parent, "name" | "id" | "layer">;
@@ -37,7 +39,7 @@ export function findOldestWith(snapshots: readonly ClonedSnapshot[], address: Fo
 
 /**
  * Returns the volume to clone for each name, in the order of the restores. The users of a shared series
- * become clones of the one that has most of it.
+ * become clones of the one that has most of it, among those with the same owner.
  */
 export function chooseParents(saved: readonly SavedVolume[]) {
   const firstBytes = ({ manifest }: SavedVolume) => listShared(manifest)[0]?.bytes ?? 0;
@@ -47,9 +49,20 @@ export function chooseParents(saved: readonly SavedVolume[]) {
   const compare = (left: SavedVolume, right: SavedVolume) =>
     firstBytes(right) - firstBytes(left) || ownBytes(left) - ownBytes(right);
   for (const volume of saved.toSorted(compare)) {
-    const names = listShared(volume.manifest).map(({ name }) => name);
+    const names = listShared(volume.manifest).map(({ name }) => `${volume.manifest.owner} ${name}`);
     parents.set(volume.manifest.name, names.flatMap((name) => firstUsers.get(name) ?? []).at(-1));
     for (const name of names) if (!firstUsers.has(name)) firstUsers.set(name, volume);
   }
   return parents;
+}
+
+/** A provisioner cannot read another owner's ancestors, and a clone would inherit its parent's losses. */
+export function canBeParent(
+  volume: VolumeRecord,
+  clone: { readonly owner: string | undefined; readonly objectSize: number | undefined },
+  losses: readonly Loss[],
+): boolean {
+  if (volume.isRemoving || volume.transfer !== undefined) return false;
+  if (losses.some((loss) => concerns(loss, seriesToTarget(volume.name)))) return false;
+  return volume.owner === clone.owner && volume.objectSize === clone.objectSize;
 }

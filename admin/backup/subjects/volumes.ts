@@ -6,6 +6,7 @@ import { isHidden, type VolumeRecord } from "../../../block/volume/record.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { Demand, fitsBound, requireSpace } from "../../cluster/restore-space.ts";
 import type { OperationContext } from "../../core/context.ts";
 import { recordRestore } from "../../history/unfinished-restores.ts";
@@ -14,7 +15,7 @@ import type { Repository } from "../../repository/repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_CHUNKS, type Series } from "../../repository/series.ts";
 import { openVolumes } from "../../volumes/volumes.ts";
 import type { BackupProvider } from "./provider.ts";
-import { findClonedSnapshots } from "./volume-clones.ts";
+import { canBeParent, findClonedSnapshots } from "./volume-clones.ts";
 import {
   findResumableId,
   removeBackupSnapshots,
@@ -85,16 +86,17 @@ export async function openVolumeBackups(
       const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: size };
       const report = { ...counts, usedMs: createdMs, items: [], notes: [] };
       const relative = input.parent && (await volumes.catalog.read(input.parent.manifest.name));
-      const isUsable = relative?.isRemoving === false && relative.transfer === undefined;
-      const cloneOf =
-        isUsable && relative.objectSize === manifest.volume?.objectSize ? relative : undefined;
+      const owner = isCopy ? undefined : manifest.owner && rebuild?.mapUserId(manifest.owner);
+      const clone = { owner, objectSize: manifest.volume?.objectSize };
+      const isUsable =
+        relative && canBeParent(relative, clone, await readLosses(context.session.client));
+      const cloneOf = isUsable ? relative : undefined;
       const parent = cloneOf || input.isDryRun ? input.parent : undefined;
       await requireSpace(context, await estimate(series, manifest, { ...input, name, parent }));
       if (input.isDryRun) return report;
       // Until the download ends, only the history has a complete state of the volume. A restore to
       // any time completes it again.
       if (replaces) await recordRestore(context.session.client, `volume:${name}`, "", Infinity);
-      const owner = isCopy ? undefined : manifest.owner && rebuild?.mapUserId(manifest.owner);
       const undo = await restoreVolume(volumes, series, manifest, {
         ...{ name, owner, signal, replaces, onDamage, cloneOf },
         restoresGrants: rebuild && !isCopy,

@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
 import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
 import {
+  canBeParent,
   chooseParents,
   findClonedSnapshots,
 } from "../../../admin/backup/subjects/volume-clones.ts";
@@ -131,6 +132,28 @@ describe("B33: a shared series", () => {
       // Only the restore tests read chunks.
       expect(get.mock.calls.filter(([name]) => name.includes("-chunk-"))).toHaveLength(3 * 3);
     }));
+
+  test("is uploaded once by clones that take turns", async () => {
+    const site = new Site();
+    const source = (name: string): Source => ({
+      ...{ name, kind: "complete", createdMs: 0, size: 2 * PAGE_SIZE, shared: ["template"] },
+      async listChunks(page) {
+        const [position, read] = [(page * PAGE_SIZE) / CHUNK_SIZE, async () => Buffer.from("x")];
+        return [{ position, origin: `${page}`, shared: "template", read }];
+      },
+    });
+    site.day = 1;
+    site.writeOptions = {
+      async onPage() {
+        site.writeOptions = {};
+        await site.addBackup(site.seriesOf("b"), source("b"));
+      },
+    };
+    const put = vi.spyOn(site.store, "put");
+    await site.addBackup(site.seriesOf("a"), source("a"));
+    // A second upload would also change the ETag that b has recorded, and so fail its locks.
+    expect(put.mock.calls.filter(([name]) => name.includes("-chunk-"))).toHaveLength(2);
+  });
 
   test("stays until the last backup that needs it has expired", () =>
     withSite(async (site, original) => {
@@ -279,6 +302,25 @@ describe("B34: a restored clone", () => {
         expect(restored).toBe(digest(await site.read("a")));
       }, objectSize),
   );
+
+  test("has a parent with the same owner and without losses", () =>
+    withSite(async (site) => {
+      await site.cloneTemplate("a", "b");
+      await site.backUp("a", "b", "template");
+      const saved = [await site.readSaved("template")];
+      for (const name of ["a", "b"]) {
+        const { series, manifest } = await site.readSaved(name);
+        saved.push({ series, manifest: { ...manifest, owner: "csi" } });
+      }
+      const parents = [...chooseParents(saved).values()].map((each) => each?.manifest.name);
+      expect(parents).toEqual([undefined, undefined, "a"]);
+      const template = await site.volumes.catalog.require({ name: "template" });
+      const clone = { owner: undefined, objectSize: CHUNK_SIZE };
+      const loss = { target: "volume:template", message: "", recordedMs: 0 };
+      expect(canBeParent(template, clone, [])).toBe(true);
+      expect(canBeParent(template, { ...clone, owner: "csi" }, [])).toBe(false);
+      expect(canBeParent(template, clone, [loss])).toBe(false);
+    }));
 
   test("is unusable until it is complete, and resumes after its parent's removal", () =>
     withSite(async (site) => {
