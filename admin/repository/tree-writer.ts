@@ -42,6 +42,8 @@ export interface TreeSource {
   readonly header: Uint8Array;
   /** May yield items before `from`, and must if `from` is among their children. */
   listItems(from: ByteString): SourceItems;
+  /** Whether a key belongs to a child. Required if any item has children. */
+  readonly isChild?: ((key: ByteString) => boolean) | undefined;
   /**
    * Returns the version of a key range, or undefined if it is unknown. Two sources with equal versions
    * have the same items in that range, and the same parent if it starts among children. The writer
@@ -139,22 +141,34 @@ export class TreeWriter {
   /** Returns the key at which the slice has ended, if it has. */
   async #mergeChanges(from: ByteString): Promise<ByteString | undefined> {
     let stop: Stop | undefined = (await this.#skipUnchanged()) ?? { key: from };
+    const source = this.#source;
     while (stop?.key !== undefined && !stop.endsSlice)
-      stop = await this.#merge(this.#source.listItems(stop.key), stop.key);
+      stop = await this.#merge(source.listItems(stop.key), stop.key, source.isChild?.(stop.key));
     return stop?.key;
   }
 
-  async #merge(items: SourceItems, from: ByteString): Promise<Stop | undefined> {
+  /**
+   * `needsParent` means that the tree has the parent of `from`, but only some of its children. If the
+   * source omits that parent, a gap keeps later backups from reusing them as complete (invariant B20).
+   */
+  async #merge(
+    items: SourceItems,
+    from: ByteString,
+    needsParent = false,
+  ): Promise<Stop | undefined> {
     for await (const batch of items) {
       for (const item of batch) {
         const isResumed = item.listChildren !== undefined && from.startsWith(item.key);
         if (item.key < from && !isResumed) continue;
+        if (needsParent && !isResumed) await this.#enqueue({ item: createGap(from) });
+        needsParent = false;
         const stop = await (item.key < from
           ? this.#keepChildren(item, from)
           : this.#mergeItem(item));
         if (stop !== undefined) return stop;
       }
     }
+    if (needsParent) await this.#enqueue({ item: createGap(from) });
     return undefined;
   }
 

@@ -52,6 +52,10 @@ export class BucketSource implements OpenTree {
       yield batch.map((entry) => this.#toItem(...entry));
   }
 
+  isChild(key: ByteString): boolean {
+    return format.parseItemKey(key).version !== key;
+  }
+
   async readVersion(range: KeyRange): Promise<string | undefined> {
     return await this.#stamps?.readVersion(range);
   }

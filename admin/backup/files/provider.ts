@@ -72,6 +72,7 @@ function toSubject(
         header: encode(fileTreeHeader, header),
         createdMs: snapshot.createdMs,
         listItems: items.listItems,
+        isChild: items.isChild,
         readVersion: items.readVersion,
         census: items.census,
         describeItem: ({ key }) => describeInode(view.tables, parseKey(key).ino),

@@ -76,6 +76,8 @@ export class SnapshotItems {
   readonly listItems = (from: string) =>
     readAhead(this.#listRuns({ from }, INODES_PER_TABLE), (ino) => this.#readTable(ino));
 
+  readonly isChild = (key: string) => key.includes("/");
+
   readonly readVersion = async (range: KeyRange): Promise<string | undefined> => {
     const runs = [...this.#listRuns(range, INODES_PER_SEGMENT)];
     const versions = runs.map((ino) => this.#versions.get(segmentOf(ino)));

@@ -100,6 +100,21 @@ test("a change that only the comparison finds replaces all children at once", as
     expect([before, tree.describe()]).toContain(await tree.restore(await tree.backUp()));
 });
 
+test.each([5, 9])(
+  "children are completed if their parent %i was unlisted when a slice resumed",
+  async (number) => {
+    const tree = new ModelTree(10);
+    tree.set(number, { childCount: 300 });
+    const writeSlice = await tree.start();
+    await writeSlice(100);
+    tree.unlisted.add(number);
+    const { missingCount } = (await writeSlice()).tree ?? {};
+    tree.unlisted.clear();
+    expect(await tree.restore(await tree.backUp())).toBe(tree.describe());
+    expect(missingCount).toBe(1);
+  },
+);
+
 test("a leaf is not taken over if the remote has lost it or one of its blobs", async () => {
   for (let [at, count] = [0, 1]; at < count; at++) {
     const tree = new ModelTree(300);

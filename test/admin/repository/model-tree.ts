@@ -36,6 +36,8 @@ export class ModelTree {
   readonly work = { listed: 0, read: 0 };
   /** The versions of these shards are unknown. */
   readonly busyShards = new Set<number>();
+  /** Listings omit these entries, as they do the inodes of an unreadable table. */
+  readonly unlisted = new Set<number>();
   scope = "first";
   nowMs = 0;
   keepMs = 1_000_000 * INTERVAL_MS;
@@ -68,6 +70,7 @@ export class ModelTree {
     const source = {
       ...{ name: "tree", createdMs: this.nowMs, scope: this.scope, header: utf8("") },
       listItems: (from: string) => this.#list(from),
+      isChild: (key: string) => key.length > toKey("", numberOf(key)).length,
       readVersion: async (range: KeyRange) => this.#readVersion(range),
     };
     let isFirst = true;
@@ -123,7 +126,7 @@ export class ModelTree {
   *#list(from: string) {
     for (let number = numberOf(from); number < this.#entries.length; number++) {
       const item = this.#toItem(number);
-      if (item === undefined) continue;
+      if (item === undefined || this.unlisted.has(number)) continue;
       this.work.listed += 1;
       yield [item];
     }

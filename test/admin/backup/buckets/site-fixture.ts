@@ -49,6 +49,7 @@ export async function startSite(isVersioned = true, started?: GatewayFixture) {
       name: "bucket",
       createdMs: id,
       listItems: source.listItems.bind(source),
+      isChild: source.isChild?.bind(source),
       readVersion: source.readVersion?.bind(source),
     };
     for (;;) {

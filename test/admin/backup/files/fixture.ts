@@ -84,9 +84,9 @@ export class FileBackupFixture extends MemoryStorage {
       retention: { intervalMs: 1, keepMs: 2 ** 50 },
       checkLock: async () => {},
     });
-    const { readVersion, census } = items;
+    const { isChild, readVersion, census } = items;
     const details = { name: "fs:home", createdMs: id, scope: "", header };
-    const source = { ...details, listItems, readVersion, census };
+    const source = { ...details, listItems, isChild, readVersion, census };
     const writeSlice = (left: number) => writer.writeTree(source, { isOver: () => --left < 0 });
     let manifest = await writeSlice(this.sliceItems);
     while (manifest.backup.kind === "partial") {
