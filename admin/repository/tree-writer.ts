@@ -234,6 +234,8 @@ export class TreeWriter {
       const [leaf, { until }] = [base.findIntactLeaf(), base.nextLeaf];
       if (leaf !== undefined && (await this.#isUnchanged(leaf, until))) {
         await this.#keepLeaf(leaf);
+        // This only reports progress and allows cancellation, because skipping is fast.
+        this.#slice.isOver(this.#builder.totals.size);
         stop = { key: until };
       } else await base.openLeaf();
     }

@@ -100,7 +100,7 @@ export interface WriteOptions {
   checkLock(): Promise<void>;
   onProgress?(fraction: number): void;
   /** Called after each page, with no request in flight. */
-  onPage?(fraction: number): Promise<void>;
+  onPage?(): Promise<void>;
 }
 
 /** Where the next slice of a tree continues. */
@@ -173,7 +173,7 @@ export class BackupWriter {
         else used.set(entry.shared, (used.get(entry.shared) ?? 0) + bytes);
       }
       const end = (opened.page + 1) * PAGE_SIZE;
-      if (end < size) await onPage?.(end / size);
+      if (end < size) await onPage?.();
     }
     const fields = { name, backup, earlier, pages, ownBytes, ...settings };
     return await this.#commit(fields, history, true, used);

@@ -64,7 +64,7 @@ export class SnapshotItems {
 
   /** Only the total reveals a lost inode. */
   readonly census: Census = {
-    isCounted: (key) => !key.includes("/"),
+    isCounted: (key) => !this.isChild(key),
     findLoss: async (count) => {
       const { nextIno, inodeCount } = this.#view.snapshot;
       await this.#confirm();

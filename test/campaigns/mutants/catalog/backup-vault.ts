@@ -88,6 +88,14 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: REUSE, title: "replaces all children at once" },
   },
   {
+    name: "backup/lost-parent-unmarked",
+    invariant: "B20: Children that are cut short by the loss of their parent end with a gap.",
+    file: "admin/repository/tree-writer.ts",
+    find: ", source.isChild?.(stop.key));",
+    replace: ");",
+    killedBy: { test: REUSE, title: "was unlisted when a slice resumed" },
+  },
+  {
     name: "backup/lock-not-extended",
     invariant: "B22: A shared chunk is locked for each backup's retention.",
     file: "admin/repository/locks.ts",
