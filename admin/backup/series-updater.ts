@@ -5,6 +5,7 @@ import { formatPercent, sanitize } from "../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { ProgressEstimate } from "../core/progress-estimate.ts";
 import {
   listPinCauses,
   listPinnedIds,
@@ -21,7 +22,6 @@ import {
   sourceFromBytes,
   type WriteOptions,
 } from "../repository/writer.ts";
-import { ProgressEstimate } from "./progress-estimate.ts";
 import type { OpenRemote, RunEnvironment } from "./run-environment.ts";
 import type { RunLedger } from "./run-ledger.ts";
 import { isSmall } from "./run-order.ts";

@@ -2,7 +2,7 @@
 import { posix } from "node:path";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { sleep } from "../../cluster/base/clock.ts";
-import { formatBytes, formatDuration, sanitize } from "../../cluster/base/format.ts";
+import { formatBytes, sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -25,6 +25,7 @@ import { type DataPool, poolOfStripes } from "../../gateway/store/stripes.ts";
 import type { User } from "../../gateway/users/user.ts";
 import { Demand, requirePathSpace, type Selection } from "../cluster/restore-space.ts";
 import type { OperationContext } from "../core/context.ts";
+import { ProgressEstimate } from "../core/progress-estimate.ts";
 import { openObjects } from "../s3/objects.ts";
 import { findUser } from "../s3/users.ts";
 import { describeAccountKeys } from "../security/compromised-key.ts";
@@ -173,14 +174,13 @@ export function createTally(
   /** The bytes that have been requested for each unfinished key. */
   const partial = new Map<string, number>();
   let doneBytes = 0;
-  let startMs: number | undefined;
+  const estimate = new ProgressEstimate(clock.nowMs());
   const show = (): void => {
     const done = toFraction(counts.restored + counts.unchanged + counts.failed, doneBytes);
     const title = isDryRun ? "Comparing" : "Restoring";
-    startMs ??= clock.nowMs();
-    const leftMs = done > 0 ? ((clock.nowMs() - startMs) * (1 - done)) / done : 0;
-    const left = leftMs >= 1_000 ? `, about ${formatDuration(leftMs)} left` : "";
-    progress?.showFraction(title, Math.min(done || 0, 1), formatBytes(doneBytes) + left);
+    estimate.update(done || 0, clock.nowMs());
+    const left = estimate.label && `, ${estimate.label}`;
+    progress?.showFraction(title, estimate.fraction, formatBytes(doneBytes) + left);
   };
   const onData = (key: string, bytes: number): void => {
     partial.set(key, (partial.get(key) ?? 0) + bytes);

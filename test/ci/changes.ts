@@ -12,10 +12,10 @@ export type History = readonly (readonly string[])[];
 export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   ".github/": ["workflows"],
   "admin/": ["test/admin/", "dashboard/administration", "csi/controller"],
-  "admin/backup/": ["off-site", "sim/backup/"],
+  "admin/backup/": ["off-site"],
   "admin/history/": ["/history"],
   "admin/recovery/": ["/recover.", "/rejoin."],
-  "admin/repository/": ["off-site", "sim/backup/"],
+  "admin/repository/": ["off-site"],
   "admin/restore/": ["/history"],
   "agent/": ["test/agent/", "commands/cluster/", "commands/host/", "/story/", "/upgrade/"],
   "bench/": ["test/bench/", "commands/bench/", "dashboard/placement"],

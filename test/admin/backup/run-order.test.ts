@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { Coroutine } from "../../../admin/backup/coroutine.ts";
-import { ProgressEstimate } from "../../../admin/backup/progress-estimate.ts";
 import {
   chooseNext,
   MAX_OPEN_TASKS,
   type QueuedTask,
   type RunState,
 } from "../../../admin/backup/run-order.ts";
+import { ProgressEstimate } from "../../../admin/core/progress-estimate.ts";
 
 const [GIB, MINUTE_MS, INTERVAL_MS] = [2 ** 30, 60_000, 1_000];
 const IDLE = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
