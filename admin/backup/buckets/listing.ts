@@ -40,13 +40,19 @@ export async function* listVersionsAt(
     stamps?.afterListing(next);
     const isOneKey = page.end !== undefined && versions[0]?.key === versions.at(-1)?.key;
     if (isOneKey && live.length < MAX_BATCH_VERSIONS) continue;
-    yield await undoChanges(bucket, atMs, { from, until: next }, live);
+    yield await undoChanges(bucket, atMs, { from, until: next }, live, stamps);
     [from, live] = [next ?? from, []];
   }
 }
 
 /** The changes are read after the `live` versions, and so include any concurrent write. */
-async function undoChanges(bucket: Bucket, atMs: number, range: KeyRange, live: readonly Entry[]) {
+async function undoChanges(
+  bucket: Bucket,
+  atMs: number,
+  range: KeyRange,
+  live: readonly Entry[],
+  stamps: ShardStamps | undefined,
+) {
   const [firstKey, lastKey] = [range.from, range.until].map((at) => at && keyContaining(at));
   const wholeKeys = {
     from: firstKey === undefined ? range.from : positionOfKey(firstKey),
@@ -71,9 +77,10 @@ async function undoChanges(bucket: Bucket, atMs: number, range: KeyRange, live: 
       if (change.version !== undefined) add(key, change.version);
     }
   }
-  for (const { key, version } of live) add(key, version);
   const from = toByteString(range.from);
   const until = range.until ? toByteString(range.until) : END_KEY;
+  if (tops.size + found.size > 0) stamps?.invalidate(from, until);
+  for (const { key, version } of live) add(key, version);
   return [...found]
     .filter(([item]) => item >= from && item < until)
     .sort(([left], [right]) => (left < right ? -1 : 1));

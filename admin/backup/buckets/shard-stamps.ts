@@ -19,7 +19,7 @@ const MAX_RANGE_SHARDS = 256;
 interface StampedRange {
   readonly from: ByteString;
   readonly until: ByteString;
-  readonly version: string | undefined;
+  version: string | undefined;
 }
 
 /** Calls must not overlap. */
@@ -56,6 +56,12 @@ export class ShardStamps {
     if (until > this.#end) this.#append(until, undefined);
   }
 
+  /** Call this if a listing has undone a change, because its items then differ from the shard's. */
+  invalidate(from: ByteString, until: ByteString): void {
+    for (const range of this.#ranges)
+      if (range.from < until && from < range.until) range.version = undefined;
+  }
+
   async #find(key: ByteString): Promise<StampedRange | undefined> {
     while (this.#end <= key && this.#end !== END_KEY) await this.#readNext();
     return this.#ranges.findLast(({ from, until }) => from <= key && key < until);
@@ -66,9 +72,8 @@ export class ShardStamps {
     const query = { bucket: id, from: Buffer.from(this.#end, "latin1") };
     const { from, to, stamp, expiresAtMs } = await index.listPage(indexClass.readStamp, query);
     const until = to ? toByteString(to) : END_KEY;
-    // Otherwise the items depend on the backup's time, which undoes changes and hides expired versions.
-    const isSettled = stamp !== undefined && stamp.changedMs <= this.#atMs;
-    const isTimeless = isSettled && (expiresAtMs ?? Infinity) > this.#atMs;
+    // Whether an expired version is visible depends on the backup's time.
+    const isTimeless = stamp !== undefined && (expiresAtMs ?? Infinity) > this.#atMs;
     const version = JSON.stringify([toByteString(from), until, stamp?.count, stamp?.changedMs]);
     this.#append(until, isTimeless ? version : undefined);
   }

@@ -52,6 +52,4 @@ export function countChange(
     oldestMs: change.atMs,
   };
   shard.countRetained(counts, sign);
-  // The target of a split receives changes that another OSD has dated.
-  if (sign === 1) shard.advanceStamp(change.atMs);
 }

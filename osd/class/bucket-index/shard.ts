@@ -212,10 +212,10 @@ export class Shard {
   }
 
   /** Records a change of the shard's versions (invariant B31). `save` adds the first stamp. */
-  advanceStamp(atMs = this.wallMs): void {
+  advanceStamp(): void {
     const { stamp } = this.header;
     if (stamp === undefined) return;
-    this.header.stamp = { count: stamp.count + 1, changedMs: Math.max(stamp.changedMs, atMs) };
+    this.header.stamp = { count: stamp.count + 1, changedMs: this.wallMs };
   }
 
   endSplit(): void {
@@ -233,11 +233,8 @@ export class Shard {
 
   save(): void {
     const { header, context } = this;
-    if (header.stamp === undefined && context.features.has("incremental-backups")) {
-      // A primary whose clock is ahead may have dated the changes in the history.
-      const changedMs = this.wallMs + (header.retained ? MAX_CLOCK_SKEW_MS : 0);
-      header.stamp = { count: 0, changedMs };
-    }
+    if (header.stamp === undefined && context.features.has("incremental-backups"))
+      header.stamp = { count: 0, changedMs: this.wallMs };
     this.context.setAttribute(HEADER_XATTR, encode(shardHeader, this.header));
     markHeader(this.context, this.#initialHeader, this.header);
     // During a split this omits the change log and the moved entries that await trimming.

@@ -39,7 +39,10 @@ async function scan(reader: TreeReader): Promise<[string, string][]> {
 }
 
 function readVersion(site: Site, range: KeyRange = {}) {
-  return site.withSource(async (source) => await source.readVersion?.(range));
+  return site.withSource(async (source) => {
+    await listItems(source);
+    return await source.readVersion?.(range);
+  });
 }
 
 async function listShards({ open }: Site) {
@@ -206,12 +209,29 @@ test("holds, uploads and the expiry of history keep a version, but an ACL change
   expect(await readVersion(site)).not.toBe(before);
 });
 
-test("a shard has no version if it has changed since the backup's time", async () => {
+test.each(["a new key", "a removed noncurrent version"])(
+  "a shard has no version if it has changed since the backup's time: %s",
+  async (change) => {
+    const site = await startSite();
+    for (const body of ["old", "new"]) await site.alice.put("/bucket/a", body);
+    const { text } = await site.alice.get("/bucket?versions");
+    const noncurrent = [...text.matchAll(/<VersionId>([^<]*)/g)][1]?.[1];
+    await site.withSource(async (source) => {
+      if (change === "a new key") await site.alice.put("/bucket/b", "b");
+      else await site.alice.delete(`/bucket/a?versionId=${noncurrent}`);
+      await listItems(source);
+      expect(await source.readVersion?.({})).toBeUndefined();
+    });
+  },
+);
+
+test("a shard has a version after a write by an OSD whose clock was far ahead", async () => {
   const site = await startSite();
-  await site.withSource(async (source) => {
-    await site.alice.put("/bucket/a", "a");
-    expect(await source.readVersion?.({})).toBeUndefined();
-  });
+  site.fixture.cluster.skewMs = 1_000 * MINUTE_MS;
+  expect((await site.alice.put("/bucket/a", "a")).status).toBe(200);
+  site.fixture.cluster.skewMs = 0;
+  const version = assertDefined(await readVersion(site), "the version");
+  expect(await readVersion(site)).toBe(version);
 });
 
 test("a version excludes a backdated change that follows the listing", async () => {

@@ -102,9 +102,9 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/stamp-covers-undone-change",
-    invariant: "B31: a stamp counts only if it is not later than the backup.",
-    file: "admin/backup/buckets/shard-stamps.ts",
-    find: " && stamp.changedMs <= this.#atMs",
+    invariant: "B31: a range has no version once its listing has undone a change.",
+    file: "admin/backup/buckets/listing.ts",
+    find: "if (tops.size + found.size > 0) stamps?.invalidate(from, until);",
     replace: "",
     killedBy: { test: incremental, title: "has changed since the backup" },
   },
@@ -123,14 +123,6 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
     find: "shard.advanceStamp();",
     replace: "",
     killedBy: { test: incremental, title: "emptied and merged back" },
-  },
-  {
-    name: "backup-objects/stamp-predates-moved-change",
-    invariant: "B31: a stamp is not older than the changes that a split has copied.",
-    file: "osd/class/bucket-index/changes.ts",
-    find: "if (sign === 1) shard.advanceStamp(change.atMs);",
-    replace: "",
-    killedBy: { test: incremental, title: "the target of a split" },
   },
   {
     name: "backup-objects/stamp-covers-expired-object",
