@@ -71,10 +71,7 @@ function toSubject(
         scope: `${id} ${record.generation ?? 0}`,
         header: encode(fileTreeHeader, header),
         createdMs: snapshot.createdMs,
-        listItems: items.listItems,
-        isChild: items.isChild,
-        readVersion: items.readVersion,
-        census: items.census,
+        ...items,
         describeItem: ({ key }) => describeInode(view.tables, parseKey(key).ino),
         prove: (reader, sample) => items.prove(reader, sample),
       });
