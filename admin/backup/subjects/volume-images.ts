@@ -188,15 +188,16 @@ export async function restoreVolume(
     cloneOf
       ? volumes.clone(cloneOf, undefined, name, { pool, historyMs, signal, restored })
       : creator.create(name, layout);
-  const run =
-    (await ImportRun.resume(context, name, source)) ?? new ImportRun(context, await create());
+  const resumed = await ImportRun.resume(context, name, source);
+  const run = resumed ?? new ImportRun(context, await create());
   await run.resize(size);
   const hasOldData = run.position === 0 && (await volumes.catalog.read(name))?.snapshots.length;
   await run.store(async function* (attachment) {
     let position = run.position;
     // A replaced volume may be damaged, so it is cleared instead of compared.
     if (hasOldData) yield { extents: [{ offset: 0, length: size }], position };
-    const compared = hasOldData ? undefined : attachment;
+    // Only a clone inherits data, but an earlier attempt may have created this volume as one.
+    const compared = !hasOldData && (cloneOf || resumed) ? attachment : undefined;
     const readLocal = compared && ((range: ByteRange) => readStored(compared, range));
     const chunks = series.readChunks(manifest, position, onDamage, readLocal);
     for await (const { offset: start, data, local } of chunks) {

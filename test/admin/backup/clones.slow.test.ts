@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
 import {
   canBeParent,
@@ -20,6 +20,7 @@ import {
   sourceFromBytes,
   type WriteOptions,
 } from "../../../admin/repository/writer.ts";
+import { Attachment } from "../../../block/volume/attachment.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
@@ -338,6 +339,16 @@ describe("B34: a restored clone", () => {
       expect(await site.volumes.catalog.read("copy")).toMatchObject({ owner: "csi" });
     }));
 });
+
+test("the restore of a volume that is not a clone does not read its destination", () =>
+  withSite(async (site) => {
+    await site.backUp("template");
+    const { series, manifest } = await site.readSaved("template");
+    const read = vi.spyOn(Attachment.prototype, "read");
+    onTestFinished(() => read.mockRestore());
+    await restoreVolume(site.volumes, series, manifest, { ...site.options, name: "copy" });
+    expect(read).not.toHaveBeenCalled();
+  }));
 
 test("the pages of an image are surveyed together, and none is in flight during a pause", async () => {
   const site = new Site();
