@@ -54,7 +54,7 @@ const restoreInput = {
   allowDamage: optionalFlag,
 };
 type RestoreInput = Shape<typeof restoreInput>;
-type PlannedHistory = History & Pick<BackupRestoreInput, "parent">;
+type PlannedHistory = History & Pick<BackupRestoreInput, "parent"> & { readonly error?: unknown };
 type NamedBackup = KeptBackup & { readonly name: string };
 
 /** How long a restore from history waits for the remote to show a newer backup. */
@@ -62,6 +62,7 @@ const LOOKUP_TIMEOUT_MS = 10_000;
 const AFTER_LOSS = "the backup was made after a loss, and may lack data";
 const NO_INVENTORY = "the inventory is missing or damaged; check that nothing is left out";
 const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
+const CLONE_HINT = "Repeat the restore, or add this name to get a full copy.";
 const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
 
 export const listBackups = defineOperation({
@@ -150,6 +151,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   const [existing, problems, notes]: [string[], string[], string[]] = [[], [], []];
   // The restore of a single subject reads the state only to identify its users.
   const mergesState = input.state || !isNamed;
+  const failedNames = new Set<string>();
   let merge: Awaited<ReturnType<typeof restoreState>> | undefined;
 
   const mergeState = async (history: History, all: readonly History[]) => {
@@ -165,7 +167,8 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   };
 
   const restoreOne = async (history: PlannedHistory, fail: (problem: string) => void) => {
-    const { series, parent } = history;
+    const { series, parent, error } = history;
+    if (error !== undefined) throw error;
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined) {
       const last = history.backups.findLast(
@@ -177,6 +180,8 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     if (kind === "bucket" && !merge) return fail("its owner and keys need the cluster state");
     const exists = kind === "bucket" ? merge?.survivors.includes(name) : volume && !volume.transfer;
     if (exists && !isNamed) return void existing.push(history.name);
+    if (parent && !volume && failedNames.has(parent.manifest.name))
+      throw errorWithHint("FAILED", `it needs volume ${parent.manifest.name} first`, CLONE_HINT);
     const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
     for (const doubt of listDoubts(backup, manifest)) fail(doubt);
     if (isDryRun && mergesState && kind !== "volume") return void restored.push(backup);
@@ -213,6 +218,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
         (error: unknown) => {
           context.caller.signal?.throwIfAborted();
           if (isOperationError(error, "UNCONFIRMED")) throw error;
+          failedNames.add(history.name);
           const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
           fail(flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : ""));
         },
@@ -239,9 +245,11 @@ async function selectSource(context: OperationContext, input: RestoreInput, hist
 /** Gives each volume that shares data a parent, and moves it behind that parent. */
 async function planClones(context: OperationContext, input: RestoreInput, all: History[]) {
   const volumes = all.filter(({ name }) => name !== STATE && !name.includes(":"));
+  const errors = new Map<History, unknown>();
   const sources = readAhead(volumes, async (history) => {
-    // The restore of the volume reports a damaged backup.
-    const source = await selectSource(context, input, history).catch(() => undefined);
+    // The error fails this volume's restore, which could otherwise turn a clone into a full copy.
+    const keepError = (error: unknown) => void errors.set(history, error);
+    const source = await selectSource(context, input, history).catch(keepError);
     return source?.manifest?.shared ? [{ series: history.series, manifest: source.manifest }] : [];
   });
   const saved: SavedVolume[] = [];
@@ -249,7 +257,7 @@ async function planClones(context: OperationContext, input: RestoreInput, all: H
   const parents = chooseParents(saved);
   const ranks = new Map([...parents.keys()].map((name, rank) => [name, rank]));
   return all
-    .map((history) => ({ ...history, parent: parents.get(history.name) }))
+    .map((history) => ({ ...history, parent: parents.get(history.name), error: errors.get(history) }))
     .sort((left, right) => (ranks.get(left.name) ?? -1) - (ranks.get(right.name) ?? -1));
 }
 
@@ -259,6 +267,7 @@ async function requireTotalSpace(
   all: PlannedHistory[],
 ) {
   const estimate = async (history: PlannedHistory) => {
+    if (history.error !== undefined) return undefined;
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined || (volume && !volume.transfer)) return undefined;
     const { kind, name } = parseSeriesName(history.name);

@@ -44,6 +44,25 @@ test("stores a template and six clones once, and shows the space that a restore 
   expect(space.capacityBytes).toBeGreaterThan(space.bytes);
 }, 120_000);
 
+test("makes no full copy of a clone whose manifest or parent is briefly unreadable", async () => {
+  const { readChunks, readManifest } = Series.prototype;
+  onTestFinished(() => void vi.restoreAllMocks());
+  let reads = 0;
+  const manifests = vi.spyOn(Series.prototype, "readManifest");
+  manifests.mockImplementation(async function (this: Series, id) {
+    const manifest = await readManifest.call(this, id);
+    // The first read lists the backups, and the second chooses the parents.
+    if (manifest?.name === "vm6" && ++reads === 2) throw new Error("unreachable");
+    return manifest;
+  });
+  vi.spyOn(Series.prototype, "readChunks").mockImplementation(function (this: Series, ...request) {
+    if (request[0].name === "template") throw new Error("unreachable");
+    return readChunks.apply(this, request);
+  });
+  expect((await away.run(restore)).exitCode).toBe(1);
+  expect(await away.json("volume ls")).toMatchObject([{ name: "template" }]);
+}, 120_000);
+
 test("rebuilds them as clones, although the restore is interrupted", async () => {
   const { readChunks } = Series.prototype;
   let count = 0;
