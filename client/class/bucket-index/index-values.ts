@@ -387,7 +387,7 @@ const shardSplit = record({
 export const shardStamp = record({
   /** Increases with each change of a version. */
   count: u53,
-  /** No such change is dated later. It also tells equal counts apart after the shard has reverted. */
+  /** The time of the last change, which tells equal counts apart after the shard has reverted. */
   changedMs: u53,
 });
 
