@@ -35,7 +35,11 @@ export function createJsonPrinter(write: (text: string) => void): FindingPrinter
   };
 }
 
-export function createTextPrinter(write: (text: string) => void, columns: number): FindingPrinter {
+export function createTextPrinter(
+  write: (text: string) => void,
+  columns: number,
+  hasBackups = true,
+): FindingPrinter {
   const writeLine = (text: string, prefix = ""): void => {
     const lines = wrapText(escapeControls(text), Math.max(MIN_WIDTH, columns) - prefix.length);
     write(`${prefix}${lines.join(`\n${" ".repeat(prefix.length)}`)}\n`);
@@ -46,7 +50,8 @@ export function createTextPrinter(write: (text: string) => void, columns: number
   const endSection = (): void => {
     if (section?.omitted)
       writeLine(`and ${formatCount(section.omitted)} more; use --json to list all`, "  ");
-    if (restore) writeLine(`restore: kelp restore ${restore} --at TIME --from-backup`, "  ");
+    if (restore && hasBackups)
+      writeLine(`restore: kelp restore ${restore} --at TIME --from-backup`, "  ");
     else if (hasDamagedSnapshot) writeLine(SNAPSHOT_ADVICE, "  ");
     restore = undefined;
     hasDamagedSnapshot = false;
@@ -75,17 +80,17 @@ export function createTextPrinter(write: (text: string) => void, columns: number
     end({ losses = [] }, lines) {
       endSection();
       for (const line of lines) writeLine(line);
-      for (const line of losses.flatMap(formatLoss)) write(`${line}\n`);
+      for (const line of losses.flatMap((loss) => formatLoss(loss, hasBackups))) write(`${line}\n`);
       if (losses.some(({ range }) => range)) writeLine("To add the lost keys: kelp check --refill");
     },
   };
 }
 
 /** Returns the lines that describe a loss, and how to restore a volume or file system. */
-export function formatLoss({ target, message, range, recordedMs }: Loss): string[] {
+export function formatLoss({ target, message, range, recordedMs }: Loss, hasBackups: boolean): string[] {
   const keys = range ? ` (${formatLocation({ type: "key-range", ...range })})` : "";
   const text = wrapText(escapeControls(`${target}: ${message}${keys}`), 78).join("\n  ");
-  if (!/^(?:volume|fs):/.test(target)) return [text];
+  if (!hasBackups || !/^(?:volume|fs):/.test(target)) return [text];
   const command = `kelp restore ${target} --at ${formatInstant(recordedMs)} --from-backup`;
   const advice = "To return all of it to a backup, which also undoes later writes:";
   return [text, `  ${advice}`, `  ${command}`];

@@ -12,6 +12,8 @@ import {
   sanitize,
   truncate,
 } from "../../../cluster/base/format.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { readPlan } from "../../../admin/repository/plan.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import type { Loss } from "../../../cluster/coordination/loss-list.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
@@ -75,7 +77,7 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
     };
     const printer = flags.json
       ? createJsonPrinter(write)
-      : createTextPrinter(write, process.stdout.columns || 80);
+      : createTextPrinter(write, process.stdout.columns || 80, await mayHaveBackups(context));
     const onProgress = (activity: string, count: number): void =>
       progress.showAmount(
         truncate(sanitize(activity), MAX_ACTIVITY_LENGTH),
@@ -108,18 +110,24 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
 
 async function resolveLosses(flags: CheckFlags): Promise<void> {
   const { json, refill, from, acceptLoss } = flags;
-  const show = (losses: readonly Loss[]): void => {
-    for (const line of json ? [] : losses.flatMap(formatLoss)) process.stdout.write(`${line}\n`);
-  };
   const target = [refill, acceptLoss].find((each) => typeof each === "string");
-  const losses = await withInterrupt({ ...flags, timeout: CONTROLLER_TIMEOUT_MS }, (context) =>
-    refill !== undefined
-      ? runOperation(context, refillLosses, { target, from }, show)
-      : runOperation(context, acceptLosses, { target }, show),
-  );
+  const losses = await withInterrupt({ ...flags, timeout: CONTROLLER_TIMEOUT_MS }, async (context) => {
+    const hasBackups = await mayHaveBackups(context);
+    const show = (all: readonly Loss[]): void => {
+      for (const loss of json ? [] : all) process.stdout.write(`${formatLoss(loss, hasBackups).join("\n")}\n`);
+    };
+    return refill !== undefined
+      ? await runOperation(context, refillLosses, { target, from }, show)
+      : await runOperation(context, acceptLosses, { target }, show);
+  });
   const left = `${formatQuantity(losses.length, "loss record")} left.`;
   process.stdout.write(`${json ? JSON.stringify({ losses }) : left}\n`);
   if (refill) throwIfLost(losses);
+}
+
+/** A plan that is damaged, or hidden from this credential, does not rule out backups. */
+function mayHaveBackups({ session }: OperationContext): Promise<boolean> {
+  return readPlan(session.client).then(Boolean, () => true);
 }
 
 function throwIfLost(losses: readonly Loss[] = []): void {

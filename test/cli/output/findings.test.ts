@@ -43,6 +43,14 @@ test.each([0, 200])("JSON has all of %i findings, with exact names", (count) => 
   expect(JSON.parse(render(createJsonPrinter, findings))).toEqual({ findings, summary: SUMMARY });
 });
 
+test.each([true, false])("advises --from-backup only with backups: %s", (hasBackups) => {
+  const output: string[] = [];
+  const printer = createTextPrinter((text) => output.push(text), 80, hasBackups);
+  printer.print({ ...FINDING, subject: { kind: "volume", name: "v" } });
+  printer.end({ ...SUMMARY, losses: [{ target: "volume:v", message: "", recordedMs: 0 }] }, []);
+  expect(output.filter((line) => line.includes("--from-backup"))).toHaveLength(hasBackups ? 2 : 0);
+});
+
 test("prints the exact length of a byte range", () => {
   const output: string[] = [];
   const length = 1_500 << 20;
