@@ -20,7 +20,7 @@ import { damagedBackup } from "./tree.ts";
 const [FIRST_LOCK, EXTENDED_LOCK] = [1.25, 2];
 /** The remote refuses a lock that has ended when the request arrives. */
 const MIN_RETENTION_MS = 10_000;
-const MAX_REMEMBERED_UPLOADS = 1 << 16;
+const MAX_REMEMBERED_LOCKS = 1 << 16;
 const MAX_REQUESTS = 16;
 
 /** When each version's lock ends, by `identify`. */
@@ -32,6 +32,8 @@ export class LockingStore implements ObjectStore {
   readonly #slots = new Semaphore(MAX_REQUESTS);
   /** The locks of uploads that are in no receipt yet. */
   readonly #uploads = new Map<string, number>();
+  /** The locks of chunks in shared series, which the receipts of the other clones may lack. */
+  readonly #shared = new Map<string, number>();
 
   constructor(store: S3Store, keepMs: number) {
     this.#store = store;
@@ -46,7 +48,7 @@ export class LockingStore implements ObjectStore {
     if (!/-chunk-|-index-|\/inventory$/.test(name)) return await this.#store.put(name, data);
     const untilMs = await this.#timeAfter(FIRST_LOCK);
     const version = await this.#store.putVersion(name, data, lockHeaders(untilMs));
-    if (this.#uploads.size < MAX_REMEMBERED_UPLOADS) this.#uploads.set(identify(version), untilMs);
+    if (this.#uploads.size < MAX_REMEMBERED_LOCKS) this.#uploads.set(identify(version), untilMs);
     return version.etag;
   }
 
@@ -73,12 +75,16 @@ export class LockingStore implements ObjectStore {
     const locks = new Map<string, number>();
     await forEachConcurrently(needed, this.#slots, async (version) => {
       const id = identify(version);
-      const untilMs = this.#uploads.get(id) ?? known?.get(id) ?? 0;
+      const untilMs = this.#uploads.get(id) ?? Math.max(this.#shared.get(id) ?? 0, known?.get(id) ?? 0);
       this.#uploads.delete(id);
       // The upper limit keeps a forged receipt from suspending the locks for ever.
       const isLocked = untilMs > minMs && untilMs <= maxMs + MIN_RETENTION_MS;
       if (!isLocked) await this.#extend(version.name, maxMs, version.versionId);
-      locks.set(id, isLocked ? untilMs : maxMs);
+      const endMs = isLocked ? untilMs : maxMs;
+      locks.set(id, endMs);
+      const isShared = !version.name.startsWith(series.directory);
+      if (isShared && endMs !== known?.get(id) && this.#shared.size < MAX_REMEMBERED_LOCKS)
+        this.#shared.set(id, endMs);
     });
     if ([...locks].every(([id, untilMs]) => known?.get(id) === untilMs)) return;
     if (receipt) await this.remove([path]);

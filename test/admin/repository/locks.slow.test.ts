@@ -5,6 +5,8 @@ import { guardBackupLocks } from "../../../admin/core/safeguards.ts";
 import { AsOfStore, findTampering } from "../../../admin/repository/as-of.ts";
 import { LockingStore } from "../../../admin/repository/locks.ts";
 import { prepareLocks, probeRemote } from "../../../admin/repository/probe.ts";
+import { Series } from "../../../admin/repository/series.ts";
+import { BackupWriter } from "../../../admin/repository/writer.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { sendHandshake } from "../../../gateway/service/replica-protocol.ts";
@@ -53,6 +55,26 @@ test("B33: the chunks of a shared series stay locked, and are restored as of a t
   await remote.attack();
   await shared.removeUpTo(Infinity, 0);
   expect(await restore(new AsOfStore(store, timeMs))).toEqual(["day 6"]);
+});
+
+test("a run locks a shared chunk once for all clones", async () => {
+  const { remote, store } = await start();
+  const retention = { intervalMs: DAY_MS, keepMs: DAY_MS };
+  const chunk = { position: 0, shared: "template", read: async () => utf8("x") };
+  const image = { kind: "complete", size: 1, shared: ["template"], createdMs: 0 } as const;
+  for (const id of [1, 2]) {
+    const locks = new LockingStore(store, DAY_MS);
+    for (const name of ["a", "b", "c"]) {
+      const series = Series.named(seriesIn(locks).repository, name);
+      const base = (await series.readNewest()).newest;
+      const options = { id, base, retention, isIncremental: true, checkLock: async () => {} };
+      const source = { ...image, name, listChunks: async () => [chunk] };
+      await locks.lockBackup(series, await new BackupWriter(series, options).write(source));
+    }
+    const renewals = remote.requests.filter((line) => /-chunk-\w+\?retention/.test(line));
+    expect(renewals).toHaveLength(id - 1);
+    remote.clock.advance(DAY_MS);
+  }
 });
 
 test("a restore skips forged chunks from before its time, and refuses an overwritten manifest", async () => {
