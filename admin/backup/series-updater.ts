@@ -6,6 +6,7 @@ import { isOperationError, OperationError } from "../../cluster/base/operation-e
 import { type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { ProgressEstimate } from "../core/progress-estimate.ts";
+import { type Source, sourceFromBytes } from "../repository/image-writer.ts";
 import {
   listPinCauses,
   listPinnedIds,
@@ -16,12 +17,7 @@ import { DEFAULT_VERIFY_MS, type Result } from "../repository/plan.ts";
 import { listKept, Series } from "../repository/series.ts";
 import { measureSpace } from "../repository/shared-series.ts";
 import { damagedBackup, TreeReader } from "../repository/tree.ts";
-import {
-  BackupWriter,
-  type Source,
-  sourceFromBytes,
-  type WriteOptions,
-} from "../repository/writer.ts";
+import { BackupWriter, type WriteOptions } from "../repository/writer.ts";
 import type { OpenRemote, RunEnvironment } from "./run-environment.ts";
 import type { RunLedger } from "./run-ledger.ts";
 import { isSmall } from "./run-order.ts";

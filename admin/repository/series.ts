@@ -242,6 +242,23 @@ export class Series {
     );
   }
 
+  /** Downloads the share of a page's chunks that is due after `base`, and yields the names of the damaged ones. */
+  async *scrub(
+    page: number,
+    entries: readonly IndexEntry[],
+    base: Manifest | undefined,
+    scrubCycle: number | undefined,
+  ): AsyncGenerator<string> {
+    if (!scrubCycle) return;
+    const share = (base?.scrubCount ?? 0) % scrubCycle;
+    const due = entries.filter(({ position }) => position % scrubCycle === share);
+    const byName = new Map(due.map((entry) => [entry.object?.name, entry]));
+    const results = readAhead(byName, async ([name, entry]) =>
+      name === undefined || (await this.readChunk(page, entry)) ? [] : [name],
+    );
+    for await (const damaged of results) yield* damaged;
+  }
+
   /** Includes the position, so that the remote does not learn which chunks are equal. */
   hashTreeChunk(position: number, digest: string): string {
     return this.repository.digest(`${position} ${digest}`, this.directory);

@@ -1,9 +1,9 @@
 /** Restores a sample of a new backup, and compares it with the source (invariant B21). */
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import type { Source } from "../../repository/image-writer.ts";
 import { CHUNK_SIZE, type Manifest, type Series } from "../../repository/series.ts";
 import { damagedBackup, TreeReader } from "../../repository/tree.ts";
-import type { Source } from "../../repository/writer.ts";
 import type { OpenTree } from "./provider.ts";
 
 const SAMPLE = { maxItems: 32, maxBytes: 8 * CHUNK_SIZE };

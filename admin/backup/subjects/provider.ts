@@ -2,10 +2,10 @@
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { Demand } from "../../cluster/restore-space.ts";
 import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
+import type { Source } from "../../repository/image-writer.ts";
 import type { Manifest, Series } from "../../repository/series.ts";
 import type { TreeItem, TreeReader } from "../../repository/tree.ts";
 import type { TreeSource } from "../../repository/tree-writer.ts";
-import type { Source } from "../../repository/writer.ts";
 import type { SavedVolume } from "./volume-clones.ts";
 import type { RestoreOptions } from "./volume-images.ts";
 

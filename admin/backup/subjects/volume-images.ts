@@ -29,10 +29,10 @@ import { type ByteRange, splitRange } from "../../../client/striping.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
+import type { Source } from "../../repository/image-writer.ts";
 import type { Repository } from "../../repository/repository.ts";
 import { advanceTimeline } from "../../repository/rollback-marker.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, type Series } from "../../repository/series.ts";
-import type { Source } from "../../repository/writer.ts";
 import { type ClonedSnapshot, findOldestWith } from "./volume-clones.ts";
 
 interface SourceOptions extends Pick<TransferOptions, "signal"> {

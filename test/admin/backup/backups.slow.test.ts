@@ -7,6 +7,7 @@ import {
   restoreVolume,
   withVolumeSource,
 } from "../../../admin/backup/subjects/volume-images.ts";
+import type { Source } from "../../../admin/repository/image-writer.ts";
 import { findLoss, readHistories, selectBackup } from "../../../admin/repository/listing.ts";
 import { backupInventory, Repository } from "../../../admin/repository/repository.ts";
 import {
@@ -18,7 +19,7 @@ import {
   PAGE_SIZE,
   Series,
 } from "../../../admin/repository/series.ts";
-import { BackupWriter, type Source, type WriteOptions } from "../../../admin/repository/writer.ts";
+import { BackupWriter, type WriteOptions } from "../../../admin/repository/writer.ts";
 import { RESTORED_LAYER_GAP } from "../../../block/volume/layers.ts";
 import { MAX_SNAPSHOTS } from "../../../block/volume/record.ts";
 import { addSnapshot } from "../../../block/volume/snapshots.ts";

@@ -11,15 +11,11 @@ import {
   restoreVolume,
   withVolumeSource,
 } from "../../../admin/backup/subjects/volume-images.ts";
+import { type Source, sourceFromBytes } from "../../../admin/repository/image-writer.ts";
 import { Repository } from "../../../admin/repository/repository.ts";
 import { CHUNK_SIZE, listKept, PAGE_SIZE, Series } from "../../../admin/repository/series.ts";
 import { listUnusedShared } from "../../../admin/repository/shared-series.ts";
-import {
-  BackupWriter,
-  type Source,
-  sourceFromBytes,
-  type WriteOptions,
-} from "../../../admin/repository/writer.ts";
+import { BackupWriter, type WriteOptions } from "../../../admin/repository/writer.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";

@@ -1,10 +1,10 @@
 /** Models of buckets, volumes and file systems, whose counters repeat after a rollback. */
 import type { BackupSubject, OpenTree } from "../../../admin/backup/subjects/provider.ts";
 import { formatSeriesName } from "../../../admin/backup/subjects.ts";
+import type { Source } from "../../../admin/repository/image-writer.ts";
 import type { Repository } from "../../../admin/repository/repository.ts";
 import { advanceTimeline } from "../../../admin/repository/rollback-marker.ts";
 import { PAGE_CHUNKS, PAGE_SIZE } from "../../../admin/repository/series.ts";
-import type { Source } from "../../../admin/repository/writer.ts";
 import type { HistoryKind } from "../../../admin/view/history.ts";
 import type { Catalog } from "../../../block/volume/catalog.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";

@@ -7,7 +7,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/changed-object-reused",
     invariant: "B11: A backup does not reuse an object that has changed on the remote.",
-    file: "admin/repository/writer.ts",
+    file: "admin/repository/image-writer.ts",
     find: "listed.get(name) === etag",
     replace: "listed.has(name)",
     killedBy: { test, title: "detects and repairs a chunk" },
@@ -15,7 +15,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/garbage-reused",
     invariant: "B12: A backup never refers to an object that its predecessor has dropped.",
-    file: "admin/repository/writer.ts",
+    file: "admin/repository/image-writer.ts",
     find: "numberOf(name) > (base?.backup.id ?? 0)",
     replace: "numberOf(name) > 0",
     killedBy: { test, title: "survives deletions that arrive after the next backup" },
@@ -79,7 +79,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/retired-chunk-reused",
     invariant: "B33: A backup reuses nothing that a shared series had when it was retired.",
-    file: "admin/repository/writer.ts",
+    file: "admin/repository/image-writer.ts",
     find: "this.#surveyPage(series, retirement, page)",
     replace: "this.#surveyPage(series, retirement && undefined, page)",
     killedBy: { test: clones, title: "deletions that arrive late" },
