@@ -11,6 +11,10 @@ import {
 } from "./leaf-summary.ts";
 import { type BlobRef, createGap, type Leaf, type TreeItem, type TreeReader } from "./tree.ts";
 
+/** One leaf in 30 is compared each day by default, so this many include several to download. */
+const MAX_UPCOMING_LEAVES = 256;
+const MAX_PREFETCHED_LEAVES = 12;
+
 /** Which of the base's blobs are kept: the unchanged ones, only those of them that are unreadable, or none. */
 export type Trust = "unchanged" | "unreadable" | "none";
 
@@ -29,6 +33,9 @@ export class BaseCursor {
   readonly #base: TreeReader | undefined;
   readonly #trust: Trust;
   readonly #leaves: AsyncGenerator<Leaf, undefined> | undefined;
+  /** The leaves after `nextLeaf` that `prefetch` has seen. */
+  readonly #upcoming: Leaf[] = [];
+  readonly #prefetched = new Map<Leaf, Promise<readonly TreeItem[] | undefined>>();
   #items: readonly TreeItem[] = [];
   #scattered = new Set<number>();
   #at = 0;
@@ -52,13 +59,37 @@ export class BaseCursor {
 
   /** Call this once before the first leaf, too. */
   async skipLeaf(): Promise<void> {
-    this.nextLeaf = (await this.#leaves?.next())?.value;
+    if (this.nextLeaf !== undefined) {
+      await this.#prefetched.get(this.nextLeaf);
+      this.#prefetched.delete(this.nextLeaf);
+    }
+    this.nextLeaf = this.#upcoming.shift() ?? (await this.#leaves?.next())?.value;
+  }
+
+  /** Starts to download the later leaves, except those that will probably be skipped. */
+  async prefetch(isSkipped: (leaf: Leaf) => Promise<boolean>): Promise<void> {
+    while (
+      this.#upcoming.length < MAX_UPCOMING_LEAVES &&
+      this.#prefetched.size < MAX_PREFETCHED_LEAVES
+    ) {
+      const leaf = (await this.#leaves?.next())?.value;
+      if (leaf === undefined || this.#base === undefined) return;
+      this.#upcoming.push(leaf);
+      if (await isSkipped(leaf)) continue;
+      const items = this.#base.readLeaf(leaf);
+      items.catch(() => {}); // Rethrown when the cursor reaches the leaf.
+      this.#prefetched.set(leaf, items);
+    }
+  }
+
+  async settle(): Promise<void> {
+    await Promise.allSettled(this.#prefetched.values());
   }
 
   async openLeaf(): Promise<void> {
     const leaf = this.nextLeaf;
     if (leaf === undefined) return;
-    const items = await this.#base?.readLeaf(leaf);
+    const items = await (this.#prefetched.get(leaf) ?? this.#base?.readLeaf(leaf));
     if (items && leaf.item?.blob) this.nodes.set(leaf.item.blob.digest, leaf.item.blob);
     this.#items = (items ?? [createGap(leaf.from ?? "")]).map((item) => this.#markFlaw(item));
     [this.#scattered, this.#at] = [findScatteredPacks(summarizeLeaf(this.#items)), 0];
@@ -71,9 +102,9 @@ export class BaseCursor {
       this.#replacedKey = key;
   }
 
-  /** Returns the next leaf if a new tree can refer to it as it is. */
-  findIntactLeaf(): IntactLeaf | undefined {
-    const { key = "", value = EMPTY_BYTES, blob } = this.nextLeaf?.item ?? {};
+  /** Returns the leaf if a new tree can refer to it as it is. */
+  findIntactLeaf({ item }: Leaf): IntactLeaf | undefined {
+    const { key = "", value = EMPTY_BYTES, blob } = item ?? {};
     if (this.#trust !== "unchanged" || blob === undefined || value.length === 0) return undefined;
     const summary = tryDecode(leafSummary, value);
     const rating = summary && this.#heap.rateLeaf(blob, summary);

@@ -10,7 +10,7 @@ import { equalBytes } from "../../cluster/base/bytes.ts";
 import type { ByteString } from "../../fs/store/schema.ts";
 import type { BaseCursor, IntactLeaf } from "./base-cursor.ts";
 import type { ChunkHeap } from "./chunk-heap.ts";
-import { createGap, type KeyRange, MIN_UNPACKED_BYTES, type TreeItem } from "./tree.ts";
+import { createGap, type KeyRange, type Leaf, MIN_UNPACKED_BYTES, type TreeItem } from "./tree.ts";
 import { MIN_NODE_ITEMS, TreeBuilder } from "./tree-builder.ts";
 
 const MAX_BLOB_BYTES = 3 << 20;
@@ -47,7 +47,7 @@ export interface TreeSource {
   /**
    * Returns the version of a key range, or undefined if it is unknown. Two sources with equal versions
    * have the same items in that range, and the same parent if it starts among children. The writer
-   * asks in roughly ascending order, before or after it has listed the range.
+   * asks in roughly ascending order, from a few hundred leaves before it lists the range until just after.
    */
   readonly readVersion?: ((range: KeyRange) => Promise<string | undefined>) | undefined;
   readonly census?: Census;
@@ -129,7 +129,8 @@ export class TreeWriter {
       const pages = await this.#heap.writeIndexes();
       return { resumeKey: this.#resumeKey, pages, ...root, ...this.#builder.totals };
     } finally {
-      await Promise.allSettled([this.#heap.settle(), ...this.#queue.map(({ load }) => load?.data)]);
+      const loads = this.#queue.map(({ load }) => load?.data);
+      await Promise.allSettled([this.#heap.settle(), this.#base.settle(), ...loads]);
     }
   }
 
@@ -231,8 +232,12 @@ export class TreeWriter {
     const base = this.#base;
     let stop: Stop | undefined;
     while (base.item === undefined && base.nextLeaf !== undefined) {
-      const [leaf, { until }] = [base.findIntactLeaf(), base.nextLeaf];
-      if (leaf !== undefined && (await this.#isUnchanged(leaf, until))) {
+      const { until } = base.nextLeaf;
+      const leaf = await this.#findUnchanged(base.nextLeaf, this.#lastKey === undefined);
+      await base.prefetch(async (later) => (await this.#findUnchanged(later)) !== undefined);
+      // A leaf that deletions have left small is merged with its successor.
+      const followsSmall = this.#itemsSinceLeaf > 0 && this.#itemsSinceLeaf < MIN_NODE_ITEMS;
+      if (leaf !== undefined && !followsSmall) {
         await this.#keepLeaf(leaf);
         // This only reports progress and allows cancellation, because skipping is fast.
         this.#slice.isOver(this.#builder.totals.size);
@@ -242,14 +247,14 @@ export class TreeWriter {
     return stop;
   }
 
-  async #isUnchanged(leaf: IntactLeaf, until: ByteString | undefined): Promise<boolean> {
-    const [{ key }, { token }] = [leaf.item, leaf.summary];
-    // A leaf that deletions have left small is merged with its successor.
-    const followsSmall = this.#itemsSinceLeaf > 0 && this.#itemsSinceLeaf < MIN_NODE_ITEMS;
-    if (token === undefined || leaf.needsRepacking || followsSmall) return false;
-    if (this.#base.isReplaced(key) || this.#slice.isComparisonDue(key)) return false;
-    const from = this.#lastKey === undefined ? undefined : key;
-    return token === (await this.#getToken({ from, until }));
+  /** Returns the leaf if the new tree can take it over. The range of the first leaf has no start. */
+  async #findUnchanged(candidate: Leaf, isFirst = false): Promise<IntactLeaf | undefined> {
+    const leaf = this.#base.findIntactLeaf(candidate);
+    if (leaf?.summary.token === undefined || leaf.needsRepacking) return undefined;
+    const { key } = leaf.item;
+    if (this.#base.isReplaced(key) || this.#slice.isComparisonDue(key)) return undefined;
+    const token = await this.#getToken({ from: isFirst ? undefined : key, until: candidate.until });
+    return token === leaf.summary.token ? leaf : undefined;
   }
 
   async #getToken(range: KeyRange): Promise<string | undefined> {
@@ -272,7 +277,7 @@ export class TreeWriter {
         base.advance();
       } else if (nextLeaf !== undefined && isBefore(nextLeaf.from ?? "")) {
         const isWhole = until === undefined || (nextLeaf.until ?? `${until}\0`) <= until;
-        const leaf = isWhole ? base.findIntactLeaf() : undefined;
+        const leaf = isWhole ? base.findIntactLeaf(nextLeaf) : undefined;
         await (leaf === undefined ? base.openLeaf() : this.#keepLeaf(leaf));
       } else return;
     }

@@ -11,8 +11,8 @@ import type { Bucket } from "../../../gateway/store/buckets.ts";
 import type { KeyRange } from "../../repository/tree.ts";
 import { END_KEY, toByteString } from "./format.ts";
 
-/** The tree writer asks about a range soon after listing it, so older stamps are dropped. */
-const MAX_KEPT_STAMPS = 1_024;
+/** The tree writer asks only about ranges near the one that it lists, so older stamps are dropped. */
+const MAX_KEPT_STAMPS = 8_192;
 /** A range that spans more shards has no version, and so cannot displace the stamps of its own keys. */
 const MAX_RANGE_SHARDS = 256;
 

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { ChunkHeap } from "../../../admin/repository/chunk-heap.ts";
 import {
@@ -28,6 +29,32 @@ test("an unchanged tree lists nothing, and a change only its shard", async () =>
   const manifest = await tree.backUp();
   expect(tree.work.read).toBe(1);
   expect(tree.work.listed).toBeLessThan(3 * SHARD_KEYS);
+  expect(await tree.restore(manifest)).toBe(tree.describe());
+});
+
+test("scattered leaves are downloaded together and only once, and none outlasts its slice", async () => {
+  const tree = new ModelTree(12_000);
+  await tree.backUp();
+  for (let number = 50; number < 12_000; number += 1_000) tree.set(number, {});
+  const get = tree.store.get.bind(tree.store);
+  const names: string[] = [];
+  let [inFlight, peak] = [0, 0];
+  vi.spyOn(tree.store, "get").mockImplementation(async (name) => {
+    if (name.includes("-chunk-")) names.push(name);
+    peak = Math.max(peak, ++inFlight);
+    await delay(names.length);
+    inFlight -= 1;
+    return await get(name);
+  });
+  const writeSlice = await tree.start();
+  await writeSlice(10);
+  expect(inFlight).toBe(0);
+  names.length = 0;
+  const manifest = await writeSlice();
+  expect(peak).toBeGreaterThan(8);
+  expect(names).toEqual([...new Set(names)]);
+  expect(names.length).toBeLessThan(40);
+  vi.restoreAllMocks();
   expect(await tree.restore(manifest)).toBe(tree.describe());
 });
 
