@@ -16,6 +16,7 @@ import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { compiledPath, KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { peakResidentMiB, processesWith, sampleDuring, waitUntilIdle } from "../load/processes.ts";
+import { SlowLink } from "../load/slow-link.ts";
 import { Deployment, spawnMinio } from "../s3/servers.ts";
 import {
   type Bench,
@@ -34,11 +35,13 @@ const LAYOUT = ["--monitors=1", "--osds=1", "--hosts=1", "--no-nbd"];
 const MAX_MEMORY_MIB = 400;
 const SLICE_SECONDS = 900;
 const MAX_OVERHEAD_PERCENT = 5;
+const ROUND_TRIP_MS = 30;
 /** The most time that Kelp may take, as a multiple of the peer's. */
 const TARGETS = { "first backup": 1, "1 % changed": 0.2, "full restore": 1 };
 
 const {
   BENCH_PARTS,
+  BENCH_MBIT,
   BENCH_SIDES = "kelp,peer",
   BENCH_ITEMS = 100_000,
   BENCH_MIB = 2_048,
@@ -82,8 +85,8 @@ export const backupBench: Bench = {
     const results: Measurement[] = [];
     for (const part of selectCases(parts, BENCH_PARTS)) {
       const run = (directory: string) =>
-        withRemote(directory, (remote) =>
-          part({ remote, directory, sizes: SIZES[scale], progress }),
+        withRemote(directory, (server) =>
+          withLink(server, (remote) => part({ remote, directory, sizes: SIZES[scale], progress })),
         );
       results.push(...(await withDirectory("kelp-backup-", run)));
     }
@@ -98,6 +101,13 @@ async function withRemote<T>(directory: string, body: (remote: S3Endpoint) => Pr
   return await spawnMinio(minio, "drive")
     .then(body)
     .finally(() => minio.close());
+}
+
+async function withLink<T>(server: S3Endpoint, body: (remote: S3Endpoint) => Promise<T>) {
+  if (BENCH_MBIT === undefined) return await body(server);
+  const link = new SlowLink();
+  const port = await link.listen(server.port, ROUND_TRIP_MS, Number(BENCH_MBIT));
+  return await body({ ...server, port }).finally(() => link.close());
 }
 
 function withSite<T>(setup: Setup, body: (site: Site) => Promise<T>): Promise<T> {
@@ -129,6 +139,7 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
     const results: Measurement[] = [];
     const measure = async (
       phase: keyof typeof TARGETS,
+      bytes: number,
       cluster: LocalKelp,
       args: string[],
       peer: string[],
@@ -149,6 +160,7 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         cluster.directory,
       ]);
       results.push(...describe(`${what}, Kelp`, own, { atMost: MAX_MEMORY_MIB }));
+      results.push(...describeLinkUse(`${what}, Kelp`, bytes, own.seconds));
       if (!BENCH_SIDES.includes("peer")) return;
       await settle();
       const other = await time(setup, peer);
@@ -157,17 +169,18 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         what: `${what}, ratio`,
         ...ratio,
       });
+      results.push(...describeLinkUse(`${what}, ${data.peer}`, bytes, other.seconds));
     };
     try {
       const { init, backUp, restore } = data.commands;
       const totalBytes = await fill(setup, data, 1);
       if (init) await time(setup, init);
       const emptyBytes = await measureStored(remote);
-      await measure("first backup", kelp, ["backup", "run"], backUp);
+      await measure("first backup", totalBytes, kelp, ["backup", "run"], backUp);
       const storedBytes = await measureStored(remote);
       assert(storedBytes - emptyBytes >= totalBytes, "the timed backup must upload all data");
       const changedBytes = await fill(setup, data, 100);
-      await measure("1 % changed", kelp, ["backup", "run"], backUp);
+      await measure("1 % changed", changedBytes, kelp, ["backup", "run"], backUp);
       const uploaded = (await measureStored(remote)) - storedBytes;
       results.push(
         { what: `${noun}, 1 % changed, uploaded`, value: uploaded / MIB, unit: "MiB" },
@@ -179,7 +192,9 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         },
       );
       const args = ["backup", "restore", "--from=vault/kelp", `--backup-key=${keyFile}`];
-      await withSite(setup, (fresh) => measure("full restore", fresh.kelp, args, restore));
+      await withSite(setup, (fresh) =>
+        measure("full restore", totalBytes, fresh.kelp, args, restore),
+      );
       return results;
     } finally {
       await data.close();
@@ -285,6 +300,12 @@ async function time({ remote }: Setup, [program = "", ...args]: readonly string[
   );
   const seconds = (performance.now() - startMs) / 1_000;
   return { seconds, peakMiB: Math.max(...samples), stdout: (await running).stdout };
+}
+
+function describeLinkUse(what: string, bytes: number, seconds: number): Measurement[] {
+  if (BENCH_MBIT === undefined) return [];
+  const value = (100 * 8 * bytes) / (seconds * Number(BENCH_MBIT) * 1e6);
+  return [{ what: `${what}, use of the link`, value, unit: "%" }];
 }
 
 function describe(
