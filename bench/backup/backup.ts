@@ -210,7 +210,7 @@ async function fill({ sizes, progress }: Setup, data: DataSet, stride: number): 
     ["small", SMALL_BYTES, 64],
     ["large", LARGE_MIB * MIB, 4],
   ] as const) {
-    const length = Math.round(sizes[kind] / stride);
+    const length = Math.ceil(sizes[kind] / stride);
     const numbers = Array.from({ length }, (_, at) => at * stride);
     await forEachConcurrently(numbers, new Semaphore(depth), (number) =>
       data.write(`${kind}-${Math.floor(number / 1_000)}/item-${number}`, randomBytes(bytes)),
