@@ -67,7 +67,7 @@ export function seriesToTarget(name: string): string {
 export function describeRestoreSpace({ restore }: Pick<ProtectionView, "restore">): string[] {
   if (restore === undefined) return [];
   const { bytes, capacityBytes } = restore;
-  const need = `A restore of everything needs about ${formatBytes(bytes)} before replication`;
+  const need = `Restoring the finished backups needs about ${formatBytes(bytes)} before replication`;
   if (!capacityBytes) return [`${need}.`];
   const part = bytes > capacityBytes ? "more than" : `${formatPercent(bytes / capacityBytes)} of`;
   return [`${need}, which is ${part} this cluster's ${formatBytes(capacityBytes)}.`];
