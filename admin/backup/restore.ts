@@ -167,8 +167,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   };
 
   const restoreOne = async (history: PlannedHistory, fail: (problem: string) => void) => {
-    const { series, parent, error } = history;
-    if (error !== undefined) throw error;
+    const { series, parent } = history;
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined) {
       const last = history.backups.findLast(
@@ -214,15 +213,11 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
       const fail = (problem: string) =>
         void list.push(`${describeSeries(history.name)}: ${problem}`);
       list.push(...describeLoss(history));
-      await (isState ? mergeState(history, histories) : restoreOne(history, fail)).catch(
-        (error: unknown) => {
-          context.caller.signal?.throwIfAborted();
-          if (isOperationError(error, "UNCONFIRMED")) throw error;
-          failedNames.add(history.name);
-          const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
-          fail(flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : ""));
-        },
-      );
+      const step = isState ? mergeState(history, histories) : restoreOne(history, fail);
+      await step.catch((error: unknown) => {
+        failedNames.add(history.name);
+        fail(describeFailure(context, error));
+      });
     }
     if (problems.length > 0 && advice) notes.push(advice);
   });
@@ -232,7 +227,20 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   return { state, restored, existing, deleted, notes, problems };
 }
 
-async function selectSource(context: OperationContext, input: RestoreInput, history: History) {
+/** Throws if the error must end the whole restore. */
+function describeFailure({ caller }: OperationContext, error: unknown): string {
+  caller.signal?.throwIfAborted();
+  if (isOperationError(error, "UNCONFIRMED")) throw error;
+  const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
+  return flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : "");
+}
+
+async function selectSource(
+  context: OperationContext,
+  input: RestoreInput,
+  history: PlannedHistory,
+) {
+  if (history.error !== undefined) throw history.error;
   const { catalog } = (await openVolumes(context)).volumes;
   const volume = history.name.includes(":")
     ? undefined
@@ -257,7 +265,11 @@ async function planClones(context: OperationContext, input: RestoreInput, all: H
   const parents = chooseParents(saved);
   const ranks = new Map([...parents.keys()].map((name, rank) => [name, rank]));
   return all
-    .map((history) => ({ ...history, parent: parents.get(history.name), error: errors.get(history) }))
+    .map((history) => ({
+      ...history,
+      parent: parents.get(history.name),
+      error: errors.get(history),
+    }))
     .sort((left, right) => (ranks.get(left.name) ?? -1) - (ranks.get(right.name) ?? -1));
 }
 
@@ -267,7 +279,6 @@ async function requireTotalSpace(
   all: PlannedHistory[],
 ) {
   const estimate = async (history: PlannedHistory) => {
-    if (history.error !== undefined) return undefined;
     const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined || (volume && !volume.transfer)) return undefined;
     const { kind, name } = parseSeriesName(history.name);

@@ -75,7 +75,8 @@ export class LockingStore implements ObjectStore {
     const locks = new Map<string, number>();
     await forEachConcurrently(needed, this.#slots, async (version) => {
       const id = identify(version);
-      const untilMs = this.#uploads.get(id) ?? Math.max(this.#shared.get(id) ?? 0, known?.get(id) ?? 0);
+      const untilMs =
+        this.#uploads.get(id) ?? Math.max(this.#shared.get(id) ?? 0, known?.get(id) ?? 0);
       this.#uploads.delete(id);
       // The upper limit keeps a forged receipt from suspending the locks for ever.
       const isLocked = untilMs > minMs && untilMs <= maxMs + MIN_RETENTION_MS;

@@ -48,6 +48,7 @@ export interface TreeSource {
    * Returns the version of a key range, or undefined if it is unknown. Two sources with equal versions
    * have the same items in that range, and the same parent if it starts among children. The writer
    * asks in roughly ascending order, from a few hundred leaves before it lists the range until just after.
+   * A listing may withdraw a version, so the writer records only the answer that follows it.
    */
   readonly readVersion?: ((range: KeyRange) => Promise<string | undefined>) | undefined;
   readonly census?: Census;

@@ -87,7 +87,10 @@ export function createTextPrinter(
 }
 
 /** Returns the lines that describe a loss, and how to restore a volume or file system. */
-export function formatLoss({ target, message, range, recordedMs }: Loss, hasBackups: boolean): string[] {
+export function formatLoss(
+  { target, message, range, recordedMs }: Loss,
+  hasBackups: boolean,
+): string[] {
   const keys = range ? ` (${formatLocation({ type: "key-range", ...range })})` : "";
   const text = wrapText(escapeControls(`${target}: ${message}${keys}`), 78).join("\n  ");
   if (!hasBackups || !/^(?:volume|fs):/.test(target)) return [text];

@@ -3,7 +3,9 @@ import { type Command, Option } from "@commander-js/extra-typings";
 import type { CheckSummary } from "../../../admin/check/check.ts";
 import { acceptLosses, refillLosses } from "../../../admin/check/losses.ts";
 import { checkData, repairData } from "../../../admin/check/operations.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
+import { readPlan } from "../../../admin/repository/plan.ts";
 import { formatSubject } from "../../../client/damage.ts";
 import {
   formatCount,
@@ -12,8 +14,6 @@ import {
   sanitize,
   truncate,
 } from "../../../cluster/base/format.ts";
-import type { OperationContext } from "../../../admin/core/context.ts";
-import { readPlan } from "../../../admin/repository/plan.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import type { Loss } from "../../../cluster/coordination/loss-list.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
@@ -111,15 +111,19 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
 async function resolveLosses(flags: CheckFlags): Promise<void> {
   const { json, refill, from, acceptLoss } = flags;
   const target = [refill, acceptLoss].find((each) => typeof each === "string");
-  const losses = await withInterrupt({ ...flags, timeout: CONTROLLER_TIMEOUT_MS }, async (context) => {
-    const hasBackups = await mayHaveBackups(context);
-    const show = (all: readonly Loss[]): void => {
-      for (const loss of json ? [] : all) process.stdout.write(`${formatLoss(loss, hasBackups).join("\n")}\n`);
-    };
-    return refill !== undefined
-      ? await runOperation(context, refillLosses, { target, from }, show)
-      : await runOperation(context, acceptLosses, { target }, show);
-  });
+  const losses = await withInterrupt(
+    { ...flags, timeout: CONTROLLER_TIMEOUT_MS },
+    async (context) => {
+      const hasBackups = await mayHaveBackups(context);
+      const show = (all: readonly Loss[]): void => {
+        for (const loss of json ? [] : all)
+          process.stdout.write(`${formatLoss(loss, hasBackups).join("\n")}\n`);
+      };
+      return refill !== undefined
+        ? await runOperation(context, refillLosses, { target, from }, show)
+        : await runOperation(context, acceptLosses, { target }, show);
+    },
+  );
   const left = `${formatQuantity(losses.length, "loss record")} left.`;
   process.stdout.write(`${json ? JSON.stringify({ losses }) : left}\n`);
   if (refill) throwIfLost(losses);
