@@ -9,6 +9,7 @@ import {
 } from "../../../admin/backup/subjects/volume-images.ts";
 import { findLoss, readHistories, selectBackup } from "../../../admin/repository/listing.ts";
 import { backupInventory, Repository } from "../../../admin/repository/repository.ts";
+import { advanceTimeline } from "../../../admin/repository/rollback-marker.ts";
 import {
   backupManifest,
   CHUNK_SIZE,
@@ -441,6 +442,55 @@ describe("a volume", () => {
         expect(next.doubts.filter(Boolean)).toEqual([]);
       }),
     );
+
+    test.each(["failed", "retried"])(
+      "notices a rollback after a %s marker upload arrives late",
+      (how) =>
+        withVolume(async ({ fixture, backups: { store }, fill, backUp }) => {
+          await backUp();
+          const put = store.put.bind(store);
+          let arrive: () => Promise<unknown> = crash;
+          const spy = vi.spyOn(store, "put").mockImplementation((name, data) => {
+            if (!name.endsWith("/timeline")) return put(name, data);
+            arrive = () => put(name, data);
+            return how === "failed" ? crash() : put(name, data);
+          });
+          if (how === "failed") await expect(backUp()).rejects.toThrow("crash");
+          else await backUp();
+          spy.mockRestore();
+          const restoreImage = fixture.cluster.objects.saveImage();
+          await fill("A");
+          expect(await backUp()).toMatchObject({ isCorrect: true });
+          await arrive();
+          restoreImage();
+          await fill("B");
+          expect(await backUp()).toMatchObject({ isCorrect: true, readCount: 1 });
+          expect(await backUp()).toMatchObject({ isCorrect: true, readCount: 0 });
+        }),
+    );
+
+    test("notices a rollback past a backup without a sequence number, as of an older build", () =>
+      withVolume(async ({ fixture, backups: { store }, fill, backUp }) => {
+        await backUp();
+        const restoreImage = fixture.cluster.objects.saveImage();
+        await fill("A");
+        await backUp();
+        await store.remove(store.find("timeline/"));
+        restoreImage();
+        await fill("B");
+        expect(await backUp()).toMatchObject({ isCorrect: true, readCount: 1 });
+      }));
+
+    test("deletes old sequence numbers, but never the highest", () =>
+      withVolume(async ({ fixture: { volumes }, backups: { store, series } }) => {
+        const timelines = new Set<string>();
+        for (let sequence = 1; sequence <= 100; sequence++) {
+          timelines.add(await advanceTimeline(volumes.catalog, series.repository));
+          expect(store.find(`timeline/${sequence}`)).toHaveLength(1);
+        }
+        expect(store.find("timeline/").length).toBeLessThan(50);
+        expect(timelines.size).toBe(1);
+      }));
 
     test("stays incremental after failures, and rereads if the marker is lost", () =>
       withVolume(async ({ backups: { store }, backUp }) => {
