@@ -1,15 +1,21 @@
 import { expect, test } from "vitest";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { MemoryStore } from "../../admin/backup/memory-store.ts";
 import type { SimEnv } from "../engine/process.ts";
 import { runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { runSimulation } from "../engine/simulation.ts";
 import { backup } from "./backup.ts";
+import { openRepository } from "./remote.ts";
 import { BackupWorld } from "./runner.ts";
 import type { Subject } from "./subjects.ts";
 
 const INTERVAL_MS = 5_000;
 
-type Plan = Omit<Subject, "id" | "items" | "createdMs"> & { readonly itemCount: number };
+type Plan = Omit<Subject, "id" | "items" | "createdMs"> & {
+  readonly itemCount: number;
+  /** The volume is a clone whose parent is not backed up. */
+  readonly isClone?: boolean;
+};
 
 const write = ({ subjects }: BackupWorld) => subjects.write();
 
@@ -25,7 +31,11 @@ async function runOnce(
     ...{ faultPhaseMs: { min: 0, max: 0 }, convergeMs: 240_000 },
     build(simulation) {
       const world = new BackupWorld(simulation, { intervalMs: INTERVAL_MS, keepMs: INTERVAL_MS });
-      for (const plan of plans) world.subjects.create({ ...plan, createdMs: 0 }, plan.itemCount);
+      for (const plan of plans) {
+        const details = { ...plan, createdMs: 0 };
+        world.subjects.create(details, plan.itemCount);
+        if (plan.isClone) world.subjects.clone(plan.name, details);
+      }
       const schedule = (count: number) =>
         simulation.scheduler.after(periodMs, () => {
           act(world, count);
@@ -49,7 +59,10 @@ async function runOnce(
 
 test("the first seeds pass, and reach each kind of fault", async () => {
   const summaries = await runSeeds(backup, seedsUpTo(4));
-  for (const name of ["lostLocks", "rollbacks", "expired", "slices", "lateRequests", "deletions"])
+  for (const name of [
+    ...["lostLocks", "rollbacks", "failovers", "expired", "slices", "lateRequests", "deletions"],
+    ...["extendedLocks", "refusedDeletions", "sharing", "sharedRetirements"],
+  ])
     expect(sumCounter(summaries, name), name).toBeGreaterThan(0);
 }, 60_000);
 
@@ -89,9 +102,8 @@ test("B30: a run ends even if every backup takes longer than the interval", asyn
 test("B29: consecutive slices have new IDs, and one timeline even if its marker is lost", async () => {
   // A tree that seems small takes no turns, so no round issues an ID between its slices.
   const plan = { kind: "fs", name: "a", isLarge: true, itemCount: 30, measuredBytes: 1 } as const;
-  const timesMs = await runOnce([plan], 1_000, ({ remote: { store } }) => {
-    for (const name of store.find("timeline")) store.objects.delete(name);
-  });
+  const marker = `${openRepository(new MemoryStore()).directory}timeline-trees`;
+  const timesMs = await runOnce([plan], 1_000, ({ remote }) => remote.bucket.remove(marker));
   expect(timesMs.get("a")).toHaveLength(1);
 }, 60_000);
 
@@ -104,5 +116,10 @@ test("B29: a new subject waits for the open backup of its namesake", async () =>
 
 test("B29: the series of a removed subject is retired only after its open backup", async () => {
   const plan = { kind: "volume", name: "a", isLarge: true, itemCount: 40 } as const;
+  await runOnce([plan], 4_000, ({ subjects }) => subjects.remove("a"));
+}, 60_000);
+
+test("B33: the shared series of a removed clone is retired only after its open backup", async () => {
+  const plan = { kind: "volume", name: "a", isLarge: true, itemCount: 60, isClone: true } as const;
   await runOnce([plan], 4_000, ({ subjects }) => subjects.remove("a"));
 }, 60_000);

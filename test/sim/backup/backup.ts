@@ -1,6 +1,7 @@
 /**
- * Two runners compete for the lock of the backups, while subjects change, disappear and are replaced.
- * Runners crash and are deposed, and the OSDs return to earlier images. oracle.ts has the invariant.
+ * Two runners compete for the lock of the backups, while subjects change, disappear, and are cloned or
+ * replaced. Runners crash and are deposed, the monitors fail over, and the OSDs return to earlier images.
+ * oracle.ts has the invariant.
  */
 import { HISTORY_KINDS } from "../../../admin/view/history.ts";
 import { isClusterError, messageOf } from "../../../cluster/base/error.ts";
@@ -21,7 +22,7 @@ const INTERVAL_MS = 2_000;
 export function backup(): Scenario {
   return {
     name: "backup",
-    description: "off-site backups of model subjects, with a real monitor and a faulty remote",
+    description: "off-site backups of model subjects, with real monitors and a faulty remote",
     tolerates: PROCESS_AND_STREAM_FAULTS,
     faultPhaseMs: { min: 20_000, max: 50_000 },
     intervalMs: { min: 4_000, max: 20_000 },
@@ -31,9 +32,18 @@ export function backup(): Scenario {
 }
 
 function build(simulation: Simulation): Workload {
-  const keepMs = INTERVAL_MS * simulation.choose("kept intervals", 1, 3);
-  const world = new BackupWorld(simulation, { intervalMs: INTERVAL_MS, keepMs });
-  const counts = { runs: 0, lostLocks: 0, rollbacks: 0 };
+  const hasLocks = simulation.choose("object lock", 0, 1) === 1;
+  // Locks are computed from a retention of at least five intervals, so shorter ones leave slack.
+  const keepMs = INTERVAL_MS * simulation.choose("kept intervals", 1, hasLocks ? 5 : 3);
+  const hasFailovers = simulation.choose("failovers", 0, 1) === 1;
+  const monitorCount = hasFailovers ? 3 : 1;
+  const world = new BackupWorld(simulation, {
+    intervalMs: INTERVAL_MS,
+    keepMs,
+    hasLocks,
+    monitorCount,
+  });
+  const counts = { runs: 0, lostLocks: 0, rollbacks: 0, failovers: 0 };
   let hasCleanRun = false;
   let activeCount = 2;
   const boot = async (env: SimEnv<never>): Promise<void> => {
@@ -61,6 +71,7 @@ function build(simulation: Simulation): Workload {
     }),
   );
   startWorkload(simulation, world);
+  if (hasFailovers) world.ensemble.startFailovers(() => counts.failovers++);
   if (simulation.choose("depositions", 0, 1) === 1) startDepositions(simulation, runners);
   if (simulation.choose("rollbacks", 0, 1) === 1)
     startRollbacks(simulation, world, runners, () => counts.rollbacks++);
@@ -71,7 +82,8 @@ function build(simulation: Simulation): Workload {
     isConverged: () => activeCount === 0,
     check() {
       checkFinalState(simulation, world);
-      const all = { ...counts, ...world.oracle.counts, ...world.remote.counts };
+      const { oracle, remote } = world;
+      const all = { ...counts, ...oracle.counts, ...remote.counts, ...remote.bucket.counts };
       simulation.recordSummary(Object.entries(all).map(([name, count]) => `${count} ${name}`));
     },
   };
@@ -79,18 +91,27 @@ function build(simulation: Simulation): Workload {
 
 function startWorkload(simulation: Simulation, { subjects }: BackupWorld): void {
   const { prng, scheduler } = simulation;
+  const hasClones = simulation.choose("clones", 0, 1) === 1;
   const slots = Array.from({ length: simulation.choose("subjects", 2, 4) }, (_, number) => ({
     name: `subject${number}`,
-    kind: randomPick(prng, HISTORY_KINDS),
+    kind: hasClones && number === 0 ? "volume" : randomPick(prng, HISTORY_KINDS),
   }));
-  const create = (slot: (typeof slots)[number]) => {
-    const createdMs = Math.floor(WALL_START_MS + scheduler.nowMs);
-    subjects.create({ ...slot, createdMs, isLarge: randomChance(prng, 0.5) });
-  };
+  const drawDetails = () => ({
+    createdMs: Math.floor(WALL_START_MS + scheduler.nowMs),
+    isLarge: randomChance(prng, 0.5),
+    isIdle: randomChance(prng, 0.25),
+  });
+  const create = (slot: (typeof slots)[number]) => subjects.create({ ...slot, ...drawDetails() });
   for (const slot of slots) create(slot);
   simulation.repeatFault(1_000, () => subjects.write());
   simulation.repeatFault(8_000, () => create(randomPick(prng, slots)));
   simulation.repeatFault(15_000, () => subjects.remove(randomPick(prng, slots).name));
+  if (!hasClones) return;
+  const pickName = () => randomPick(prng, slots.slice(1)).name;
+  const clone = (parent: string) => subjects.clone(parent, { name: pickName(), ...drawDetails() });
+  clone("subject0");
+  simulation.repeatFault(6_000, () => clone(randomChance(prng, 0.7) ? "subject0" : pickName()));
+  simulation.repeatFault(6_000, () => subjects.flatten(pickName()));
 }
 
 /** Stops a runner until its session has expired. It then continues where it was. */

@@ -1,6 +1,7 @@
 /**
  * Checks that every backup that a run has reported as protected restores exactly, for as long as it
- * must be retained. The restores take no virtual time, and follow each change that could break them.
+ * must be retained, and that the objects which it needs are locked for its retention (invariant B22).
+ * The restores take no virtual time, and follow each change that could break them.
  */
 import type { Plan } from "../../../admin/repository/plan.ts";
 import {
@@ -8,6 +9,7 @@ import {
   listKept,
   type Manifest,
   Series,
+  SHARED_DIRECTORY,
 } from "../../../admin/repository/series.ts";
 import { TreeReader } from "../../../admin/repository/tree.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -26,13 +28,19 @@ interface ProtectedBackup {
   objects: ReadonlySet<string>;
 }
 
+interface Instant {
+  readonly contents: string;
+  /** The time on the remote's clock, which is always correct. */
+  readonly remoteMs: number;
+}
+
 export class BackupOracle {
-  readonly counts = { protected: 0, expired: 0, slices: 0 };
+  readonly counts = { protected: 0, expired: 0, slices: 0, sharing: 0, sharedRetirements: 0 };
   readonly #simulation: Simulation;
   readonly #remote: SimRemote;
   readonly #retention: Pick<Plan, "intervalMs" | "keepMs">;
   /** The contents of each series' sources, by their times. */
-  readonly #instants = new Map<string, Map<number, string>>();
+  readonly #instants = new Map<string, Map<number, Instant>>();
   /** Every manifest that was sent, by its path. */
   readonly #manifests = new Map<string, Manifest | undefined>();
   readonly #retained = new Set<ProtectedBackup>();
@@ -59,15 +67,16 @@ export class BackupOracle {
 
   /** Records what a source shows, and returns a time that identifies it. */
   addInstant(name: string, clock: Clock, contents: string): number {
-    const instants = this.#instants.get(name) ?? new Map<number, string>();
+    const instants = this.#instants.get(name) ?? new Map<number, Instant>();
     let atMs = Math.floor(clock.wallMs());
     while (instants.has(atMs)) atMs += 1;
-    this.#instants.set(name, instants.set(atMs, contents));
+    const remoteMs = this.#remote.bucket.wallMs();
+    this.#instants.set(name, instants.set(atMs, { contents, remoteMs }));
     return atMs;
   }
 
   contentsAt(name: string, createdMs: number): string | undefined {
-    return this.#instants.get(name)?.get(createdMs);
+    return this.#instants.get(name)?.get(createdMs)?.contents;
   }
 
   protect(name: string, createdMs: number): void {
@@ -88,6 +97,8 @@ export class BackupOracle {
     const manifest = await openRepository(store).readRecord(path, backupManifest);
     this.#manifests.set(path, manifest);
     this.counts.slices += Number(manifest?.backup.kind === "partial");
+    this.counts.sharing += Number(manifest?.shared !== undefined);
+    this.counts.sharedRetirements += Number(path.includes(SHARED_DIRECTORY));
   }
 
   /** A backup may expire once some writer has seen both its age and its successors (invariant A11). */
@@ -126,21 +137,37 @@ export class BackupOracle {
       const [found, expected] = [await restore(series, manifest), this.contentsAt(name, createdMs)];
       if (found !== expected) throw new Error(`it has ${found} instead of ${expected}`);
       backup.objects = objects;
+      this.#checkLocks(backup);
     } catch (error) {
       const subject = `the protected backup of ${name} at ${createdMs}`;
       this.#simulation.reportViolation(`${subject} does not restore: ${messageOf(error)}`);
     }
   }
 
+  /** Any version will do, because all versions of a chunk, index or manifest have the same contents. */
+  #checkLocks({ name, createdMs, objects }: ProtectedBackup): void {
+    const { bucket } = this.#remote;
+    const { remoteMs } = assertDefined(this.#instants.get(name)?.get(createdMs), "its instant");
+    const endMs = remoteMs + this.#retention.keepMs;
+    if (!bucket.hasLocks || endMs <= bucket.wallMs()) return;
+    for (const path of objects) {
+      if (bucket.versionsOf(path).some(({ lockedUntilMs }) => lockedUntilMs >= endMs)) continue;
+      const subject = `the protected backup of ${name} at ${createdMs}`;
+      this.#simulation.reportViolation(
+        `${subject} needs ${path}, which is not locked until ${endMs}`,
+      );
+    }
+  }
+
   /** Adds the names of the objects that are read to `reads`. */
   #openSeries(name: string, reads?: Set<string>): Series {
-    const { store } = this.#remote;
-    const get = (path: string) => {
+    const { bucket } = this.#remote;
+    const get = async (path: string) => {
       reads?.add(path);
-      return store.get(path);
+      return bucket.find(path)?.data;
     };
     const refuse = () => Promise.reject(new Error("a restore must not write"));
-    const list = (directory: string) => store.list(directory);
+    const list = async (directory: string) => bucket.list(directory);
     return Series.named(openRepository({ get, list, put: refuse, remove: refuse }), name);
   }
 }

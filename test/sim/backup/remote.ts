@@ -1,11 +1,16 @@
 /** An in-memory remote whose requests take time, time out, lose their responses and arrive late. */
 import { deflateRawSync, inflateRawSync, type ZlibOptions } from "node:zlib";
 import { type ObjectStore, Repository } from "../../../admin/repository/repository.ts";
+import { S3Store, type StoredVersion } from "../../../admin/repository/s3-store.ts";
+import { S3ClientError } from "../../../client/s3/client-error.ts";
+import type { Headers } from "../../../client/s3/s3-client.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { randomBetween, randomChance } from "../../../cluster/base/prng.ts";
-import { MemoryStore } from "../../admin/backup/memory-store.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
+import { WALL_START_MS } from "../engine/incarnation.ts";
 import { type SimEnv, sleep, sleepRandom } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
+import { ModelBucket } from "./bucket.ts";
 
 const KEY = new Uint8Array(32);
 const LATENCY_MS = 10;
@@ -21,9 +26,8 @@ const INLINE_ZLIB: Zlib = {
 export const openRepository = (store: ObjectStore) => new Repository(store, KEY, INLINE_ZLIB);
 
 export class SimRemote {
-  /** Responds at once. */
-  readonly store = new MemoryStore();
-  readonly counts = { lateRequests: 0, deletions: 0 };
+  readonly bucket: ModelBucket;
+  readonly counts = { uploads: 0, lateRequests: 0 };
   /** Called when a client sends an object. */
   onUpload = (_name: string, _data: Uint8Array): void => {};
   /** Called after an object has been stored or deleted. */
@@ -31,9 +35,9 @@ export class SimRemote {
   readonly #simulation: Simulation;
   readonly #timeoutChance: number;
   #outageEndMs = 0;
-  #uploadCount = 0;
 
-  constructor(simulation: Simulation) {
+  constructor(simulation: Simulation, hasLocks: boolean) {
+    this.bucket = new ModelBucket(hasLocks, () => WALL_START_MS + simulation.scheduler.nowMs);
     this.#simulation = simulation;
     this.#timeoutChance = simulation.choose("timeouts per 100 requests", 0, 3) / 100;
     if (simulation.choose("outages", 0, 1) === 0) return;
@@ -42,56 +46,30 @@ export class SimRemote {
     });
   }
 
-  connect(env: SimEnv<never>): ObjectStore {
-    const { objects } = this.store;
-    const failedNames = new Set<string>();
-    return {
-      put: async (name, data) => {
-        // Real ETags depend on a random nonce.
-        const etag = `${++this.#uploadCount}`;
-        this.onUpload(name, data);
-        await this.#change(env, "put", [name], () => objects.set(name, { data, etag }));
-        return etag;
-      },
-      remove: async (names) => {
-        if (names.length === 0) return;
-        await this.#change(env, "remove", names, (name) => {
-          this.counts.deletions += Number(objects.delete(name));
-        });
-      },
-      get: async (name) => {
-        // An object that fails twice in a row counts as damaged, which is not among the faults.
-        const fails = !failedNames.delete(name) && this.#fails(env);
-        if (fails) failedNames.add(name);
-        return await this.#read(env, fails, () => this.store.get(name));
-      },
-      list: (directory) => this.#read(env, this.#fails(env), () => this.store.list(directory)),
-    };
-  }
-
-  #fails({ prng }: SimEnv<never>): boolean {
+  fails({ prng }: SimEnv<never>): boolean {
     const { scheduler, isHealed } = this.#simulation;
     if (isHealed()) return false;
     return scheduler.nowMs < this.#outageEndMs || randomChance(prng, this.#timeoutChance);
   }
 
-  async #read<T>(env: SimEnv<never>, fails: boolean, read: () => Promise<T>): Promise<T> {
+  async read<T>(env: SimEnv<never>, read: () => T, fails = this.fails(env)): Promise<T> {
     if (fails) await timeOut(env);
     await sleepRandom(env, LATENCY_MS);
-    const result = await read();
+    const result = read();
     await sleepRandom(env, LATENCY_MS);
     return result;
   }
 
   /** A change that times out is dropped, applied at once or applied late. It outlives its sender. */
-  async #change(
+  async change(
     env: SimEnv<never>,
-    kind: string,
+    kind: "put" | "lock" | "remove",
     names: readonly string[],
-    apply: (name: string) => void,
+    apply: () => void,
   ): Promise<void> {
+    if (names.length === 0) return;
     const { scheduler, trace } = this.#simulation;
-    const fails = this.#fails(env);
+    const fails = this.fails(env);
     if (fails && randomChance(env.prng, 0.3)) await timeOut(env);
     const isLate = fails && randomChance(env.prng, 0.7);
     this.counts.lateRequests += Number(isLate);
@@ -99,13 +77,100 @@ export class SimRemote {
     await new Promise<void>((resolve) => {
       scheduler.after(delayMs, () => {
         trace.record(scheduler.nowMs, env.name, kind, names.map(abbreviate).join(" "));
-        for (const name of names) apply(name);
-        for (const name of names) this.onChange(name);
+        apply();
+        if (kind !== "lock") for (const name of names) this.onChange(name);
         resolve();
       });
       if (fails) resolve();
     });
     await (fails ? timeOut(env) : sleepRandom(env, LATENCY_MS));
+  }
+}
+
+/** Replaces the methods of the production store that send HTTP requests. */
+export class SimStore extends S3Store {
+  readonly #env: SimEnv<never>;
+  readonly #remote: SimRemote;
+  readonly #bucket: ModelBucket;
+  readonly #failedNames = new Set<string>();
+
+  constructor(env: SimEnv<never>, remote: SimRemote) {
+    const access = { url: "http://s3.test", region: "", accessKey: "", secretKey: new Secret("") };
+    const send = () => Promise.reject(new Error("this request is not simulated"));
+    super({ id: "", name: "", grants: [], ...access }, "remote/backups", {
+      transport: { send, close() {} },
+    });
+    this.#env = env;
+    this.#remote = remote;
+    this.#bucket = remote.bucket;
+  }
+
+  override async isVersioned() {
+    return this.#bucket.hasLocks;
+  }
+
+  override async readClock() {
+    return Math.floor(this.#bucket.wallMs());
+  }
+
+  override async putVersion(name: string, data: Uint8Array, headers: Headers = {}) {
+    const id = `${++this.#remote.counts.uploads}`;
+    const lockedUntilMs = Date.parse(`${headers["x-amz-object-lock-retain-until-date"]}`) || 0;
+    this.#remote.onUpload(name, data);
+    await this.#remote.change(this.#env, "put", [name], () =>
+      this.#bucket.put(name, { id, data, lockedUntilMs }),
+    );
+    return { etag: id, versionId: id };
+  }
+
+  override get(name: string, versionId?: string) {
+    // An object that fails twice in a row counts as damaged, which is not among the faults.
+    const fails = !this.#failedNames.delete(name) && this.#remote.fails(this.#env);
+    if (fails) this.#failedNames.add(name);
+    return this.#remote.read(this.#env, () => this.#bucket.find(name, versionId)?.data, fails);
+  }
+
+  override async putLock(name: string, untilMs: number, versionId?: string) {
+    let status = 0;
+    await this.#remote.change(this.#env, "lock", [name], () => {
+      status = this.#bucket.lock(name, untilMs, versionId);
+    });
+    if (status === 200) return { status, headers: {}, body: Buffer.alloc(0) };
+    throw new S3ClientError(
+      { subject: name, message: `HTTP ${status}`, code: "", status },
+      new Map(),
+    );
+  }
+
+  override readLock(name: string, versionId?: string) {
+    return this.#remote.read(
+      this.#env,
+      () => this.#bucket.find(name, versionId)?.lockedUntilMs || Number.NaN,
+    );
+  }
+
+  override async *scan(directory: string, { includesDeleted = true } = {}) {
+    const all = await this.#remote.read(this.#env, () => this.#bucket.list(directory));
+    const versions = all.filter(({ isCurrent }) => isCurrent || includesDeleted);
+    yield* versions;
+    return versions.length;
+  }
+
+  override remove(names: readonly string[]) {
+    if (this.#bucket.hasLocks) return super.remove(names);
+    return this.#remote.change(this.#env, "remove", names, () => {
+      for (const name of names) this.#bucket.remove(name);
+    });
+  }
+
+  override async removeVersions(directory: string, selects: (version: StoredVersion) => boolean) {
+    const all = await this.#remote.read(this.#env, () => this.#bucket.list(directory));
+    const versions = all.filter(selects);
+    const names = versions.map(({ name }) => directory + name);
+    await this.#remote.change(this.#env, "remove", names, () => {
+      for (const { name, versionId } of versions) this.#bucket.remove(directory + name, versionId);
+    });
+    return true;
   }
 }
 
@@ -116,7 +181,8 @@ async function timeOut(env: SimEnv<never>): Promise<never> {
 
 /** Omits the hash, which depends on the random timeline and so would change the trace's digest. */
 function abbreviate(name: string): string {
-  const [, series = "", page, object] = name.split("/");
-  if (object === undefined) return series;
-  return `${series.slice(0, 4)}/${page}/${object.split("-", 2).join("-")}`;
+  return name
+    .slice(name.indexOf("/") + 1)
+    .replace(/-[\da-f]{32}$/, "")
+    .replace(/[\da-f]{28}\//, "/");
 }

@@ -1,7 +1,8 @@
-/** Runs the production backup code against a real monitor, model subjects and the simulated remote. */
+/** Runs the production backup code against real monitors, model subjects and the simulated remote. */
 import { lockAndRun } from "../../../admin/backup/run.ts";
 import type { RunEnvironment } from "../../../admin/backup/run-environment.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
+import { LockingStore, removeSuperseded } from "../../../admin/repository/locks.ts";
 import { backupResult, type Plan, updatePlan } from "../../../admin/repository/plan.ts";
 import { STATE } from "../../../admin/repository/series.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -13,13 +14,12 @@ import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { openContext } from "../admin/context.ts";
-import { SINGLE_MONITOR } from "../cluster/daemons.ts";
-import { startMonitors } from "../controller/daemons.ts";
 import type { SimEnv } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
+import { Ensemble } from "./ensemble.ts";
 import { BackupOracle } from "./oracle.ts";
-import { openRepository, SimRemote } from "./remote.ts";
+import { openRepository, SimRemote, SimStore } from "./remote.ts";
 import { ModelSubjects, seriesOf } from "./subjects.ts";
 
 const MAP = { ...EMPTY_MAP, features: ALL_FEATURES };
@@ -32,7 +32,13 @@ class ModelContext extends OperationContext {
   }
 }
 
+interface WorldOptions extends Pick<Plan, "intervalMs" | "keepMs"> {
+  readonly hasLocks?: boolean;
+  readonly monitorCount?: number;
+}
+
 export class BackupWorld {
+  readonly ensemble: Ensemble;
   readonly streams: SimStreamNetwork;
   readonly remote: SimRemote;
   readonly oracle: BackupOracle;
@@ -44,22 +50,23 @@ export class BackupWorld {
   readonly #names = new Map([[STATE, STATE]]);
   #isEnabled = false;
 
-  constructor(simulation: Simulation, retention: Pick<Plan, "intervalMs" | "keepMs">) {
+  constructor(simulation: Simulation, options: WorldOptions) {
+    const { hasLocks = false, monitorCount = 1, ...retention } = options;
     this.#simulation = simulation;
     this.streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10 });
-    this.remote = new SimRemote(simulation);
+    this.remote = new SimRemote(simulation, hasLocks);
     this.oracle = new BackupOracle(simulation, this.remote, retention);
     this.subjects = new ModelSubjects(simulation.prng, this.oracle);
     this.#plan = {
       ...{ isEnabled: true, changedMs: 1, target: "remote/backups", repositoryId: "first" },
       ...{ ...retention, excluded: [], coversAll: true, sealedKey: EMPTY_BYTES, isKeySaved: true },
     };
-    startMonitors(simulation, this.streams, [1]);
+    this.ensemble = new Ensemble(simulation, this.streams, monitorCount);
   }
 
   /** Each run has its own session, like the scheduler's child process. */
   async run(env: SimEnv<never>, onlyIfDue: boolean) {
-    const { session, caller } = openContext(env, SINGLE_MONITOR);
+    const { session, caller } = openContext(env, this.ensemble.address);
     const { client } = session;
     try {
       if (!this.#isEnabled) {
@@ -86,8 +93,13 @@ export class BackupWorld {
             this.#names.set(id, name);
             return { id, name, subject: subjects.open(env, each, repository) };
           }),
-      withRemote: (_, body) =>
-        body({ repository: openRepository(this.remote.connect(env)), locks: undefined }),
+      withRemote: async ({ keepMs }, body) => {
+        const store = new SimStore(env, this.remote);
+        const locks = this.remote.bucket.hasLocks ? new LockingStore(store, keepMs) : undefined;
+        const repository = openRepository(locks ?? store);
+        await body({ repository, locks });
+        await removeSuperseded(store, repository, keepMs);
+      },
       advanceTreeTimeline: (repository) =>
         subjects.advanceTimeline(env, repository, "timeline-trees"),
       readHolderMap: async () => MAP,

@@ -30,7 +30,16 @@ export interface Subject {
   readonly measuredBytes?: number;
   /** A backup sees `change`, which a rollback resets. `data` never repeats. */
   readonly items: readonly { readonly change: number; readonly data: string }[];
+  /** An idle subject is never written, so its backups keep reusing the same objects. */
+  readonly isIdle?: boolean;
+  /** The snapshot from which this volume's clones are made. */
+  readonly snapshot?: Snapshot;
+  /** The snapshots from which this volume descends, oldest first. */
+  readonly ancestors?: readonly Snapshot[];
 }
+
+/** `name` is that of the snapshot's shared series. It repeats after a rollback. */
+type Snapshot = Pick<Subject, "name" | "items">;
 
 type OmapEntries = readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
 
@@ -60,9 +69,28 @@ export class ModelSubjects {
   /** Replaces any subject of that name. */
   create(details: Omit<Subject, "id" | "items">, itemCount = randomBetween(this.#prng, 1, 10)) {
     const items = Array.from({ length: itemCount }, () => this.#createItem(0));
-    this.remove(details.name);
-    const subject = { ...details, id: `id${++this.#uniqueCount}`, items };
-    this.image = { ...this.image, subjects: [...this.image.subjects, subject] };
+    this.#store({ ...details, id: `id${++this.#uniqueCount}`, items });
+  }
+
+  /** Does nothing unless the parent is a volume. Replaces any subject with the clone's name. */
+  clone(parentName: string, details: Omit<Subject, "kind" | "id" | "items">): void {
+    const parent = this.image.subjects.find(({ name }) => name === parentName);
+    if (parent?.kind !== "volume") return;
+    const { kind, snapshot = { name: `${parent.id}.0`, items: parent.items } } = parent;
+    const ancestors = [...(parent.ancestors ?? []), snapshot];
+    this.#store({ ...parent, snapshot });
+    this.#store({
+      ...details,
+      kind,
+      id: `id${++this.#uniqueCount}`,
+      items: snapshot.items,
+      ancestors,
+    });
+  }
+
+  flatten(name: string): void {
+    const subject = this.image.subjects.find((each) => each.name === name);
+    if (subject) this.#store({ ...subject, ancestors: [] });
   }
 
   remove(name: string): void {
@@ -70,9 +98,10 @@ export class ModelSubjects {
     this.image = { ...this.image, subjects };
   }
 
-  /** Changes one item of each subject. */
+  /** Changes one item of each subject that is not idle. */
   write(): void {
     const subjects = this.image.subjects.map(({ items, ...subject }) => {
+      if (subject.isIdle) return { ...subject, items };
       const index = randomInt(this.#prng, items.length);
       const item = this.#createItem((items[index]?.change ?? 0) + 1);
       return { ...subject, items: items.with(index, item) };
@@ -95,6 +124,7 @@ export class ModelSubjects {
 
   open(env: SimEnv<never>, listed: Subject, repository: Repository | undefined): BackupSubject {
     const { kind, name, id, createdMs, isLarge, items } = listed;
+    const cloned = this.#listCloned(listed);
     const capture = async () => {
       await sleepRandom(env, REQUEST_MS);
       const subject = this.image.subjects.find((each) => each.id === id);
@@ -109,6 +139,7 @@ export class ModelSubjects {
     };
     return {
       ...{ name, id, createdMs, ...(kind === "bucket" && { hold }) },
+      shared: cloned.map((each) => each.name),
       measure: async () => listed.measuredBytes ?? items.length * (isLarge ? LARGE_ITEM_BYTES : 1),
       release: async () => {
         held = undefined;
@@ -122,9 +153,21 @@ export class ModelSubjects {
         if (kind !== "volume") return await body(openTree(env, subject, atMs, checkMarker));
         const advance = () =>
           this.advanceTimeline(env, assertDefined(repository, "the repository"), VOLUME_MARKER);
-        return await body(openImage(env, subject, atMs, advance));
+        return await body(openImage(env, subject, atMs, cloned, advance));
       },
     };
+  }
+
+  #store(subject: Subject): void {
+    this.remove(subject.name);
+    this.image = { ...this.image, subjects: [...this.image.subjects, subject] };
+  }
+
+  /** Returns the snapshots in a volume's lineage that have clones. */
+  #listCloned({ ancestors = [], snapshot }: Subject): readonly Snapshot[] {
+    const hasClones =
+      snapshot && this.image.subjects.some((each) => each.ancestors?.includes(snapshot));
+    return hasClones ? [...ancestors, snapshot] : ancestors;
   }
 
   #createItem(change: number) {
@@ -167,6 +210,7 @@ function openImage(
   env: SimEnv<never>,
   subject: Subject,
   createdMs: number,
+  cloned: readonly Snapshot[],
   advance: () => Promise<string>,
 ): Source {
   const { name, id, items } = subject;
@@ -175,7 +219,11 @@ function openImage(
     timeline ??= await advance();
     const { change, data } = assertDefined(items[page], "the page's item");
     const origin = `${id} ${timeline} ${change}`;
-    return [{ position: page * PAGE_CHUNKS, origin, read: () => readItem(env, subject, data) }];
+    const shared = cloned.find((each) => each.items[page]?.data === data)?.name;
+    return [
+      { position: page * PAGE_CHUNKS, origin, shared, read: () => readItem(env, subject, data) },
+    ];
   };
-  return { name, kind: "complete", createdMs, size: items.length * PAGE_SIZE, listChunks };
+  const shared = cloned.map((each) => each.name);
+  return { name, kind: "complete", shared, createdMs, size: items.length * PAGE_SIZE, listChunks };
 }

@@ -108,7 +108,15 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/run.ts",
     find: "[...names.values(), ...[...this.#queue].map(({ name }) => name)]",
     replace: "[...names.values()]",
-    killedBy: { test: SIMULATED, title: "retired only after" },
+    killedBy: { test: SIMULATED, title: "series of a removed subject" },
+  },
+  {
+    name: "backup/run-retires-open-shared-series",
+    invariant: "B33: A shared series is not retired while a queued backup may upload to it.",
+    file: "admin/backup/run.ts",
+    find: "[...covered, ...this.#queue]",
+    replace: "covered",
+    killedBy: { test: SIMULATED, title: "shared series of a removed clone" },
   },
   {
     name: "backup/run-marker-before-hold",
