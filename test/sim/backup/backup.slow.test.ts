@@ -58,13 +58,13 @@ async function runOnce(
 }
 
 test("the first seeds pass, and reach each kind of fault", async () => {
-  const summaries = await runSeeds(backup, seedsUpTo(4));
+  const summaries = await runSeeds(backup, seedsUpTo(12));
   for (const name of [
     ...["lostLocks", "rollbacks", "failovers", "expired", "slices", "lateRequests", "deletions"],
     ...["extendedLocks", "refusedDeletions", "sharing", "sharedRetirements"],
   ])
     expect(sumCounter(summaries, name), name).toBeGreaterThan(0);
-}, 60_000);
+}, 180_000);
 
 test("a seed reproduces its run exactly", async () => {
   const { digest } = await runSimulation(1, backup());

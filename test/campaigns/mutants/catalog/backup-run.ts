@@ -60,7 +60,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     file: "admin/backup/run.ts",
     find: "else await this.#release(task);",
     replace: "",
-    killedBy: { scenario: "backup", seed: 1 },
+    killedBy: { scenario: "backup", seed: 2 },
   },
   {
     name: "backup/run-starves-first-backups",
