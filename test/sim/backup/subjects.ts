@@ -214,9 +214,10 @@ function openImage(
   advance: () => Promise<string>,
 ): Source {
   const { name, id, items } = subject;
-  let timeline: string | undefined;
+  let advanced: Promise<string> | undefined;
   const listChunks = async (page: number) => {
-    timeline ??= await advance();
+    advanced ??= advance();
+    const timeline = await advanced;
     const { change, data } = assertDefined(items[page], "the page's item");
     const origin = `${id} ${timeline} ${change}`;
     const shared = cloned.find((each) => each.items[page]?.data === data)?.name;
