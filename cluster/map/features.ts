@@ -34,6 +34,7 @@ export const FEATURES = [
   "local-reads",
   "large-stores",
   "incremental-backups",
+  "hardware-changes",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
