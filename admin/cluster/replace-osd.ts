@@ -32,7 +32,13 @@ import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
 import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { type DiskReport, describeDisk, isWorking } from "../../cluster/message/disk.ts";
+import {
+  adviseErasure,
+  type DiskReport,
+  describeDisk,
+  isManagedPath,
+  isWorking,
+} from "../../cluster/message/disk.ts";
 import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { itemNameOf, parentsOf } from "../../controller/edit/crush-ancestry.ts";
 import { crushWeightForSize } from "../../controller/edit/crush-location.ts";
@@ -127,6 +133,7 @@ async function runStep(context: OperationContext, input: Input): Promise<Replace
   await takeOutOfService(target);
   const [data, metadata] = disks;
   if (agent === undefined || data === undefined) return await retireUnmanaged(target);
+  if (isManagedPath(data.path)) return awaitDevice(info.host, data, metadata);
   if (isJoined)
     return awaitSwap(osd, describeSwap(info.host, data, metadata), `${info.host}:${data.path}`);
   // An OSD of `kelp up` has a directory instead of a disk, so there is nothing to swap.
@@ -147,6 +154,8 @@ async function checkNewDisk(target: Target) {
   if (old?.path === resolve("/", disk)) {
     const problem = whyWrongDisk(map, old);
     if (problem !== undefined) throw new OperationError("REJECTED", problem);
+    // A new device gets a mount point of its own.
+    if (isManagedPath(old.path) && !isWorking(old) && target.disk === undefined) return undefined;
     // A working disk whose store has never booted is the new one of an interrupted replacement.
     if (old.state !== "unmounted" && !(info.born === 0 && isWorking(old))) return undefined;
   }
@@ -175,7 +184,9 @@ async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promis
   const credential = await issueDaemonCredential(context.session, "osd", `${osd}`);
   const { uuid } = store;
   await runAgentCommand(agent, { type: "replaceDisk", osd, uuid, credential, ...paths });
-  return rebuilding(osd, `${paths.disk} on ${info.host}`);
+  const result = rebuilding(osd, `${paths.disk} on ${info.host}`);
+  const old = target.disks[0]?.path;
+  return old === paths.disk ? result : { ...result, text: result.text + adviseErasure(old) };
 }
 
 /** A metadata disk that only lacks this OSD's files may be new, and already serve other OSDs. */
@@ -209,6 +220,13 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
 
 function awaitSwap(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
   const text = `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`;
+  return { osd, step: "swap", text };
+}
+
+function awaitDevice(host: string, data: DiskReport, metadata?: DiskReport): ReplacementView {
+  const { osd } = data;
+  const option = metadata && !isWorking(metadata) ? " --metadata-disk /dev/SSD" : "";
+  const text = `osd.${osd} is stopped (kelp osd start ${osd} undoes that), and no PG needs it. Swap ${describeDisk(data)} for a blank drive.\nThen run on ${host}: kelp disk replace ${osd} --disk /dev/NEW${option}`;
   return { osd, step: "swap", text };
 }
 

@@ -41,6 +41,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { findDiskOwner } from "../../osd/daemon/data-directory.ts";
+import { isDevicePath } from "../devices/block-device.ts";
 import {
   addressOf,
   connectStringOf,
@@ -273,7 +274,21 @@ async function admitFirstHost(
   }
 }
 
-/** Validates the options and the host. Changes nothing. */
+/** Validates a bootstrap, or a join with `token`, before its devices are formatted. Returns the host's name. */
+export async function checkNewHost(
+  options: FirstHostOptions | (SetupOptions & { token: JoinToken }),
+): Promise<string> {
+  if (options.address !== undefined) await requireLocalAddress(options.address);
+  if (!("token" in options)) {
+    await readExternalTls(options);
+    return (await planSetup("bootstrap.pending", HOST_ROLES, options)).applicant.name;
+  }
+  const address = await findOwnAddress(options.token, options.address);
+  return (await planSetup("join.pending", options.token.roles, { ...options, address })).applicant
+    .name;
+}
+
+/** Validates the options and the host, except for devices. Changes nothing. */
 async function planSetup(
   markerName: (typeof MARKERS)[number],
   offered: readonly HostRole[],
@@ -305,13 +320,15 @@ async function planSetup(
   const owners = paths.map(findDiskOwner);
   const disks: string[] = [];
   for (const [index, uuid] of deriveStores(applicant).entries()) {
+    if (isDevicePath(paths[index] ?? "")) continue;
     const context = { directory, others: disks, uuid, isNewHost: true };
     const check = () => checkDisk(resolve(paths[index] ?? ""), context);
     disks.push(await asUser(owners[index], check));
   }
   let { metadataDisk } = options;
-  if (metadataDisk !== undefined) {
-    if (disks.length === 0) throw usageError("--metadata-disk needs --disk");
+  if (metadataDisk !== undefined && paths.length === 0)
+    throw usageError("--metadata-disk needs --disk");
+  if (metadataDisk !== undefined && !isDevicePath(metadataDisk)) {
     const uid = findDiskOwner(metadataDisk)?.uid;
     if (owners.some((owner) => owner?.uid !== uid))
       throw usageError(

@@ -16,6 +16,7 @@ import { fingerprintOf, openKeyFiles, stageIdOf } from "../../cluster/coordinati
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
+import { adviseErasure } from "../../cluster/message/disk.ts";
 import type { HostFile } from "../../cluster/message/doctor.ts";
 import {
   createDeferredMessenger,
@@ -316,7 +317,7 @@ export abstract class DaemonAgent<L extends Layout> {
     await this.deleteFiles(entry.name);
     await this.saveLayout(withoutDaemon(this.layout, entry.name));
     this.options.notify(text);
-    return done(text, osd);
+    return done(text + adviseErasure(entry.disk), osd);
   }
 
   /** Runs outside the queue, so that an OSD stuck in startup can be killed. */

@@ -53,6 +53,9 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
     case "nfs":
       // A standby also uses this query to check that it can reach the controller.
       return message.type === "queryPoolDf" || isFencing(message);
+    case "client":
+      // kelp disk erase uses the agent's credential on a storage-only host.
+      return message.type === "queryPgMap" && principal.name.startsWith("agent.");
     default:
       return false;
   }

@@ -39,3 +39,13 @@ const describeDrive = ({ device, model, serial }: Drive): string =>
 /** For example, "/mnt/disk1 (/dev/sdb, ST8000NM, serial ZA1)". */
 export const describeDisk = ({ path, drives }: Pick<DiskReport, "path" | "drives">): string =>
   drives.length === 0 ? path : `${path} (${drives.map(describeDrive).join("; ")})`;
+
+/** Holds the mount points of the devices that Kelp has formatted. */
+export const MANAGED_MOUNTS = "/mnt/kelp";
+export const isManagedPath = (path: string): boolean => /^\/mnt\/kelp\/[0-9a-f]{8}$/.test(path);
+
+/** Returns a sentence to append to the result of a removal, if Kelp has formatted the disk. */
+export const adviseErasure = (path = ""): string =>
+  isManagedPath(path)
+    ? `\nThe old disk stays readable. When all PGs are clean, run this on its host:\n  kelp disk erase ${path}`
+    : "";

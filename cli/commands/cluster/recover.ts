@@ -48,7 +48,8 @@ import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
-import { notify, startHost } from "../host/setup.ts";
+import { mountOsdDisks, notify } from "../host/devices.ts";
+import { startHost } from "../host/setup.ts";
 import { formatZxid, readSnapshotFile } from "../monitor/backup.ts";
 
 export interface RecoverFlags extends MapFlags {
@@ -71,7 +72,7 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
     throw usageError(`--chroot must be a path such as /storage, got "${chroot}"`);
   }
   if (flags.repairMap === true) return await repairMap(sources, flags);
-  if (flags.disk !== undefined) return await recoverJoinedHost([...flags.disk, ...sources], flags);
+  if (flags.disk !== undefined) return await recoverJoinedHost(sources, flags);
   if (flags.port !== undefined || flags.nfs === false || flags.systemd !== undefined) {
     throw usageError("--port, --no-nfs and --systemd need --disk");
   }
@@ -88,7 +89,7 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   }
 }
 
-async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags): Promise<void> {
+async function recoverJoinedHost(others: readonly string[], flags: RecoverFlags): Promise<void> {
   const next = [
     "Rejoin each other host: run kelp host add --host NAME here, and there:",
     `  kelp join TOKEN --disk DIR...${flags.systemd ? " --systemd" : ""}`,
@@ -100,12 +101,21 @@ async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags
     }
     // During a rotation, hosts can rejoin only under the new key (invariant S9).
     const keyring = (await openKeyring(keyFile)).withNextKey();
+    const disk = await mountOsdDisks(flags.disk ?? []);
+    const sources = [...disk, ...(await mountOsdDisks(others))];
     const rebuildAndReport = async (edit: TreeEdit) => {
       const recovered = await withExtracts(sources, (all) => rebuild(all, keyring, flags, edit));
       await print(flags, recovered.report, (report) => formatRecovery(report, next));
       return recovered;
     };
-    return await recoverHost({ ...flags, directory, keyring, notify, rebuild: rebuildAndReport });
+    return await recoverHost({
+      ...flags,
+      disk,
+      directory,
+      keyring,
+      notify,
+      rebuild: rebuildAndReport,
+    });
   };
   await startHost(flags, setUp, { isRejoin: true }).catch((error: unknown) => {
     throw toUsageError(error);
@@ -122,7 +132,7 @@ async function recoverToFile(
     throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
   }
   const keyring = await openKeyring(keyFile);
-  const { report, file } = await withExtracts(sources, (extracts) =>
+  const { report, file } = await withExtracts(await mountOsdDisks(sources), (extracts) =>
     rebuild(extracts, keyring, flags),
   );
   if (flags.keyOut !== undefined) await saveClusterKey(flags.keyOut, keyring.exportClusterKeys());

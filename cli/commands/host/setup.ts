@@ -7,6 +7,7 @@ import { listReminders } from "../../../admin/doctor/reminders.ts";
 import { readDefaultHistory } from "../../../admin/s3/default-period.ts";
 import { createJoinToken } from "../../../admin/security/credentials.ts";
 import { listPools } from "../../../admin/view/pools.ts";
+import { isDevicePath } from "../../../agent/devices/block-device.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import {
@@ -46,13 +47,15 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser, parseErasure } from "../../args/parsers.ts";
-import { type FlagsOf, optionGroup } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, optionGroup } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
 import { withSession } from "../../connect/coordinator.ts";
 import { startService } from "../../connect/detached.ts";
 import { print, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 import { DelayedProgress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
+import { notify } from "./devices.ts";
+import { mountFirstDisks, mountJoiningDisks } from "./setup-devices.ts";
 
 const START_TIMEOUT_MS = 120_000;
 const TOKEN_VARIABLE = "KELP_TOKEN";
@@ -60,11 +63,11 @@ const TOKEN_VARIABLE = "KELP_TOKEN";
 type SetupFlags = FlagsOf<typeof addSetupOptions>;
 
 const addSetupOptions = optionGroup((command) =>
-  command
-    .option("--disk <path...>", "empty directories, one for each disk and OSD")
+  addConfirmOption(command)
+    .option("--disk <path...>", "blank devices or empty directories, one for each OSD")
     .option(
       "--metadata-disk <path>",
-      "empty directory on an SSD for the journals and metadata of these OSDs",
+      "blank SSD, or empty directory on one, for the journals and metadata of these OSDs",
     )
     .option("--name <name>", "name of this host (default: its short host name)")
     .option("--port <port>", `S3 port (default: ${S3_PORT})`, integerParser(65_535))
@@ -84,10 +87,6 @@ function parseHostAddress(text: string): string {
   if (!isHostAddress(text)) throw new InvalidArgumentError("Expected an IP address of this host.");
   // The server compares it with the address of the connection, which is in canonical form.
   return text.includes(":") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : text;
-}
-
-export function notify(text: string): void {
-  process.stderr.write(`kelp: ${text}\n`);
 }
 
 export function registerBootstrap(program: Command): void {
@@ -111,9 +110,10 @@ export function registerBootstrap(program: Command): void {
     .option("--coordinator <list>", "use an existing ZooKeeper: host:port,host:port/path")
     .option("--coordinator-tls <file>", 'CA certificate of that ZooKeeper, or "off" for plaintext')
     .action(async (flags) => {
-      const host = await startHost(flags, (directory) =>
-        bootstrapHost({ ...flags, directory, notify, withSession }),
-      );
+      const host = await startHost(flags, async (directory) => {
+        const options = { ...flags, directory, notify, withSession };
+        return await bootstrapHost({ ...options, ...(await mountFirstDisks(options)) });
+      });
       await printSummary(host.directory, host.layout, flags);
     });
 }
@@ -147,7 +147,13 @@ export function registerJoin(program: Command): void {
         : joinHost;
       const { layout } = await startHost(
         flags,
-        (directory) => setUp(token, { ...flags, directory, notify }),
+        async (directory) => {
+          const options = { ...flags, directory, notify };
+          const disks = await mountJoiningDisks(token, options);
+          // The daemons inherit the environment. A confirmation above runs this action again.
+          delete process.env[TOKEN_VARIABLE];
+          return await setUp(token, { ...options, ...disks });
+        },
         { isRejoin: token.host !== undefined },
       );
       const { address, member, daemons } = layout;
@@ -169,7 +175,6 @@ export function registerJoin(program: Command): void {
 
 async function readToken(argument: string | undefined, tokenFile?: string): Promise<JoinToken> {
   const fromEnvironment = process.env[TOKEN_VARIABLE];
-  delete process.env[TOKEN_VARIABLE]; // The daemons inherit the environment.
   if (argument !== undefined && tokenFile !== undefined) {
     throw usageError("give either a token or --token-file");
   }
@@ -195,7 +200,8 @@ export async function startHost(
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) {
-    await requirePersistent([directory, ...(flags.disk ?? []), flags.metadataDisk]);
+    const disks = [...(flags.disk ?? []), flags.metadataDisk];
+    await requirePersistent([directory, ...disks.filter((path) => !isDevicePath(path ?? ""))]);
     requireSystemd();
   } else if (mustUseSystemd(directory))
     throw usageError("this host runs as kelp.service; omit --no-systemd");

@@ -3,16 +3,18 @@ import { posix } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { listDisks } from "../../../admin/cluster/disks.ts";
 import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
-import { addOsd, removeOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
+import { addOsd, removeOsd, requireOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
 import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import type { Shape } from "../../../admin/view/json-schema.ts";
 import type { DiskView } from "../../../admin/view/schemas.ts";
+import { isDevicePath } from "../../../agent/devices/block-device.ts";
+import { findEntry, osdsOf } from "../../../agent/layout/layout.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import { errorWithHint } from "../../../cluster/base/operation-error.ts";
-import { describeDisk } from "../../../cluster/message/disk.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import { adviseErasure, describeDisk } from "../../../cluster/message/disk.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
 import {
@@ -23,15 +25,23 @@ import {
   withContext,
   withInterrupt,
 } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/coordinator.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { printDryRun } from "../../output/impact.ts";
-import { print } from "../../output/output.ts";
+import { print, printLine } from "../../output/output.ts";
 import { numberColumn, type TableOptions, tabulate } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
+import {
+  findLocalHost,
+  hasDevices,
+  mountNewDisks,
+  type NewDisks,
+  printRemainingStep,
+  registerDeviceCommands,
+} from "../host/devices.ts";
 
 const REMOVAL_TIMEOUT_MS = 120_000;
 const REPLACE_HELP = `
-Mount an empty disk in place of a failed one, then run this command. If the old
+Pass a blank device, or mount an empty disk in place of a failed one. If the old
 disk still works, its data is copied first: to --disk, or else to other OSDs.
 The command never gives up the last copy of any data. If it is interrupted,
 repeat it.`;
@@ -57,13 +67,17 @@ export function registerDisk(program: Command): void {
   addQueryOptions(subcommand(group, "ls", "show each disk's state, device and serial number"))
     .argument("[host]", "show only the disks of this host")
     .action(async (host, flags) => print(flags, await readDisks(flags, host), formatDisks));
-  addChangeOptions(subcommand(group, "add", "add an empty disk that is mounted on a host"))
-    .argument("[disk]", "HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
+  addConfirmOption(
+    addChangeOptions(subcommand(group, "add", "add a blank device or a mounted disk")),
+  )
+    .argument("[disk]", "/dev/NAME or HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
     .option(...METADATA_DISK_OPTION)
-    .action((disk, { metadataDisk, ...flags }) =>
-      runAdd(flags, { host: disk?.host, disk: disk?.path, metadataDisk }),
-    );
+    .action((disk, { metadataDisk, ...flags }) => {
+      const input = { host: disk?.host, disk: disk?.path, metadataDisk };
+      return (hasDevices(input) ? addDevice : runAdd)(flags, input);
+    });
   registerReplace(group);
+  registerDeviceCommands(group);
   addConfirmOption(
     addChangeOptions(subcommand(group, "rm", "move a disk's data to the others, then remove it")),
   )
@@ -91,6 +105,7 @@ function parseLocation(text: string): DiskLocation {
 }
 
 function parseNewDisk(text: string): Partial<DiskLocation> {
+  if (isDevicePath(text)) return { path: text };
   return /[:/]/.test(text) ? parseLocation(text) : { host: text };
 }
 
@@ -125,6 +140,51 @@ async function resolveOsd(flags: ControllerFlags, disk: DiskLocation | OsdId): P
   throw errorWithHint("NOT_FOUND", problem, `Data disks of ${host}: ${names.join(", ") || "none"}`);
 }
 
+async function addDevice(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
+  const local = findLocalHost(flags);
+  const { host = local.name, disk, metadataDisk } = input;
+  if (disk === undefined) throw usageError("a metadata disk needs a data disk");
+  if (local.isAdmin) await performDryRun(flags, addOsd, { host });
+  const mounted = await mountNewDisks(flags, host, { disk, metadataDisk });
+  const entry = osdsOf(local.layout).find((each) => each.disk === mounted.disk);
+  if (entry)
+    return await printLine(flags, { osd: entry.id }, `${disk} is the disk of ${entry.name}`);
+  if (local.isAdmin) return await runAdd(flags, { host, ...mounted });
+  await printRemainingStep(flags, `add ${host}:${mounted.disk}`, mounted.metadataDisk);
+}
+
+/** Returns undefined if nothing is left to do on this host. */
+async function mountReplacement(
+  flags: ControllerFlags,
+  old: DiskLocation | OsdId,
+  disks: NewDisks,
+) {
+  const { name, layout, isAdmin, access } = findLocalHost(flags);
+  const host =
+    typeof old === "number"
+      ? await withMap(access, async (map) => requireOsd(map, old).info.host)
+      : old.host;
+  const osd =
+    typeof old === "number"
+      ? old
+      : osdsOf(layout).find(({ disk }) => disk === posix.resolve("/", old.path))?.id;
+  if (host === name && osd === undefined)
+    throw usageError(`no OSD of ${name} uses that disk; see kelp disk ls`);
+  const mounted = await mountNewDisks(flags, host, disks);
+  const isDone =
+    mounted.disk !== undefined && findEntry(layout, `osd.${osd}`)?.disk === mounted.disk;
+  // Repeating a finished replacement must not take the new disk out of service.
+  if (isDone) await printLine(flags, { osd }, `${disks.disk} is already the disk of osd.${osd}`);
+  else if (isAdmin) return mounted;
+  else
+    await printRemainingStep(
+      flags,
+      `replace ${osd}${mounted.disk ? ` --disk ${mounted.disk}` : ""}`,
+      mounted.metadataDisk,
+    );
+  return undefined;
+}
+
 export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
   if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, addOsd, input));
   await print(flags, await perform(flags, addOsd, input), ({ text }) => [`${text}\n`]);
@@ -141,13 +201,16 @@ function registerReplace(group: Command): void {
     addChangeOptions(subcommand(group, "replace", "replace a failed or working disk")),
   )
     .argument("<disk>", DISK, parseDisk)
-    .option("--disk <path>", "mount point of the new disk (default: that of the old one)")
-    .option("--metadata-disk <path>", "directory for its metadata (default: as before)")
+    .option("--disk <path>", "new device or mount point (default: the old mount point)")
+    .option("--metadata-disk <path>", "device or directory for its metadata (default: as before)")
     .option("--force", "accept a new disk that is too small, or not a separate mount point")
     .addHelpText("after", REPLACE_HELP)
     .action(async (old, { disk, metadataDisk, force, ...flags }) => {
+      const given = { disk, metadataDisk };
+      const disks = hasDevices(given) ? await mountReplacement(flags, old, given) : given;
+      if (disks === undefined) return;
       const id = await resolveOsd(flags, old);
-      const input = { osd: id, disk, metadataDisk, force, confirm: flags.yes };
+      const input = { osd: id, ...disks, force, confirm: flags.yes };
       if (flags.dryRun)
         return await printDryRun(flags, await performDryRun(flags, replaceOsd, input));
       const result = await withInterrupt(flags, async (context) => {
@@ -179,7 +242,7 @@ async function waitForRemoval(context: OperationContext, osd: OsdId): Promise<st
   const hint = "The controller keeps trying. Check that the host's agent is running.";
   await context.waitUntil(whyNotRemoved, { timeoutMs: REMOVAL_TIMEOUT_MS, hint });
   const name = old?.path ? describeDisk(old) : "the old disk";
-  return `You can remove ${name}. It has not been erased.`;
+  return `You can remove ${name}. It has not been erased.${adviseErasure(old?.path)}`;
 }
 
 function formatDisks(disks: readonly DiskView[], options: TableOptions): string[] {

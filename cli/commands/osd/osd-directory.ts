@@ -91,13 +91,14 @@ function registerExtract(osd: Command): void {
       "Copy a stopped OSD's cluster map and its replicas of the monitors' snapshots to a file, " +
         "for kelp cluster recover on another host. The snapshots stay encrypted.",
     )
-    .requiredOption("--dir <path...>", "OSD data directories")
+    .requiredOption("--dir <path...>", "OSD data directories, or devices that Kelp has formatted")
     .requiredOption("--out <path>", 'file to write; a directory with several OSDs or a final "/"')
     .option("--json", "print the result as JSON")
     .action(async (flags) => {
       const isDirectory = flags.dir.length > 1 || flags.out.endsWith("/");
       const results: Awaited<ReturnType<typeof writeExtract>>[] = [];
-      for (const source of flags.dir)
+      const { mountOsdDisks } = await import("../host/devices.ts");
+      for (const source of await mountOsdDisks(flags.dir))
         results.push(await writeExtract(source, flags.out, isDirectory));
       await print(flags, isDirectory ? results : results[0], () =>
         results.map(

@@ -1,0 +1,85 @@
+/** Inspects a block device with the system's tools, and decides whether Kelp may use it (invariant S30). */
+import { spawnSync } from "node:child_process";
+import { closeSync, constants, openSync, readSync, realpathSync, statSync } from "node:fs";
+import { messageOf } from "../../cluster/base/error.ts";
+import { formatBytes, sanitize } from "../../cluster/base/format.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+
+/** The label of a device that Kelp has finished formatting. */
+export const LABEL = "kelp-managed";
+const MIN_DEVICE_BYTES = 256 << 20;
+
+export interface BlockDevice {
+  readonly path: string;
+  /** As lsblk names it, such as "disk" or "part". */
+  readonly type: string;
+  readonly size: number;
+  readonly model: string | null;
+  readonly serial: string | null;
+  readonly ro: boolean;
+  /** Partitions and holders. */
+  readonly children?: readonly { readonly path: string }[];
+  readonly signatures: readonly { type: string; label: string | null; uuid: string | null }[];
+  readonly isBusy: boolean;
+}
+
+export const isDevicePath = (path: string): boolean => /^\/dev\/(?!shm(?:\/|$))/.test(path);
+
+/** Returns the standard output. Secrets must go in `input`, because all users can read a command line. */
+export function runTool([file = "", ...args]: readonly string[], input: Uint8Array | string = "") {
+  const { status, stdout, stderr, error } = spawnSync(file, args, { input, encoding: "utf8" });
+  if (status === 0) return stdout;
+  if (error && "code" in error && error.code === "ENOENT")
+    throw usageError(`${file} was not found; install it, and repeat this command`);
+  const reason = stderr?.trim() || error?.message || `exit status ${status}`;
+  throw new OperationError("FAILED", `${file} ${args.join(" ")} failed: ${reason}`);
+}
+
+export function inspectDevice(given: string): BlockDevice {
+  if (!statSync(given, { throwIfNoEntry: false })?.isBlockDevice())
+    throw usageError(`${given} is not a block device on this host; list them with lsblk`);
+  const path = realpathSync(given);
+  const columns = "NAME,PATH,TYPE,SIZE,MODEL,SERIAL,RO";
+  const { blockdevices } = JSON.parse(runTool(["lsblk", "--json", "--bytes", "-o", columns, path]));
+  // Without --all, wipefs only lists. Unlike lsblk, it reads the device instead of udev's cache.
+  const { signatures = [] } = JSON.parse(runTool(["wipefs", "--json", path]) || "{}");
+  return { ...blockdevices[0], path, signatures, isBusy: isBusy(path) };
+}
+
+/** Detects mounts in every namespace. Throws for an unreadable device, which would look blank. */
+function isBusy(path: string): boolean {
+  let descriptor: number | undefined;
+  try {
+    descriptor = openSync(path, constants.O_RDONLY | constants.O_EXCL);
+    readSync(descriptor, Buffer.alloc(1 << 20));
+    return false;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EBUSY") return true;
+    throw usageError(`cannot read ${path}: ${messageOf(error)}`);
+  } finally {
+    if (descriptor !== undefined) closeSync(descriptor);
+  }
+}
+
+/** Returns the device's UUID if all of its signatures have the label. */
+export function findUuid({ signatures }: BlockDevice, label = LABEL): string | undefined {
+  // The UUID goes into paths and unit files, and a LUKS header can hold any text there.
+  const uuid = /^[0-9a-f]{8}-[0-9a-f-]{27}$/.exec(signatures[0]?.uuid ?? "")?.[0];
+  return signatures.every((each) => each.label === label) ? uuid : undefined;
+}
+
+export function whyNotBlank(device: BlockDevice): string | undefined {
+  const [[signature], [child] = []] = [device.signatures, device.children];
+  // A BIOS boot partition, for example, has no signature.
+  if (device.type === "part") return "it is a partition";
+  if (child !== undefined) return `it holds ${child.path}`;
+  if (device.isBusy) return "it is mounted or in use";
+  if (signature !== undefined) return `it has a signature of type ${signature.type}`;
+  if (device.ro) return "it is read-only";
+  return device.size < MIN_DEVICE_BYTES ? `it has only ${formatBytes(device.size)}` : undefined;
+}
+
+export function describeDevice({ path, model, serial, size }: BlockDevice): string {
+  const details = [model?.trim() || "unknown model", `serial ${serial || "unknown"}`];
+  return sanitize(`${path} (${details.join(", ")}, ${formatBytes(size)})`);
+}

@@ -1,0 +1,74 @@
+/** Retires a device that Kelp has prepared, once the cluster does not need it (invariant S32). */
+import { readdir } from "node:fs/promises";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { asUser } from "../../cluster/kv/path-owner.ts";
+import { classifyPgState, isInState, type PgState } from "../../cluster/map/pg-state.ts";
+import { findDiskOwner, LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
+import { findMount } from "../../osd/store/block-devices.ts";
+import { isMetadataName } from "../../osd/store/metadata-device.ts";
+import { type BlockDevice, findUuid, inspectDevice, runTool } from "./block-device.ts";
+import { forgetDisk, type ManagedDisk, unmountDisk } from "./mounts.ts";
+import { listDevicesWith } from "./prepare.ts";
+
+interface DiskContents {
+  readonly isEmpty: boolean;
+  readonly cluster: string | undefined;
+  /** The UUIDs of the stores whose data or metadata is on the disk. */
+  readonly stores: readonly string[];
+}
+
+export interface ClusterUse {
+  readonly id: string;
+  /** The UUIDs of the stores in the cluster map. */
+  readonly stores: readonly string[];
+  /** The data and metadata disks in this host's layout. */
+  readonly paths: readonly string[];
+  readonly pgStates: readonly PgState[];
+}
+
+/** Returns undefined if the disk is not mounted or cannot be read. */
+export async function readContents(path: string): Promise<DiskContents | undefined> {
+  if ((await findMount(path))?.point !== path) return undefined;
+  const read = async () => {
+    const names = (await readdir(path)).filter((name) => name !== LOST_AND_FOUND);
+    const identity = names.every(isMetadataName) ? undefined : await readIdentity(path);
+    const stores = identity ? [identity.uuid] : names.map((name) => name.replace("osd-", ""));
+    return { isEmpty: names.length === 0, cluster: identity?.cluster, stores };
+  };
+  try {
+    return await asUser(findDiskOwner(path), read);
+  } catch {
+    return undefined;
+  }
+}
+
+export function whyNeeded(path: string, contents: DiskContents | undefined, cluster: ClusterUse) {
+  if ((contents?.cluster ?? cluster.id) !== cluster.id) return "it belongs to another cluster";
+  const isMapped = contents?.stores.some((store) => cluster.stores.includes(store));
+  if (isMapped || cluster.paths.includes(path)) return "an OSD still uses it";
+  const isClean = (state: PgState) =>
+    classifyPgState(state) === "clean" && !isInState(state, "inconsistent");
+  return cluster.pgStates.every(isClean) ? undefined : "some PGs are not clean";
+}
+
+/** Returns undefined if the device is missing or unreadable. */
+export function findDevice({ uuid }: ManagedDisk): BlockDevice | undefined {
+  const paths = listDevicesWith(uuid);
+  try {
+    return paths.map(inspectDevice).find((device) => findUuid(device) === uuid);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns what has been erased, and what remains readable. */
+export async function eraseDisk(disk: ManagedDisk): Promise<string> {
+  unmountDisk(disk);
+  const device = findDevice(disk);
+  if (device?.isBusy)
+    throw errorWithHint("BUSY", `${device.path} is in use`, "Unmount it, and repeat this command.");
+  if (device) runTool(["wipefs", "--all", device.path]);
+  await forgetDisk(disk);
+  const outcome = device ? "Erased the signature of" : "Could not reach";
+  return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until you overwrite or destroy it.`;
+}

@@ -1,0 +1,140 @@
+/**
+ * The devices that Kelp mounts on this host. Only root can write any of these files (invariant S30).
+ *
+ *   /var/lib/kelp-disks/ID.json             the record, where ID is the start of the device's UUID
+ *   /etc/systemd/system/mnt-kelp-ID.mount   mounts /mnt/kelp/ID at boot, or when the device appears
+ *
+ * A disk has the same path on every host, so an OSD's link to its metadata disk stays valid.
+ */
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { chmod, rm, rmdir } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { ignoreMissing, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { isManagedPath, MANAGED_MOUNTS } from "../../cluster/message/disk.ts";
+import { parseObject } from "../../osd/daemon/data-directory.ts";
+import { lockDirectory } from "../layout/lock.ts";
+import { runTool } from "./block-device.ts";
+
+const STATE_DIRECTORY = "/var/lib/kelp-disks";
+const UNIT_DIRECTORY = "/etc/systemd/system";
+/** How long kelp.service waits at boot for a missing disk. */
+const DEVICE_TIMEOUT_SECONDS = 10;
+const LOCK_TIMEOUT_SECONDS = 60;
+const UNIT_HEADER = "# Written by kelp. Remove it with kelp disk erase.";
+
+export interface ManagedDisk {
+  readonly uuid: string;
+  /** The device as it was last seen, to identify it after a failure. */
+  readonly description: string;
+}
+
+const idOf = (uuid: string) => uuid.slice(0, 8);
+export const mountPointOf = (uuid: string) => join(MANAGED_MOUNTS, idOf(uuid));
+export const deviceLinkOf = (uuid: string) => `/dev/disk/by-uuid/${uuid}`;
+const statePathOf = (uuid: string, type: string) => join(STATE_DIRECTORY, `${idOf(uuid)}.${type}`);
+const mountUnitOf = (uuid: string) => `mnt-kelp-${idOf(uuid)}.mount`;
+
+export function findManagedDisk(mountPoint: string): ManagedDisk | undefined {
+  const path = join(STATE_DIRECTORY, `${basename(mountPoint)}.json`);
+  if (!isManagedPath(mountPoint) || !existsSync(path)) return undefined;
+  const { uuid, description } = parseObject(readFileSync(path, "utf8"));
+  if (typeof uuid !== "string" || mountPointOf(uuid) !== mountPoint)
+    throw usageError(`${path} is damaged; delete it, and run kelp disk add with its device`);
+  return { uuid, description: String(description) };
+}
+
+export function listMountPoints(): string[] {
+  const names = existsSync(STATE_DIRECTORY) ? readdirSync(STATE_DIRECTORY) : [];
+  return names.filter((name) => name.endsWith(".json")).map(mountPointOf);
+}
+
+export async function withDeviceLock<T>(work: () => Promise<T>): Promise<T> {
+  await createPublicDirectory(STATE_DIRECTORY);
+  const lock = new AbortController();
+  for (let seconds = 0; !(await lockDirectory(STATE_DIRECTORY, lock.signal)); seconds++) {
+    if (seconds === LOCK_TIMEOUT_SECONDS)
+      throw new OperationError("BUSY", "another command is changing this host's devices");
+    await delay(1_000);
+  }
+  return await work().finally(() => lock.abort());
+}
+
+export function saveRecord(disk: ManagedDisk): Promise<void> {
+  return writePublicFile(statePathOf(disk.uuid, "json"), `${JSON.stringify(disk)}\n`);
+}
+
+/** Mounts the disk now and at each boot. */
+export async function mountDisk(disk: ManagedDisk, device: string): Promise<void> {
+  await saveRecord(disk);
+  await createPublicDirectory(mountPointOf(disk.uuid));
+  runTool(["udevadm", "trigger", "--settle", device]);
+  await enableUnit(mountUnitOf(disk.uuid), formatUnits(disk));
+}
+
+export async function enableUnit(unit: string, files: Record<string, string>): Promise<void> {
+  for (const [name, text] of Object.entries(files))
+    await writePublicFile(join(UNIT_DIRECTORY, name), text);
+  runTool(["systemctl", "enable", "--now", unit]);
+  // systemctl does not sync the links that it creates.
+  runTool(["sync", "--file-system", UNIT_DIRECTORY]);
+}
+
+export function unmountDisk(disk: ManagedDisk): void {
+  for (const name of Object.keys(formatUnits(disk))) {
+    if (name.endsWith(".conf") || !existsSync(join(UNIT_DIRECTORY, name))) continue;
+    runTool(["systemctl", "stop", name]);
+    runTool(["systemctl", "disable", name]);
+  }
+}
+
+/** Deletes the files of an unmounted disk. The record is last, so that this can be repeated. */
+export async function forgetDisk(disk: ManagedDisk): Promise<void> {
+  for (const name of Object.keys(formatUnits(disk)))
+    await rm(join(UNIT_DIRECTORY, name), { force: true });
+  runTool(["systemctl", "daemon-reload"]);
+  await ignoreMissing(rmdir(mountPointOf(disk.uuid)));
+  await rm(statePathOf(disk.uuid, "json"));
+  runTool(["sync", "--file-system", STATE_DIRECTORY]);
+}
+
+function formatUnits({ uuid }: ManagedDisk): Record<string, string> {
+  const device = `dev-disk-${`by-uuid/${uuid}`.replaceAll("-", "\\x2d").replace("/", "-")}.device`;
+  const mount = `${UNIT_HEADER}
+[Unit]
+Description=Kelp disk ${idOf(uuid)}
+BindsTo=${device}
+After=${device}
+Before=kelp.service
+
+[Mount]
+What=${deviceLinkOf(uuid)}
+Where=${mountPointOf(uuid)}
+Type=ext4
+Options=nofail,nodev,nosuid,noexec,errors=remount-ro
+
+[Install]
+WantedBy=local-fs.target ${device}
+`;
+  const timeout = `${UNIT_HEADER}\n[Unit]\nJobRunningTimeoutSec=${DEVICE_TIMEOUT_SECONDS}\n`;
+  return {
+    [mountUnitOf(uuid)]: mount,
+    [`${device}.d/kelp.conf`]: timeout,
+  };
+}
+
+async function writePublicFile(path: string, text: string): Promise<void> {
+  await createPublicDirectory(dirname(path));
+  await writeDurableFile(path, text, { mode: WORLD_READABLE });
+  await chmod(path, WORLD_READABLE);
+}
+
+/** The user kelp must be able to enter the directory, whatever root's umask is. */
+async function createPublicDirectory(path: string): Promise<void> {
+  if (existsSync(path)) return;
+  await createPublicDirectory(dirname(path));
+  runTool(["mkdir", "--mode=755", path]);
+  await syncDirectory(dirname(path));
+}
