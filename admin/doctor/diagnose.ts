@@ -11,6 +11,7 @@ import {
   formatTime,
   truncate,
 } from "../../cluster/base/format.ts";
+import { isManagedPath } from "../../cluster/message/disk.ts";
 import { describeEndOfLife } from "../../cluster/runtime/node-support.ts";
 import type { Diagnosis, Finding } from "../view/diagnosis.ts";
 import { addressOn, type HostSurvey, LOCAL_HOST, type Survey } from "./survey.ts";
@@ -250,6 +251,25 @@ function* checkRuntime(survey: Survey, wallMs: number): Check {
   return [...versions].join(", ") || "unknown";
 }
 
+function* listExposedDisks({ exposures }: Survey): Generator<Finding> {
+  if (exposures?.error !== undefined) yield unchecked("cluster", exposures.error);
+  for (const { host, disks } of exposures?.value ?? []) {
+    if (disks === undefined) yield unchecked(host, "no report on the encryption of its disks");
+    for (const { path, kind } of disks ?? []) {
+      if (kind === "unencrypted") {
+        const fix = "See docs/how-to/encrypt-disks.md#convert-existing-disks.";
+        yield problem("DISK_UNENCRYPTED", host, `${path} is not encrypted`, fix);
+      } else if (kind === "outdated") {
+        const fix = `Finish any key rotation, attach the disk, and run systemctl start kelp-disk-keys on ${host}.`;
+        yield problem("DISK_KEY_OUTDATED", host, `an earlier key still opens ${path}`, fix);
+      } else if (isManagedPath(path)) {
+        const fix = `If you no longer need it, run kelp disk erase ${path} on ${host}.`;
+        yield note("DISK_NOT_ERASED", host, `no OSD uses ${path}`, fix);
+      }
+    }
+  }
+}
+
 function* checkDisks(survey: Survey): Check {
   const fix =
     "Check that the disk is mounted and has space. Look for errors with dmesg, and for overload with iostat -x. Replace a failing or SMR disk with kelp disk replace.";
@@ -264,6 +284,7 @@ function* checkDisks(survey: Survey): Check {
       if (medianMs !== undefined) slowestMs = Math.max(slowestMs ?? 0, medianMs);
     }
   }
+  yield* listExposedDisks(survey);
   yield* listUnreported(survey);
   return slowestMs === undefined ? "no sync measured" : `slowest sync ${formatCount(slowestMs)} ms`;
 }

@@ -12,6 +12,7 @@ import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { listPools } from "../view/pools.ts";
 import { resolveSettings } from "../view/settings.ts";
+import { surveyExposures } from "./disk-encryption.ts";
 import { listReminders } from "./reminders.ts";
 import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "./survey.ts";
 
@@ -27,19 +28,25 @@ export const surveyCluster = defineOperation({
   async run(context): Promise<Survey> {
     const { value, error } = await attempt(listHosts(context));
     if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
-    const [hosts, health, snapshots, endpoint, protection, reminders] = await Promise.all([
-      surveyHosts(context.session, value),
-      attempt(
-        context
-          .request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS)
-          .then(({ health }) => health),
-      ),
-      attempt(readSnapshotState(context)),
-      attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
-      readProtection(context, STEP_TIMEOUT_MS),
-      attempt(listReminders.run(context, {})),
-    ]);
-    return { hosts, cluster: { value: { health, snapshots, endpoint, protection, reminders } } };
+    const [hosts, health, snapshots, endpoint, protection, reminders, exposures] =
+      await Promise.all([
+        surveyHosts(context.session, value),
+        attempt(
+          context
+            .request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS)
+            .then(({ health }) => health),
+        ),
+        attempt(readSnapshotState(context)),
+        attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
+        readProtection(context, STEP_TIMEOUT_MS),
+        attempt(listReminders.run(context, {})),
+        attempt(surveyExposures(context, value), 2 * STEP_TIMEOUT_MS),
+      ]);
+    return {
+      hosts,
+      exposures,
+      cluster: { value: { health, snapshots, endpoint, protection, reminders } },
+    };
   },
   audit: "read-only",
 });

@@ -11,6 +11,7 @@ import {
   agentFailure,
   connectAgents,
 } from "../../cluster/coordination/agent-requests.ts";
+import type { DiskExposure } from "../../cluster/message/disk.ts";
 import {
   type CredentialSample,
   type HostReport,
@@ -56,6 +57,7 @@ interface ClusterSurvey {
 export interface Survey {
   readonly cluster: Attempt<ClusterSurvey>;
   readonly hosts: readonly HostSurvey[];
+  readonly exposures?: Attempt<{ host: string; disks: readonly DiskExposure[] | undefined }[]>;
   /** Set if `hosts` may be incomplete. */
   readonly hostListError?: string | undefined;
 }

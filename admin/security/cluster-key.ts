@@ -21,6 +21,7 @@ import {
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { encryptsDisks } from "../../cluster/coordination/disk-encryption.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { loginOf, resetAcls } from "../../cluster/coordination/identity.ts";
 import {
@@ -123,7 +124,8 @@ export const rotateClusterKey = defineOperation({
     caller.progress?.printLine("waiting for the automatic backups");
     const hasSnapshot = await waitForBackups(context, input);
     const iscsiGrants = stage === "retire" ? await listIscsiGrants(context) : [];
-    return { stage, oldCredentials, hasSnapshot, iscsiGrants };
+    const hasEncryptedDisks = await encryptsDisks(client);
+    return { stage, oldCredentials, hasSnapshot, iscsiGrants, hasEncryptedDisks };
   },
   audit: (_, { stage }) => `completed the stage "${stage}" of a cluster key rotation`,
 });

@@ -32,7 +32,7 @@ import { openVolumes } from "../volumes/volumes.ts";
 type Treatment =
   /** Encrypts the stored data with the current generation. It must be safe to repeat. */
   | ((session: Session) => Promise<void>)
-  /** The rotation itself replaces the certificates, ACLs or snapshots that depend on the secret. */
+  /** The rotation itself replaces the certificates, ACLs, snapshots or disk keys that depend on the secret. */
   | "replaced"
   /** The secret protects only tokens, which stop working. */
   | "expires"
@@ -61,6 +61,7 @@ export const SECRET_REGISTRY: Readonly<Record<RegisteredName, Treatment>> = {
     await resealChapSecrets(volumes.catalog, createSeal());
   },
   certificateAuthority: "replaced",
+  diskRecovery: "replaced",
   snapshots: "replaced",
   snapshotKeyId: "replaced",
   credentialRights: "replaced",

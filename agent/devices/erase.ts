@@ -1,5 +1,6 @@
 /** Retires a device that Kelp has prepared, once the cluster does not need it (invariant S32). */
 import { readdir } from "node:fs/promises";
+import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { asUser } from "../../cluster/kv/path-owner.ts";
 import { classifyPgState, isInState, type PgState } from "../../cluster/map/pg-state.ts";
@@ -7,7 +8,7 @@ import { findDiskOwner, LOST_AND_FOUND, readIdentity } from "../../osd/daemon/da
 import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
 import { type BlockDevice, findUuid, inspectDevice, runTool } from "./block-device.ts";
-import { forgetDisk, type ManagedDisk, unmountDisk } from "./mounts.ts";
+import { forgetDisk, type ManagedDisk, openLuks, unmountDisk } from "./mounts.ts";
 import { listDevicesWith } from "./prepare.ts";
 
 interface DiskContents {
@@ -67,8 +68,21 @@ export async function eraseDisk(disk: ManagedDisk): Promise<string> {
   const device = findDevice(disk);
   if (device?.isBusy)
     throw errorWithHint("BUSY", `${device.path} is in use`, "Unmount it, and repeat this command.");
-  if (device) runTool(["wipefs", "--all", device.path]);
+  try {
+    if (device && disk.sealedTo) openLuks(disk.uuid, device.path).eraseSlots();
+    if (device) runTool(["wipefs", "--all", device.path]);
+  } catch (error) {
+    throw errorWithHint(
+      "FAILED",
+      messageOf(error),
+      "If the drive has failed, detach it and repeat this command.",
+    );
+  }
   await forgetDisk(disk);
+  if (disk.sealedTo && device)
+    return `Erased the key slots of ${disk.description}, and checked that none is left. Deleted this host's key and header copy. A header copy that is kept elsewhere could still open it.`;
+  if (disk.sealedTo)
+    return `Deleted this host's key and header copy, but could not reach ${disk.description}. If its header survives, the cluster key still opens it, also after a rotation.`;
   const outcome = device ? "Erased the signature of" : "Could not reach";
   return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until you overwrite or destroy it.`;
 }

@@ -2,6 +2,7 @@
  * The devices that Kelp mounts on this host. Only root can write any of these files (invariant S30).
  *
  *   /var/lib/kelp-disks/ID.json             the record, where ID is the start of the device's UUID
+ *   /var/lib/kelp-disks/ID.key, ID.header   the key and a header copy, if the disk is encrypted
  *   /etc/systemd/system/mnt-kelp-ID.mount   mounts /mnt/kelp/ID at boot, or when the device appears
  *
  * A disk has the same path on every host, so an OSD's link to its metadata disk stays valid.
@@ -17,38 +18,61 @@ import { isManagedPath, MANAGED_MOUNTS } from "../../cluster/message/disk.ts";
 import { parseObject } from "../../osd/daemon/data-directory.ts";
 import { lockDirectory } from "../layout/lock.ts";
 import { runTool } from "./block-device.ts";
+import { LuksDevice, type SealTarget } from "./luks.ts";
 
 const STATE_DIRECTORY = "/var/lib/kelp-disks";
 const UNIT_DIRECTORY = "/etc/systemd/system";
 /** How long kelp.service waits at boot for a missing disk. */
 const DEVICE_TIMEOUT_SECONDS = 10;
 const LOCK_TIMEOUT_SECONDS = 60;
+export const RESEAL_UNIT = "kelp-disk-keys";
 const UNIT_HEADER = "# Written by kelp. Remove it with kelp disk erase.";
 
 export interface ManagedDisk {
   readonly uuid: string;
   /** The device as it was last seen, to identify it after a failure. */
   readonly description: string;
+  /** Set if the disk is encrypted. */
+  readonly sealedTo?: SealTarget | undefined;
 }
 
 const idOf = (uuid: string) => uuid.slice(0, 8);
 export const mountPointOf = (uuid: string) => join(MANAGED_MOUNTS, idOf(uuid));
 export const deviceLinkOf = (uuid: string) => `/dev/disk/by-uuid/${uuid}`;
-const statePathOf = (uuid: string, type: string) => join(STATE_DIRECTORY, `${idOf(uuid)}.${type}`);
+export const mappingOf = (uuid: string) => `kelp-${idOf(uuid)}`;
+export const statePathOf = (uuid: string, type: string) =>
+  join(STATE_DIRECTORY, `${idOf(uuid)}.${type}`);
 const mountUnitOf = (uuid: string) => `mnt-kelp-${idOf(uuid)}.mount`;
 
 export function findManagedDisk(mountPoint: string): ManagedDisk | undefined {
   const path = join(STATE_DIRECTORY, `${basename(mountPoint)}.json`);
   if (!isManagedPath(mountPoint) || !existsSync(path)) return undefined;
-  const { uuid, description } = parseObject(readFileSync(path, "utf8"));
+  const { uuid, description, sealedTo } = parseObject(readFileSync(path, "utf8"));
   if (typeof uuid !== "string" || mountPointOf(uuid) !== mountPoint)
     throw usageError(`${path} is damaged; delete it, and run kelp disk add with its device`);
-  return { uuid, description: String(description) };
+  return { uuid, description: String(description), sealedTo: sealedTo as ManagedDisk["sealedTo"] };
 }
 
 export function listMountPoints(): string[] {
   const names = existsSync(STATE_DIRECTORY) ? readdirSync(STATE_DIRECTORY) : [];
   return names.filter((name) => name.endsWith(".json")).map(mountPointOf);
+}
+
+export const hasEncryptedDisks = () =>
+  listMountPoints().some((path) => existsSync(statePathOf(basename(path), "key")));
+
+export function openLuks(uuid: string, device = deviceLinkOf(uuid)): LuksDevice {
+  return new LuksDevice(device, {
+    key: statePathOf(uuid, "key"),
+    header: statePathOf(uuid, "header"),
+  });
+}
+
+/** Also finds the temporary files of interrupted writes. */
+export function shredKeyFiles(uuid: string): void {
+  const paths = readdirSync(STATE_DIRECTORY).map((name) => join(STATE_DIRECTORY, name));
+  for (const path of paths.filter((each) => each.startsWith(statePathOf(uuid, ""))))
+    if (!path.endsWith(".json")) runTool(["shred", "--force", "--remove", path]);
 }
 
 export async function withDeviceLock<T>(work: () => Promise<T>): Promise<T> {
@@ -96,21 +120,45 @@ export async function forgetDisk(disk: ManagedDisk): Promise<void> {
     await rm(join(UNIT_DIRECTORY, name), { force: true });
   runTool(["systemctl", "daemon-reload"]);
   await ignoreMissing(rmdir(mountPointOf(disk.uuid)));
+  shredKeyFiles(disk.uuid);
   await rm(statePathOf(disk.uuid, "json"));
   runTool(["sync", "--file-system", STATE_DIRECTORY]);
 }
 
-function formatUnits({ uuid }: ManagedDisk): Record<string, string> {
+function formatUnits({ uuid, sealedTo }: ManagedDisk): Record<string, string> {
   const device = `dev-disk-${`by-uuid/${uuid}`.replaceAll("-", "\\x2d").replace("/", "-")}.device`;
+  const unlockUnit = `kelp-unlock-${idOf(uuid)}.service`;
+  const unlock = `${UNIT_HEADER}
+[Unit]
+Description=Unlock Kelp disk ${idOf(uuid)}
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+RequiresMountsFor=${STATE_DIRECTORY}
+BindsTo=${device}
+After=${device} systemd-udevd-kernel.socket
+Conflicts=umount.target
+Wants=${RESEAL_UNIT}.service
+Before=umount.target ${RESEAL_UNIT}.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+TimeoutSec=60
+# A mapping remains if it was still open when its device disappeared.
+ExecStartPre=-cryptsetup close ${mappingOf(uuid)}
+ExecStart=cryptsetup open --key-file=${statePathOf(uuid, "key")} ${deviceLinkOf(uuid)} ${mappingOf(uuid)}
+ExecStop=cryptsetup close ${mappingOf(uuid)}
+`;
+  const source = sealedTo ? unlockUnit : device;
   const mount = `${UNIT_HEADER}
 [Unit]
 Description=Kelp disk ${idOf(uuid)}
-BindsTo=${device}
-After=${device}
+BindsTo=${source}
+After=${source}
 Before=kelp.service
 
 [Mount]
-What=${deviceLinkOf(uuid)}
+What=${sealedTo ? `/dev/mapper/${mappingOf(uuid)}` : deviceLinkOf(uuid)}
 Where=${mountPointOf(uuid)}
 Type=ext4
 Options=nofail,nodev,nosuid,noexec,errors=remount-ro
@@ -121,6 +169,7 @@ WantedBy=local-fs.target ${device}
   const timeout = `${UNIT_HEADER}\n[Unit]\nJobRunningTimeoutSec=${DEVICE_TIMEOUT_SECONDS}\n`;
   return {
     [mountUnitOf(uuid)]: mount,
+    ...(sealedTo && { [unlockUnit]: unlock }),
     [`${device}.d/kelp.conf`]: timeout,
   };
 }

@@ -7,6 +7,10 @@
  */
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
+import { type DiskSeal, listRecipients, recoverDiskKeys } from "../../cluster/auth/disk-keys.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { sanitize } from "../../cluster/base/format.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { isRoot } from "../../cluster/kv/path-owner.ts";
 import {
@@ -19,9 +23,34 @@ import {
   runTool,
   whyNotBlank,
 } from "./block-device.ts";
-import { findManagedDisk, mountDisk, mountPointOf, withDeviceLock } from "./mounts.ts";
+import { type LuksDevice, type SealTarget, UNFINISHED_LABEL } from "./luks.ts";
+import {
+  findManagedDisk,
+  mappingOf,
+  mountDisk,
+  mountPointOf,
+  openLuks,
+  shredKeyFiles,
+  statePathOf,
+  withDeviceLock,
+} from "./mounts.ts";
+
+export interface KeySource {
+  /** The cluster's public keys, oldest first. */
+  readonly recipients: readonly string[];
+  recover(seals: readonly DiskSeal[]): Promise<readonly (Uint8Array | undefined)[]>;
+}
+
+export const keySourceOf = ({ newest }: Keyring): KeySource => ({
+  recipients: listRecipients(newest),
+  recover: async (seals) => (newest.hasClusterKey ? recoverDiskKeys(newest.clusterKey, seals) : []),
+});
 
 export interface DeviceOptions {
+  /** Without it, an encrypted device needs its key file on this host. */
+  readonly keys?: KeySource | undefined;
+  /** This host's name, if the cluster encrypts its disks. */
+  readonly encryptFor?: string | undefined;
   /** Throws unless the user agrees. Without it, blank devices are refused. */
   readonly confirm?: ((consequence: string) => void) | undefined;
   readonly notify: (text: string) => void;
@@ -45,9 +74,13 @@ export async function prepareDevices(
     const devices = names.map(inspectDevice);
     const blank = selectBlank(devices, options.confirm !== undefined);
     for (const device of devices) requireOnlyCopy(device);
+    const target = blank.length > 0 ? chooseSealTarget(options) : undefined;
+    const recovered = await recoverKeys(devices, options.keys);
     if (blank.length > 0) {
       const lines = blank.map((device) => `\n  ${describeDevice(device)}`);
-      options.confirm?.(`this formats these devices:${lines.join("")}`);
+      options.confirm?.(
+        `this formats these devices ${target ? "with" : "without"} encryption:${lines.join("")}`,
+      );
     }
     const mountPoints: string[] = [];
     for (const device of devices) {
@@ -55,9 +88,15 @@ export async function prepareDevices(
       const uuid = findUuid(device) ?? randomUUID();
       if (blank.includes(device)) {
         options.notify(`formatting ${description}`);
-        createFileSystem(device.path, "-L", LABEL, "-U", uuid);
+        await formatDevice(device, uuid, target);
       }
-      await mountDisk({ uuid, description }, device.path);
+      const isEncrypted = blank.includes(device) ? target !== undefined : isLuks(device);
+      const sealedTo = isEncrypted
+        ? await saveKeyFiles(openLuks(uuid, device.path), recovered.get(device))
+        : undefined;
+      if (options.encryptFor && !isEncrypted)
+        options.notify(`warning: ${device.path} was formatted earlier, without encryption`);
+      await mountDisk({ uuid, description, sealedTo }, device.path);
       mountPoints.push(mountPointOf(uuid));
       options.notify(`${device.path} is mounted at ${mountPointOf(uuid)}`);
     }
@@ -72,6 +111,7 @@ export function selectBlank(devices: readonly BlockDevice[], mayFormat: boolean)
   if (repeated) throw usageError(`${repeated.path} is given twice, or with a copy of itself`);
   const blank = devices.filter((device) => findUuid(device) === undefined);
   for (const device of blank) {
+    if (mayFormat && isLuks(device) && findUuid(device, UNFINISHED_LABEL)) continue;
     const reason = mayFormat ? whyNotBlank(device) : "Kelp has not formatted it";
     if (reason === undefined) continue;
     const hint = mayFormat
@@ -100,6 +140,71 @@ export function requireOnlyCopy(device: BlockDevice): void {
   if (known && known.uuid !== uuid)
     throw refusalError(`another disk uses ${mountPointOf(uuid)}`, "Use this one in another host.");
   if (!known && device.isBusy) throw refusalError(`${device.path} is in use`, "Unmount it first.");
+}
+
+const isLuks = ({ signatures }: BlockDevice) => signatures[0]?.type === "crypto_LUKS";
+
+function chooseSealTarget({ keys, encryptFor: host }: DeviceOptions): SealTarget | undefined {
+  if (host === undefined) return undefined;
+  runTool(["cryptsetup", "--version"]);
+  const recipient = keys?.recipients.at(-1);
+  if (recipient !== undefined) return { recipient, host };
+  const hint = `Rejoin it once, with a token from kelp host add --host ${host}.`;
+  throw refusalError("this host's credential predates disk encryption", hint);
+}
+
+/** Returns the keys that this host lacks. Refuses a disk that the cluster key could not recover. */
+async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | undefined) {
+  const isKnown = ({ recipient }: DiskSeal) => source?.recipients.includes(recipient) ?? true;
+  const locked = devices.flatMap((device) => {
+    const uuid = findUuid(device);
+    if (uuid === undefined || !isLuks(device)) return [];
+    const luks = openLuks(uuid, device.path);
+    const seals = luks.listSeals().filter(isKnown);
+    if (seals.length > 0) return luks.findSeal() ? [] : { device, luks, seals };
+    const hint = "Use the newest key file of the cluster that it belongs to.";
+    throw refusalError(`${device.path} is encrypted for another cluster key`, hint);
+  });
+  const all = locked.flatMap(({ seals }) => seals);
+  const keys = all.length > 0 ? await source?.recover(all) : [];
+  const recovered = new Map<BlockDevice, Uint8Array>();
+  for (const { device, luks, seals } of locked) {
+    const key = seals
+      .map((seal) => keys?.[all.indexOf(seal)])
+      .find((each) => each && luks.findSeal(each));
+    const hint =
+      "Pass the cluster key with --key-file. kelp join needs an unused token for that host.";
+    if (!key)
+      throw refusalError(
+        sanitize(`cannot unlock ${device.path}, a disk of ${seals[0]?.host}`),
+        hint,
+      );
+    recovered.set(device, key);
+  }
+  return recovered;
+}
+
+async function saveKeyFiles(luks: LuksDevice, recovered?: Uint8Array): Promise<SealTarget> {
+  if (recovered) await luks.saveKey(recovered);
+  const { recipient, host } = assertDefined(luks.findSeal(), "the seal of a tested key");
+  await luks.backUpHeader();
+  return { recipient, host };
+}
+
+async function formatDevice(device: BlockDevice, uuid: string, target: SealTarget | undefined) {
+  const unfinished = findUuid(device, UNFINISHED_LABEL);
+  if (unfinished !== undefined) {
+    if (device.children) runTool(["cryptsetup", "close", mappingOf(unfinished)]);
+    if (!findManagedDisk(mountPointOf(unfinished))) shredKeyFiles(unfinished);
+    runTool(["wipefs", "--all", device.path]);
+  }
+  if (target === undefined) return createFileSystem(device.path, "-L", LABEL, "-U", uuid);
+  const luks = openLuks(uuid, device.path);
+  await luks.format(uuid, target);
+  luks.run("open", [mappingOf(uuid), `--key-file=${statePathOf(uuid, "key")}`]);
+  createFileSystem(`/dev/mapper/${mappingOf(uuid)}`);
+  runTool(["cryptsetup", "close", mappingOf(uuid)]);
+  luks.run("config", [`--label=${LABEL}`]);
 }
 
 /** mke2fs writes the primary superblock last, so an interrupted run leaves no signature. */

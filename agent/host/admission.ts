@@ -88,13 +88,9 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
   );
 }
 
-/** Returns the token's record, or the reason that it does not permit the request (invariant S5). */
-async function checkToken(
-  { client, keyring }: ControllerAccess,
-  request: JoinRequest,
-  source: string,
-) {
-  const token = await findToken({ client, keyring }, request.token);
+/** Returns the token's record, or the reason that it is not valid now. */
+export async function findValidToken({ client, keyring }: ControllerAccess, secret: Uint8Array) {
+  const token = await findToken({ client, keyring }, secret);
   const advice = "get a new one with kelp host add";
   if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
   if (token.expiresAtMs <= client.clock.wallMs()) {
@@ -103,6 +99,17 @@ async function checkToken(
   // A thief of the old key can forge tokens until the new key is the current one (invariant S9).
   if (keyring.next || (keyring.previous && token.hostId === undefined))
     return "the cluster key is being rotated; join afterwards";
+  return token;
+}
+
+/** Returns the token's record, or the reason that it does not permit the request (invariant S5). */
+async function checkToken(
+  { client, keyring }: ControllerAccess,
+  request: JoinRequest,
+  source: string,
+) {
+  const token = await findValidToken({ client, keyring }, request.token);
+  if (typeof token === "string") return token;
   const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;

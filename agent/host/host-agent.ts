@@ -42,6 +42,7 @@ import { findAncestor } from "../../controller/edit/crush-ancestry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
+import { listExposures } from "../devices/reseal.ts";
 import { DiskMonitor, drivesPath } from "../disks/disk-monitor.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {
@@ -82,6 +83,7 @@ import {
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
+import { handleDiskKeys } from "./disk-key-exchange.ts";
 import { checkMounts, checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
@@ -214,6 +216,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       case "replaceDisk":
       case "forgetOsd":
         return await this.enqueue(() => this.#retireDisk(message));
+      case "queryExposures":
+        return { type: "exposures", disks: await listExposures(this.layout, this.options.keyring) };
       case "checkServer":
         return await this.enqueue(async () => done((await this.#planServer(message)).name));
       case "addServer":
@@ -392,6 +396,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#joinServer = new JoinServer({
       keyring,
       fail,
+      findDiskKeys: (request) => handleDiskKeys({ client, keyring }, request),
       admit: async (request, source) => {
         const { coordinator, externalTls } = this.layout.member;
         const context = { client, keyring, cluster, coordinator, externalTls };

@@ -30,12 +30,19 @@ export async function findOwnAddress(token: JoinToken, preferred?: string): Prom
 
 /** Throws OperationError only if the request was not sent. */
 export async function requestJoin(token: JoinToken, applicant: Applicant): Promise<JoinResult> {
-  const socket = await connectToCluster(token, applicant.address);
+  const request = frameMessage(joinRequest, { token: token.secret, ...applicant });
+  const result = await exchangeMessages(token, request, applicant.address);
+  if (result !== undefined && result.type !== "diskKeys") return result;
+  return { type: "failed", message: "the cluster did not respond" };
+}
+
+export async function exchangeMessages(token: JoinToken, request: Buffer, localAddress?: string) {
+  const socket = await connectToCluster(token, localAddress);
   socket.setTimeout(RESPONSE_TIMEOUT_MS, () => socket.destroy());
-  socket.write(frameMessage(joinRequest, { token: token.secret, ...applicant }));
+  socket.write(request);
   const response = await readMessage(socket, joinResponse, MAX_RESPONSE_SIZE).catch(() => {});
   socket.destroy();
-  return response?.result ?? { type: "failed", message: "the cluster did not respond" };
+  return response?.result;
 }
 
 async function connectToCluster(token: JoinToken, localAddress?: string): Promise<TLSSocket> {

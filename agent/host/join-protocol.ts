@@ -4,6 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Socket } from "node:net";
+import { MAX_KEY_GENERATIONS } from "../../cluster/auth/secrets.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { hostRoles, MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";
@@ -15,6 +16,8 @@ import {
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { MAX_OSD_COUNT, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import {
+  bool,
+  bytes,
   type Codec,
   checked,
   encode,
@@ -34,6 +37,8 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 export const JOIN_PORT = 6787;
 export const MAX_REQUEST_SIZE = 8 << 10;
 export const MAX_RESPONSE_SIZE = 1 << 20;
+/** A disk has two seals while its key is being replaced. */
+const MAX_SEALS = 2 * MAX_DISKS_PER_JOIN;
 const LENGTH_SIZE = 4;
 
 /** A host name also names the host's credentials and peers, which limits its length. */
@@ -55,6 +60,23 @@ const applicant = {
 export const joinRequest = versioned(3, record({ token: secret, ...applicant }));
 export type JoinRequest = TypeOf<typeof joinRequest>;
 export type Applicant = Omit<JoinRequest, "token">;
+
+/** See disk-key-exchange.ts. Its first byte is no version of `joinRequest`, so older agents refuse it. */
+export const diskKeyRequest = versioned(
+  128,
+  record({
+    token: secret,
+    seals: list(record({ generation: u32, ephemeral: bytes }), { max: MAX_SEALS }),
+  }),
+);
+export type DiskKeyRequest = TypeOf<typeof diskKeyRequest>;
+
+const diskKeys = record({
+  encrypts: bool,
+  isSpent: bool,
+  recipients: list(str, { max: MAX_KEY_GENERATIONS }),
+  keys: list(optional(bytes), { max: MAX_SEALS }),
+});
 
 const grant = record({
   cluster: str,
@@ -83,10 +105,13 @@ export const joinResponse = versioned(
       refused: { id: 2, body: record({ message: str }) },
       /** The request may have partly succeeded, and should be repeated. */
       failed: { id: 3, body: record({ message: str }) },
+      diskKeys: { id: 4, body: diskKeys },
     }),
   }),
 );
-export type JoinResult = TypeOf<typeof joinResponse>["result"];
+type Result = TypeOf<typeof joinResponse>["result"];
+export type JoinResult = Exclude<Result, { type: "diskKeys" }>;
+export type DiskKeyResult = Exclude<Result, { type: "granted" }>;
 
 /**
  * The store UUIDs of a joining host's disks. They derive from its secret, so a repeated join gets
@@ -107,8 +132,13 @@ export function frameMessage<T>(codec: Codec<T>, message: T): Buffer {
 }
 
 /** Resolves with undefined if the message is malformed or too large. Throws CONNECTION_LOST. */
-export function readMessage<T>(socket: Socket, codec: Codec<T>, maxSize: number) {
-  return new Promise<T | undefined>((resolve, reject) => {
+export async function readMessage<T>(socket: Socket, codec: Codec<T>, maxSize: number) {
+  const body = await readFrame(socket, maxSize);
+  return body && tryDecode(codec, body);
+}
+
+export function readFrame(socket: Socket, maxSize: number) {
+  return new Promise<Uint8Array | undefined>((resolve, reject) => {
     let received = Buffer.alloc(0);
     const onData = (chunk: Buffer): void => {
       received = Buffer.concat([received, chunk]);
@@ -116,7 +146,7 @@ export function readMessage<T>(socket: Socket, codec: Codec<T>, maxSize: number)
       const size = received.readUInt32BE();
       if (size <= maxSize && received.byteLength < LENGTH_SIZE + size) return;
       socket.off("data", onData);
-      resolve(size > maxSize ? undefined : tryDecode(codec, received.subarray(LENGTH_SIZE)));
+      resolve(size > maxSize ? undefined : received.subarray(LENGTH_SIZE));
     };
     socket.on("data", onData);
     socket.once("close", () => reject(new ClusterError("CONNECTION_LOST", "connection closed")));

@@ -12,14 +12,18 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { addressPrincipal } from "../../cluster/net/ledger.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
 import {
+  type DiskKeyRequest,
+  type DiskKeyResult,
+  diskKeyRequest,
   frameMessage,
   type JoinRequest,
   type JoinResult,
   joinRequest,
   joinResponse,
   MAX_REQUEST_SIZE,
-  readMessage,
+  readFrame,
 } from "./join-protocol.ts";
 
 const MAX_CONNECTIONS = 256;
@@ -34,6 +38,7 @@ export interface JoinServerOptions {
   readonly keyring: Keyring;
   /** `source` is the client's IP address. */
   readonly admit: (request: JoinRequest, source: string) => Promise<JoinResult>;
+  readonly findDiskKeys: (request: DiskKeyRequest) => Promise<DiskKeyResult>;
   readonly fail: (error: unknown) => void;
 }
 
@@ -105,17 +110,23 @@ export class JoinServer {
     socket.on("error", () => socket.destroy());
     const closed = new Promise((resolve) => socket.once("close", resolve));
     let timer = setTimeout(() => socket.destroy(), CLIENT_TIMEOUT_MS).unref();
-    const request = await readMessage(socket, joinRequest, MAX_REQUEST_SIZE).finally(() =>
-      clearTimeout(timer),
-    );
-    const result: JoinResult =
-      request === undefined
-        ? { type: "refused", message: "malformed request; use the cluster's version of Kelp" }
-        : await this.#options.admit(request, source);
+    const body = await readFrame(socket, MAX_REQUEST_SIZE).finally(() => clearTimeout(timer));
+    const result = await this.#respond(body, source);
     socket.end(frameMessage(joinResponse, { result }));
     timer = setTimeout(() => socket.destroy(), CLIENT_TIMEOUT_MS).unref();
     await closed;
     clearTimeout(timer);
+  }
+
+  async #respond(
+    body: Uint8Array | undefined,
+    source: string,
+  ): Promise<JoinResult | DiskKeyResult> {
+    const request = body && tryDecode(joinRequest, body);
+    if (request) return await this.#options.admit(request, source);
+    const keyRequest = body && tryDecode(diskKeyRequest, body);
+    if (keyRequest) return await this.#options.findDiskKeys(keyRequest);
+    return { type: "refused", message: "malformed request; use the cluster's version of Kelp" };
   }
 
   /** The chain includes the CA's certificate, which the client compares with its token. */

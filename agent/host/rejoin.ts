@@ -15,6 +15,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
+import { recordDiskEncryption } from "../../cluster/coordination/disk-encryption.ts";
 import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
 import {
   HOST_ROLES,
@@ -40,6 +41,7 @@ import { setStoreAside } from "../../monitor/daemon/store-admin.ts";
 import { restoreStore } from "../../monitor/daemon/store-backup.ts";
 import { findDiskOwner, readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { locateMetadata } from "../../osd/store/metadata-device.ts";
+import { findManagedDisk } from "../devices/mounts.ts";
 import { addressOf, portOf, serverLineOf } from "../layout/daemons.ts";
 import {
   findHostOwner,
@@ -95,6 +97,9 @@ export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayou
   const { file } = await options.rebuild(async (access) => {
     await requireCurrentKey(directory, access.keyring);
     admitted = await readmitSelf(access, found, options);
+    // The snapshot may be missing, or older than the choice to encrypt.
+    if (found.disks.some(({ disk }) => findManagedDisk(disk)?.sealedTo))
+      await recordDiskEncryption(access.client);
   });
   const { plan, grant } = assertDefined(admitted, "the recovered host");
   const tree = restoreTree(await decodeSnapshot(file(), keyring));

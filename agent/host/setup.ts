@@ -122,6 +122,8 @@ export interface SetupOptions {
 
 export interface FirstHostOptions extends SetupOptions {
   readonly address: string;
+  /** A key that the owner has already saved. By default, a new one is created. */
+  readonly clusterKey?: Uint8Array | undefined;
   readonly erasure?: ErasureProfile | undefined;
   readonly coordinator?: string | undefined;
   /** "off", or the path of the external coordinator's CA certificate. */
@@ -206,7 +208,10 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
   const hasKey = existsSync(keyPath(directory));
   const keyring = hasKey
     ? await Keyring.open(keyPath(directory), hostTlsSettings(externalTls))
-    : new Keyring(randomBytes(CLUSTER_KEY_SIZE), hostTlsSettings(externalTls));
+    : new Keyring(
+        options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE),
+        hostTlsSettings(externalTls),
+      );
   await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   if (externalTls && !hasKey) {
     await options.withSession({ coordinator, keyring }, (client) =>

@@ -153,7 +153,7 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
   run(["systemctl", "daemon-reload"]);
 }
 
-function listDisks({ daemons }: Pick<Layout, "daemons">): string[] {
+export function listDisks({ daemons }: Pick<Layout, "daemons">): string[] {
   return [...daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks({ daemons })];
 }
 

@@ -76,6 +76,7 @@ export type AgentResponse = Extract<
       | "agent"
       | "daemons"
       | "demoLoad"
+      | "exposures"
       | "disks"
       | "newDisk"
       | "keyStatus";

@@ -31,6 +31,7 @@ const SECRETS = {
   backupKey: { label: "kelp backup key 1", roles: [] },
   alertDestinations: { label: "kelp alert destinations 1", roles: [] },
   credentialRights: { label: "kelp credential rights 1", roles: [] },
+  diskRecovery: { label: "kelp disk recovery 1", roles: [] },
   userRecords: { label: "kelp user records 1", roles: ["gateway"] },
   userClaims: { label: "kelp user claims 1", roles: ["gateway"] },
   customerKeys: { label: "kelp key store 1", roles: ["gateway"] },
@@ -54,8 +55,22 @@ export type SecretName = keyof typeof SECRETS;
  */
 const INHERITED_SECRETS: readonly SecretName[] = ["userClaims", "customerKeys"];
 
+/** The secret `diskRecovery` of each earlier generation follows at this offset (invariant S31). */
+const DISK_SECRETS_OFFSET = CLUSTER_KEY_SIZE + INHERITED_SECRETS.length * SECRET_SIZE;
+export const MAX_KEY_GENERATIONS = 512;
+
 export function isClusterKeySize(size: number): boolean {
-  return [0, INHERITED_SECRETS.length * SECRET_SIZE].includes(size - CLUSTER_KEY_SIZE);
+  if (size === CLUSTER_KEY_SIZE) return true;
+  const earlierCount = (size - DISK_SECRETS_OFFSET) / SECRET_SIZE;
+  return Number.isInteger(earlierCount) && earlierCount >= 0 && earlierCount < MAX_KEY_GENERATIONS;
+}
+
+/** Returns the secret `diskRecovery` of each generation up to this one, oldest first. */
+export function listDiskSecrets(clusterKey: Uint8Array): Uint8Array[] {
+  const earlier: Uint8Array[] = [];
+  for (let start = DISK_SECRETS_OFFSET; start < clusterKey.byteLength; start += SECRET_SIZE)
+    earlier.push(clusterKey.subarray(start, start + SECRET_SIZE));
+  return [...earlier, deriveSecret(clusterKey, "diskRecovery")];
 }
 
 /** False for the key that a cluster was created with. */
@@ -63,8 +78,11 @@ export function isRotatedKey(clusterKey: Uint8Array): boolean {
   return clusterKey.byteLength > CLUSTER_KEY_SIZE;
 }
 
-export function generateNextKey(clusterKey: Uint8Array): Uint8Array {
+/** Builds without the feature "hardware-changes" cannot read a key that keeps the disk secrets. */
+export function generateNextKey(clusterKey: Uint8Array, keepsDiskSecrets = true): Uint8Array {
   const inherited = INHERITED_SECRETS.map((name) => deriveSecret(clusterKey, name));
+  if (keepsDiskSecrets || clusterKey.byteLength > DISK_SECRETS_OFFSET)
+    inherited.push(...listDiskSecrets(clusterKey).slice(1 - MAX_KEY_GENERATIONS));
   return concatBytes(randomBytes(CLUSTER_KEY_SIZE), ...inherited);
 }
 

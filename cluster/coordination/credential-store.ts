@@ -5,6 +5,7 @@
 import { createHmac, createPublicKey, type X509Certificate } from "node:crypto";
 import { expiryOf, keyIdOf } from "../auth/certificate.ts";
 import { formatCredential } from "../auth/credential.ts";
+import { listRecipients, RECIPIENTS_ENTRY } from "../auth/disk-keys.ts";
 import { formatKeyFile } from "../auth/key-file.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import {
@@ -262,12 +263,15 @@ export class CredentialStore {
     const certify = async (generation: Keyring) => {
       const authority = await generation.authority();
       const key = generation.clusterKey;
+      const secrets = deriveRoleSecrets(key, role);
+      if (name.startsWith("agent."))
+        secrets.set(RECIPIENTS_ENTRY, Buffer.from(listRecipients(generation).join(""), "hex"));
       return {
         privateKey,
         certificate: await authority.issue(request),
         authority: authority.certificate,
         ownerDigest: digestOf(generation, "owner"),
-        secrets: deriveRoleSecrets(key, role),
+        secrets,
         wrappingKeys: new Map(wrappedKeyIds.map((id) => [id, deriveWrappingKey(key, id)])),
       };
     };

@@ -111,6 +111,7 @@ export const ADDRESS_PATH = `${KELP}/address`;
 export const CONNECTIONS_PATH = `${KELP}/connections`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
+export const DISK_ENCRYPTION_PATH = `${KELP}/disk-encryption`;
 export const SAVED_KEY_PATH = `${KELP}/saved-key`;
 export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;
 /** Each running rotation command holds an ephemeral sequential znode with this prefix. */

@@ -17,7 +17,7 @@ import {
 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
-import { diskReport } from "./disk.ts";
+import { diskExposure, diskReport } from "./disk.ts";
 import { DOCTOR_MESSAGES } from "./doctor.ts";
 
 const MAX_DAEMONS = 4_096;
@@ -118,6 +118,12 @@ export const agentRegistry = createRegistry(
     removeServer: { id: 0x060f, body: messageBody({ role: serverRole }) },
     /** Checks that the floating address IP/PREFIX is unused, and that the host could hold it. */
     checkAddress: { id: 0x0650, body: messageBody({ address: str }) },
+    /** Needs the feature "hardware-changes". */
+    queryExposures: { id: 0x06b0, body: messageBody({}) },
+    exposures: {
+      id: 0x06b1,
+      body: messageBody({ disks: list(diskExposure, { max: MAX_DAEMONS }) }),
+    },
     queryKeys: { id: 0x0620, body: messageBody({}) },
     /** Starts a key rotation with encrypted `hostKeyFiles`. The agent then restarts itself. */
     installKeys: { id: 0x0621, body: messageBody({ stageId: str, sealed: bytes }) },

@@ -49,3 +49,7 @@ export const adviseErasure = (path = ""): string =>
   isManagedPath(path)
     ? `\nThe old disk stays readable. When all PGs are clean, run this on its host:\n  kelp disk erase ${path}`
     : "";
+
+/** A disk that is readable without the current cluster key, or that has been removed but not erased. */
+export const diskExposure = record({ path: str, kind: oneOf("unencrypted", "outdated", "unused") });
+export type DiskExposure = TypeOf<typeof diskExposure>;

@@ -68,6 +68,17 @@ export async function findPhysicalDevices(path: string, root: string): Promise<s
   return [];
 }
 
+/** True if dm-crypt lies between the path and each of its drives. */
+export async function isEncrypted(path: string): Promise<boolean> {
+  const check = async (device: string): Promise<boolean> => {
+    if ((await readText(device, "dm/uuid")).startsWith("CRYPT-LUKS")) return true;
+    const names = await readdir(join(device, "slaves")).catch(() => []);
+    const members = await Promise.all(names.map((name) => check(join(device, "slaves", name))));
+    return members.length > 0 && members.every(Boolean);
+  };
+  return await check(`/sys/dev/block/${(await findMount(path))?.number}`);
+}
+
 async function resolveMembers(link: string): Promise<string[]> {
   const device = await realpath(link).catch(() => undefined);
   if (device === undefined) return [];

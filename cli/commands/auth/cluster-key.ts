@@ -21,6 +21,7 @@ import {
   readRotation,
   stageIdOf,
 } from "../../../cluster/coordination/key-rotation.ts";
+import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { writeDurableFile } from "../../../cluster/kv/durable-file.ts";
 import { asUser, readConfinedFile } from "../../../cluster/kv/path-owner.ts";
 import { readInput } from "../../args/map-file.ts";
@@ -55,8 +56,7 @@ export function registerClusterKey(auth: Command): void {
   addQueryOptions(subcommand(auth, "check-key", "confirm that you have saved the cluster key"))
     .argument("<copy>", "your copy of a key file such as /var/lib/kelp/key; - for standard input")
     .action(async (file, flags) => {
-      const copy = withUsageErrors(() => Keyring.parse(file, readInput(file).toString()));
-      if (file !== "-") await requireSeparateFile(file, flags);
+      const copy = await readKeyCopy(file, flags);
       const { checkClusterKey } = await import("../../../admin/doctor/reminders.ts");
       await withContext(flags, (context) => runOperation(context, checkClusterKey, {}, copy));
       await printLine(flags, {}, "The key is correct. Keep it away from these servers.");
@@ -123,8 +123,17 @@ async function rotate(file: string, flags: Flags): Promise<void> {
       ({ volume, initiator }) =>
         `Replace the iSCSI grant ${sanitize(`${volume} ${initiator}`)}: the old key could read its CHAP secret.\n`,
     ),
+    result.hasEncryptedDisks
+      ? "Run kelp doctor to list any disks that the old key still opens.\n"
+      : "",
     "If the old key was stolen, see docs/how-to/rotate-cluster-key.md#after-a-theft.\n",
   ]);
+}
+
+export async function readKeyCopy(file: string, flags: MapFlags): Promise<Keyring> {
+  const copy = withUsageErrors(() => Keyring.parse(file, readInput(file).toString()));
+  if (file !== "-") await requireSeparateFile(file, flags);
+  return copy;
 }
 
 async function requireSeparateFile(file: string, flags: MapFlags): Promise<void> {
@@ -165,7 +174,9 @@ async function chooseKeys({ client, keyring }: ClusterSession): Promise<Keyring>
   }
   if (keyring.isRotating || (isRotatedKey(clusterKey) && rotation === generationIdOf(keyring)))
     return keyring;
-  return new Keyring(clusterKey, tls, { next: new Keyring(generateNextKey(clusterKey)) });
+  const { features } = await readLatestMap(client);
+  const next = new Keyring(generateNextKey(clusterKey, features.has("hardware-changes")));
+  return new Keyring(clusterKey, tls, { next });
 }
 
 async function runStage(keyring: Keyring, flags: Flags, bothKeys?: Keyring) {

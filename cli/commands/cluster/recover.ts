@@ -101,8 +101,8 @@ async function recoverJoinedHost(others: readonly string[], flags: RecoverFlags)
     }
     // During a rotation, hosts can rejoin only under the new key (invariant S9).
     const keyring = (await openKeyring(keyFile)).withNextKey();
-    const disk = await mountOsdDisks(flags.disk ?? []);
-    const sources = [...disk, ...(await mountOsdDisks(others))];
+    const disk = await mountOsdDisks(flags.disk ?? [], keyring);
+    const sources = [...disk, ...(await mountOsdDisks(others, keyring))];
     const rebuildAndReport = async (edit: TreeEdit) => {
       const recovered = await withExtracts(sources, (all) => rebuild(all, keyring, flags, edit));
       await print(flags, recovered.report, (report) => formatRecovery(report, next));
@@ -132,7 +132,7 @@ async function recoverToFile(
     throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
   }
   const keyring = await openKeyring(keyFile);
-  const { report, file } = await withExtracts(await mountOsdDisks(sources), (extracts) =>
+  const { report, file } = await withExtracts(await mountOsdDisks(sources, keyring), (extracts) =>
     rebuild(extracts, keyring, flags),
   );
   if (flags.keyOut !== undefined) await saveClusterKey(flags.keyOut, keyring.exportClusterKeys());

@@ -50,6 +50,7 @@ function declareAgent(program: Command) {
     .addOption(new Option("--refresh-units", "update the units after an upgrade").hideHelp())
     .addOption(new Option("--disk-helper <user>", "serve one request as root").hideHelp())
     .addOption(new Option("--address-keeper <dir>", "run keepalived for the agent").hideHelp())
+    .addOption(new Option("--reseal-disks", "update the keys of encrypted disks").hideHelp())
     .addOption(new Option("--runner", "run one server for --isolate-servers").hideHelp())
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
@@ -68,6 +69,10 @@ async function run(flags: Flags, version: string): Promise<void> {
   if (layout === undefined) {
     const hint = `Set up a new host with kelp bootstrap or kelp join. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
     throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
+  }
+  if (flags.resealDisks) {
+    const { resealDisks } = await import("../../../agent/devices/reseal.ts");
+    return await resealDisks(directory, layout);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);
   const { refuseOutdatedOsds } = await import("../../../osd/daemon/baseline.ts");

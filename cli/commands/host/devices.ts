@@ -1,8 +1,10 @@
-/** The CLI's side of agent/devices: device arguments, and `kelp disk erase`. */
+/** The CLI's side of agent/devices: device arguments, encryption and erasure. */
 
 import { existsSync, readdirSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { enableDiskEncryption } from "../../../admin/doctor/disk-encryption.ts";
 import {
   describeDevice,
   findUuid,
@@ -24,14 +26,18 @@ import {
 } from "../../../agent/devices/mounts.ts";
 import {
   type DeviceOptions,
+  keySourceOf,
   prepareDevices,
   requireLocalRoot,
   requireOnlyCopy,
 } from "../../../agent/devices/prepare.ts";
+import { installResealUnits } from "../../../agent/devices/reseal.ts";
 import { findLayout } from "../../../agent/layout/data-directory.ts";
 import { credentialPath, listMetadataDisks } from "../../../agent/layout/layout.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { shellQuote } from "../../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
+import { encryptsDisks } from "../../../cluster/coordination/disk-encryption.ts";
 import { requireNoRotation } from "../../../cluster/coordination/key-rotation.ts";
 import { isMetadataName } from "../../../osd/store/metadata-device.ts";
 import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
@@ -39,6 +45,7 @@ import { type ControllerFlags, withContext } from "../../connect/controller.ts";
 import { addQueryOptions, KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
 import { printLine } from "../../output/output.ts";
 import { wrapHanging } from "../../output/text.ts";
+import { readKeyCopy } from "../auth/cluster-key.ts";
 
 export function notify(text: string): void {
   process.stderr.write(`kelp: ${text}\n`);
@@ -102,13 +109,16 @@ export async function mountNewDisks(
     if (!isAbsolute(path) || !existsSync(path))
       throw usageError(`${path} is not a mounted directory`);
   }
-  await withCluster(access, async (session) => {
+  const options = await withCluster(access, async (session) => {
     if (session.cluster.id !== layout.cluster)
       throw usageError(`${directory} belongs to another cluster`);
     await requireNoRotation(session, "add a device");
+    const encryptFor = (await encryptsDisks(session.client)) ? name : undefined;
+    return { keys: keySourceOf(session.keyring), encryptFor };
   });
   const confirm = (consequence: string) => requireConfirmation(flags, consequence);
-  const locate = await prepareDevices([disk, metadataDisk], { confirm, notify });
+  const locate = await prepareDevices([disk, metadataDisk], { ...options, confirm, notify });
+  await installResealUnits(directory, name);
   return { disk: disk && locate(disk), metadataDisk: metadataDisk && locate(metadataDisk) };
 }
 
@@ -120,11 +130,24 @@ export function printRemainingStep(flags: ControllerFlags, words: string, metada
 }
 
 export function registerDeviceCommands(group: Command): void {
+  addQueryOptions(
+    subcommand(group, "enable-encryption", "encrypt each device that is added from now on"),
+  )
+    .argument("<copy>", "your saved copy of the cluster key; - for standard input")
+    .action(async (file, flags) => {
+      const copy = await readKeyCopy(file, flags);
+      await withContext(flags, (context) => runOperation(context, enableDiskEncryption, {}, copy));
+      await printLine(
+        flags,
+        {},
+        "New devices will be encrypted. kelp doctor lists the disks that are not.",
+      );
+    });
   addConfirmOption(
     addQueryOptions(subcommand(group, "erase", "erase a removed or replaced device")),
   )
     .description(
-      "Unmount a device that Kelp has formatted, and erase its signature. Run this " +
+      "Unmount a device that Kelp has formatted, and erase its keys and signature. Run this " +
         "as root on its host, after kelp disk rm or kelp disk replace. Every PG must be clean.",
     )
     .argument("<disk>", "the device, or its mount point, which also works for a dead disk")
@@ -175,8 +198,14 @@ function readClusterUse(flags: ControllerFlags): Promise<ClusterUse> {
 }
 
 /** Mounts the devices of stopped OSDs. The result omits metadata devices, which are only mounted. */
-export async function mountOsdDisks(paths: readonly string[]): Promise<string[]> {
-  const locate = await prepareDevices(paths, { notify });
+export async function mountOsdDisks(
+  paths: readonly string[],
+  keyring?: Keyring,
+): Promise<string[]> {
+  const locate = await prepareDevices(paths, {
+    notify,
+    keys: keyring?.hasClusterKey ? keySourceOf(keyring) : undefined,
+  });
   const isMetadata = (path: string) =>
     isDevicePath(path) && readdirSync(locate(path)).some(isMetadataName);
   const disks = paths.filter((path) => !isMetadata(path)).map(locate);

@@ -8,6 +8,8 @@ import { readDefaultHistory } from "../../../admin/s3/default-period.ts";
 import { createJoinToken } from "../../../admin/security/credentials.ts";
 import { listPools } from "../../../admin/view/pools.ts";
 import { isDevicePath } from "../../../agent/devices/block-device.ts";
+import { findManagedDisk } from "../../../agent/devices/mounts.ts";
+import { installResealUnits } from "../../../agent/devices/reseal.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import {
@@ -18,6 +20,7 @@ import {
 } from "../../../agent/host/setup.ts";
 import {
   installUnit,
+  listDisks,
   mustUseSystemd,
   requirePersistent,
   requireSystemd,
@@ -36,6 +39,7 @@ import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { createConnectionInfo } from "../../../agent/local/local-cluster.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { recordDiskEncryption } from "../../../cluster/coordination/disk-encryption.ts";
 import { DEFAULT_TOKEN_ROLES } from "../../../cluster/coordination/host-store.ts";
 import {
   isHostAddress,
@@ -43,8 +47,10 @@ import {
   parseToken,
 } from "../../../cluster/coordination/join-tokens.ts";
 import { type ErasureProfile, formatProfile } from "../../../cluster/erasure/profile.ts";
+import { isRoot } from "../../../cluster/kv/path-owner.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
+import { isManagedPath } from "../../../cluster/message/disk.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser, parseErasure } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup } from "../../args/subcommand.ts";
@@ -54,7 +60,7 @@ import { startService } from "../../connect/detached.ts";
 import { print, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 import { DelayedProgress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
-import { notify } from "./devices.ts";
+import { hasDevices, notify } from "./devices.ts";
 import { mountFirstDisks, mountJoiningDisks } from "./setup-devices.ts";
 
 const START_TIMEOUT_MS = 120_000;
@@ -106,6 +112,10 @@ export function registerBootstrap(program: Command): void {
       "--erasure <k+m>",
       "erasure-code S3 data; needs K+M disks once all hosts have joined",
       parseErasure,
+    )
+    .option(
+      "--encrypt <key-file>",
+      "encrypt all devices; the cluster key is this saved file from kelp auth create-key",
     )
     .option("--coordinator <list>", "use an existing ZooKeeper: host:port,host:port/path")
     .option("--coordinator-tls <file>", 'CA certificate of that ZooKeeper, or "off" for plaintext')
@@ -208,6 +218,8 @@ export async function startHost(
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
   const disks = layout.daemons.flatMap(({ disk }) => disk ?? []);
   for (const warning of await listSystemDiskWarnings(disks)) notify(warning);
+  if (isRoot() && listDisks(layout).some(isManagedPath))
+    await installResealUnits(directory, layout.member.name);
   notify(`starting the daemons of ${layout.member.name}`);
   if (flags.systemd) await installUnit(directory, layout);
   else if ((await findServicePid(directory)) === undefined) await startService(directory);
@@ -249,6 +261,9 @@ async function printSummary(
     const { client, keyring } = session;
     if (flags.erasure) requireProfile(await context.map(), flags.erasure);
     const key = await bootstrapCluster(client, { id: layout.cluster, keyring });
+    // An interrupted bootstrap may be repeated without --encrypt.
+    if (listDisks(layout).some((path) => findManagedDisk(path)?.sealedTo))
+      await recordDiskEncryption(client);
     const { token } = await runOperation(context, createJoinToken, {
       roles: ["monitor", ...DEFAULT_TOKEN_ROLES],
       uses: 2,
@@ -279,7 +294,7 @@ async function printSummary(
     ...(flags.erasure ? describeRequirements(flags.erasure) : []),
     "To survive the loss of a host, run this on two more. Keep the token secret:",
     "it yields the cluster key. It works for two hosts, within 24 hours.",
-    `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,
+    `  ${paint("strong", `kelp join ${token} --disk ${hasDevices(flags) ? "/dev/NAME" : "DIR"}${flags.systemd ? " --systemd" : ""}`)}`,
     "",
     ...summary.reminders.map(({ text, command }) => `${text}: ${paint("strong", command)}`),
     "To give clients one name and address for all hosts, use kelp endpoint set.",

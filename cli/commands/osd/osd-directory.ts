@@ -4,6 +4,7 @@ import type { Command } from "@commander-js/extra-typings";
 import { changeMap } from "../../../admin/cluster/cluster.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
@@ -93,12 +94,14 @@ function registerExtract(osd: Command): void {
     )
     .requiredOption("--dir <path...>", "OSD data directories, or devices that Kelp has formatted")
     .requiredOption("--out <path>", 'file to write; a directory with several OSDs or a final "/"')
+    .option("--key-file <path>", "cluster key, for encrypted devices whose keys this host has lost")
     .option("--json", "print the result as JSON")
     .action(async (flags) => {
       const isDirectory = flags.dir.length > 1 || flags.out.endsWith("/");
       const results: Awaited<ReturnType<typeof writeExtract>>[] = [];
       const { mountOsdDisks } = await import("../host/devices.ts");
-      for (const source of await mountOsdDisks(flags.dir))
+      const keyring = flags.keyFile ? await Keyring.open(flags.keyFile) : undefined;
+      for (const source of await mountOsdDisks(flags.dir, keyring))
         results.push(await writeExtract(source, flags.out, isDirectory));
       await print(flags, isDirectory ? results : results[0], () =>
         results.map(

@@ -1,5 +1,6 @@
 /** Joins against a real monitor and controller in this process (invariants S5 and S14). */
 import { randomBytes } from "node:crypto";
+import { handleDiskKeys, requestDiskKeys } from "../../../agent/host/disk-key-exchange.ts";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -129,6 +130,7 @@ beforeAll(async () => {
   await admitHost(context(), newApplicant({ name: "first", address: FIRST, roles: HOST_ROLES }));
   server = new JoinServer({
     keyring: cluster.owner.keyring,
+    findDiskKeys: (request) => handleDiskKeys(context(), request),
     admit: async (request, source) => intercept(await handleJoin(context(), request, source)),
     fail,
   });
@@ -227,7 +229,7 @@ describe("the token is not sent", () => {
       requests.push(request);
       return { type: "refused", message: "thank you" };
     };
-    const [impostor, address] = [new JoinServer({ keyring, admit, fail }), newAddress()];
+    const [impostor, address] = [new JoinServer({ keyring, admit, findDiskKeys: fail, fail }), newAddress()];
     await impostor.listen(address, JOIN_PORT);
     onTestFinished(() => impostor.close());
     const token = await newToken();
@@ -490,7 +492,7 @@ test("an expired credential is not renewed once it is revoked", async () => {
 
 test("the join port limits the connections of each address", async () => {
   const [limited, address] = [
-    new JoinServer({ keyring: cluster.owner.keyring, admit: fail, fail }),
+    new JoinServer({ keyring: cluster.owner.keyring, admit: fail, findDiskKeys: fail, fail }),
     newAddress(),
   ];
   await limited.listen(address, JOIN_PORT);

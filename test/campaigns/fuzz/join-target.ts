@@ -84,7 +84,8 @@ export async function startJoinTarget(onFailure: (reason: string) => void): Prom
     return true;
   };
   const fail = (error: unknown): void => onFailure(`the join port failed: ${error}`);
-  const server = new JoinServer({ keyring: new Keyring(new Uint8Array(32).fill(7)), admit, fail });
+  const findDiskKeys = async () => ({ type: "refused", message: "unknown token" }) as const;
+  const server = new JoinServer({ findDiskKeys, keyring: new Keyring(new Uint8Array(32).fill(7)), admit, fail });
   const port = await server.listen(HOST, 0);
   const target: Target = {
     weight: 1,
