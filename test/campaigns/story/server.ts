@@ -11,7 +11,7 @@ import { Daemon } from "../../harness/cluster/daemon.ts";
 import type { NetHost } from "../../harness/cluster/net-hosts.ts";
 import { failLoopDisks } from "../../harness/loop-disks.ts";
 
-const CREATE_ROOT = `
+export const CREATE_ROOT = `
   mkdir -p usr .usr/upper/bin .usr/work etc/systemd/system/local-fs.target.wants root \\
     etc/apt/apt.conf.d etc/apt/preferences.d var/cache/apt/archives/partial var/log/apt var/log/journal \\
     var/lib/dpkg/info var/lib/dpkg/updates

@@ -50,11 +50,7 @@ export async function bootLinux(
   const kelp = `#!/bin/sh\nexec ${process.execPath} ${KELP_SCRIPT} "$@"`;
   writeFileSync(join(directory, "kelp"), kelp, { mode: 0o755 });
 
-  const tap = `${net.bridge}-${number}`;
-  execFileSync("ip", ["tuntap", "add", tap, "mode", "tap"]);
-  onTestFinished(() => void execFileSync("ip", ["link", "delete", tap]));
-  execFileSync("ip", ["link", "set", tap, "master", net.bridge, "up"]);
-  const boot = prepareBoot(directory, init, tap, memoryMib);
+  const boot = prepareBoot(directory, init, createTap(net, number), memoryMib);
   // The PID namespace ends all of the kernel's processes.
   const kernel = new Daemon(["unshare", "--pid", "--kill-child", "sh", "-c", boot]);
   onTestFinished(() => kernel.kill());
@@ -62,8 +58,22 @@ export async function bootLinux(
   return Object.assign(await booted, { kernel });
 }
 
+export function createTap(net: NetHosts, number: number): string {
+  const tap = `${net.bridge}-${number}`;
+  execFileSync("ip", ["tuntap", "add", tap, "mode", "tap"]);
+  onTestFinished(() => void execFileSync("ip", ["link", "delete", tap]));
+  execFileSync("ip", ["link", "set", tap, "master", net.bridge, "up"]);
+  return tap;
+}
+
 /** Returns a shell command that boots a guest with the script `init`. */
-export function prepareBoot(directory: string, init: string, tap: string, memoryMib: number) {
+export function prepareBoot(
+  directory: string,
+  init: string,
+  tap: string,
+  memoryMib: number,
+  disks: readonly string[] = [],
+) {
   writeFileSync(join(directory, "init"), init, { mode: 0o755 });
   const library = join(directory, "pad-xstate.so");
   const source = join(import.meta.dirname, "pad-xstate.c");
@@ -71,6 +81,7 @@ export function prepareBoot(directory: string, init: string, tap: string, memory
   // Large transfers stall without gro=1.
   return `LD_PRELOAD=${library} linux.uml mem=${memoryMib}M uml_dir=${directory} \\
     root=/dev/root rootfstype=hostfs ro quiet con=null con0=null,fd:1 \\
+    ${disks.map((image, index) => `ubd${index}=${image}`).join(" ")} \\
     vec0:transport=tap,ifname=${tap},gro=1 init=${directory}/init | cat`;
 }
 
