@@ -10,15 +10,26 @@ import { isOsd } from "../../cluster/map/placement.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { samplePgs } from "../../controller/commands/pool-hazards.ts";
-import type { OperationContext } from "../core/context.ts";
+import type { OperationContext, Session } from "../core/context.ts";
 import { guardCommand } from "../core/safeguards.ts";
 
 export async function applyMapChange(context: OperationContext, command: Command, force?: boolean) {
   const apply = () => checkAndApply(context, command, force);
   if (context.caller.role !== "apiAdmin") return await apply();
   // Two changes that are each allowed could together lower the redundancy (invariant A5).
-  const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
-  const result = await tryWithLock(context.session.client, lock, apply);
+  return await withReplaceLock(context.session.client, apply);
+}
+
+/** Serializes the changes that rely on which OSDs exist and run. Throws BUSY instead of waiting. */
+export async function withReplaceLock<T extends object | string>(
+  client: Session["client"],
+  work: () => Promise<T>,
+) {
+  const result = await tryWithLock(
+    client,
+    { directory: REPLACE_LOCK_PATH, id: randomUUID() },
+    work,
+  );
   if (result !== undefined) return result;
   throw new OperationError("BUSY", "another change of the cluster is in progress; try again");
 }

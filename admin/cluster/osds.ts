@@ -36,11 +36,14 @@ import type {
 } from "../../cluster/message/command.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { findAncestor } from "../../controller/edit/crush-ancestry.ts";
+import { planHost } from "../../controller/edit/crush-location.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { OSD_ACTIONS, osdResultView } from "../view/schemas.ts";
+import { adoptOsd, planAdoption } from "./adopt-osd.ts";
+import { queryDisks } from "./disks.ts";
 import { applyMapChange } from "./map-change.ts";
 
 const POLL_INTERVAL_MS = 1_000;
@@ -70,11 +73,13 @@ export const addOsd = defineOperation({
   name: "osd.add",
   summary: "Add an OSD through an agent",
   allow: ["apiAdmin"],
-  input: newOsd,
+  input: { ...newOsd, confirm: optionalFlag },
   output: osdResultView,
-  async run(context, { host, disk, metadataDisk }) {
+  async run(context, { host, disk, metadataDisk, confirm }) {
     const agent = await findAgentForNewOsd(context, { host, disk, metadataDisk });
     if (disk !== undefined) await guardNewDisks(context, agent, { disk, metadataDisk });
+    const adopted = disk && (await adoptOsd(context, agent, { disk, metadataDisk }, confirm));
+    if (adopted) return adopted;
     const { osd, text } =
       disk === undefined || host === undefined
         ? await runAgentCommand(agent, { type: "addOsd", host })
@@ -82,7 +87,15 @@ export const addOsd = defineOperation({
     return { osd, text };
   },
   async dryRun(context, input) {
-    await findAgentForNewOsd(context, input);
+    const agent = await findAgentForNewOsd(context, input);
+    const { disk, metadataDisk } = input;
+    const mayAdopt = disk && context.caller.role !== "apiAdmin";
+    const plan = mayAdopt && (await planAdoption(context, agent, { disk, metadataDisk }));
+    if (plan) {
+      const steps = planHost((await context.map()).crush, agent.uuid, "rack", undefined);
+      const move = { type: "crushMove", item: `osd.${plan.osd}`, parent: agent.uuid } as const;
+      return await context.preview({ commands: [...steps, move], force: true });
+    }
     return await context.preview({ commands: [], addOsd: { host: input.host } });
   },
   audit: (_, { text }) => text.replaceAll("\n", "; "),
@@ -274,8 +287,13 @@ export async function destroyOsd(
   context: OperationContext,
   osd: OsdId,
   { up, host }: OsdInfo,
-  agent: AgentEndpoint | undefined,
+  hostAgent: AgentEndpoint | undefined,
 ): Promise<string> {
+  const { session } = context;
+  const hosts = await readJoinedHosts(session.client);
+  // The agent of a replaced host does not know the OSDs whose disks were lost.
+  const disks = hostAgent && !up && hosts.has(host) ? await queryDisks(hostAgent) : undefined;
+  const agent = disks?.every((disk) => disk.osd !== osd) ? undefined : hostAgent;
   if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd });
   else if (up) {
     const hint = "stop its process or pod, and run this command again";
@@ -286,9 +304,7 @@ export async function destroyOsd(
   }
   await context.execute({ type: "osdDown", osds: [osd] });
   // Revoke the credential first: after the purge, a joining host may get the same ID and name.
-  const { session } = context;
-  const hasJoinedHosts = (await readJoinedHosts(session.client)).size > 0;
-  if (hasJoinedHosts && (await readCredential(session.client, `osd.${osd}`)) !== undefined) {
+  if (hosts.size > 0 && (await readCredential(session.client, `osd.${osd}`)) !== undefined) {
     await new CredentialStore(session).revoke(`osd.${osd}`);
   }
   await context.execute({ type: "osdPurge", osd, confirm: true });

@@ -29,11 +29,9 @@ import { CredentialStore } from "../../cluster/coordination/credential-store.ts"
 import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
-import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type DiskReport, describeDisk, isWorking } from "../../cluster/message/disk.ts";
-import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { itemNameOf, parentsOf } from "../../controller/edit/crush-ancestry.ts";
 import { crushWeightForSize } from "../../controller/edit/crush-location.ts";
 import { findOsdByUuid } from "../../controller/membership/boot.ts";
@@ -44,6 +42,7 @@ import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { type ReplacementView, replacementView } from "../view/schemas.ts";
 import { queryAllDisks, queryDisks, whyWrongDisk } from "./disks.ts";
+import { withReplaceLock } from "./map-change.ts";
 import {
   countUndersizedWithout,
   destroyOsd,
@@ -79,10 +78,7 @@ export const replaceOsd = defineOperation({
   async run(context, input): Promise<ReplacementView> {
     if (input.force) requireCli(context, "force a replacement");
     // Concurrent steps could each rely on the OSD that the other one is about to stop.
-    const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
-    const result = await tryWithLock(context.session.client, lock, () => runStep(context, input));
-    if (result !== undefined) return result;
-    throw new OperationError("BUSY", "another command is replacing a disk; try again in a minute");
+    return await withReplaceLock(context.session.client, () => runStep(context, input));
   },
   async dryRun(context, input) {
     const target = await inspectOsd(context, input);
@@ -103,7 +99,7 @@ async function inspectOsd(context: OperationContext, input: Input) {
   const agent = location && { ...location, keyring, machine };
   const disks = agent ? await queryDisks(agent, osd) : [];
   if (disks === undefined) {
-    const hint = "Start it with kelp agent. If the host is dead, see kelp host rm.";
+    const hint = `Start it with kelp agent. If it is dead, run kelp host replace ${info.host}.`;
     throw errorWithHint("TIMEOUT", `no response from the agent of ${info.host}`, hint);
   }
   const isJoined = (await readJoinedHosts(client)).has(info.host);
@@ -157,15 +153,25 @@ async function checkNewDisk(target: Target) {
   if (response?.type !== "newDisk") throw agentFailure(response, agent);
   // Reusing a UUID only where it already is ensures that no two stores get the same one.
   const { uuid = keepsOld ? expected : randomUUID(), bytes, deviceClass } = response;
+  const impact = await previewDisk(context, map, { osd, disk, bytes, force });
+  return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
+}
+
+/** Throws if the OSD's new disk is too small. */
+export async function previewDisk(
+  context: OperationContext,
+  map: OsdMap,
+  { osd, disk, bytes, force }: { osd: OsdId; disk: string; bytes: number; force: boolean },
+) {
   const impact = await context.preview({ commands: [], newDisk: { osd, bytes } });
   const { osd: fullest, utilization = 0 } = impact.fullest ?? {};
   // A cluster that is nearly full must still be able to replace a disk with an equal one.
   const isSmaller = crushWeightForSize(bytes) < (deviceWeights(map.crush).get(osd) || Infinity);
   if (isSmaller && utilization >= map.ratios.backfillfull && !force) {
     const problem = `${disk} has only ${formatBytes(bytes)}, so osd.${fullest} would be ${formatPercent(utilization)} full`;
-    throw errorWithHint("REJECTED", problem, "Use a larger disk, or kelp disk replace --force.");
+    throw errorWithHint("REJECTED", problem, "Use a larger disk, or add --force in the CLI.");
   }
-  return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
+  return impact;
 }
 
 async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promise<ReplacementView> {
@@ -242,8 +248,8 @@ async function drain({ context, map, osd, confirm }: Target): Promise<Replacemen
   return { osd, step: "draining", text };
 }
 
-/** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
-async function takeOutOfService({ context, map, osd, info, agent, disks }: Target): Promise<void> {
+/** Throws unless the disks of the other running OSDs are known to work. */
+export async function requireSoundPeers(context: OperationContext, map: OsdMap, osd: OsdId) {
   // An idle OSD outlives its disk for a while, and its PGs still count its copies.
   const { reports, silentHosts } = await queryAllDisks(context, map);
   for (const disk of reports) {
@@ -260,6 +266,11 @@ async function takeOutOfService({ context, map, osd, info, agent, disks }: Targe
       "Find the cause with kelp doctor, and repeat this command.",
     );
   }
+}
+
+/** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
+async function takeOutOfService({ context, map, osd, info, agent, disks }: Target): Promise<void> {
+  await requireSoundPeers(context, map, osd);
   const check = { type: "osdReplace", osd } as const;
   const { text } = await context.execute(info.up ? { type: "osdOkToStop", osds: [osd] } : check);
   if (info.up) context.caller.progress?.printLine(text);

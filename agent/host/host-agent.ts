@@ -11,6 +11,7 @@ import { isIPv6 } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import { messageOf } from "../../cluster/base/error.ts";
+import { osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
@@ -34,6 +35,7 @@ import { isWorking } from "../../cluster/message/disk.ts";
 import { FAILED_JOB_FILE, type HostFile } from "../../cluster/message/doctor.ts";
 import { HTTPS_PORT, parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
@@ -43,6 +45,7 @@ import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-dire
 import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
 import { DiskMonitor, drivesPath } from "../disks/disk-monitor.ts";
+import { relocateOsds } from "../disks/relocation.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {
   addressOf,
@@ -56,6 +59,7 @@ import { saveCredential, writeConfigFiles } from "../layout/data-directory.ts";
 import { openKeyring } from "../layout/keyring.ts";
 import {
   credentialPath,
+  type DaemonEntry,
   findEntry,
   type HostMembership,
   httpsPortPath,
@@ -76,12 +80,14 @@ import {
   DaemonAgent,
   type DaemonAgentOptions,
   done,
+  OSD_EXIT_TIMEOUT_MS,
   type PendingStart,
   refuse,
   stillRunning,
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
+import { checkAdoption, identifyDisk } from "./disk-adoption.ts";
 import { checkMounts, checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
@@ -92,6 +98,7 @@ const RECONCILE_INTERVAL_MS = 1_000;
 /** Keeps the gateways from restarting together when the endpoint's port changes. */
 const RESTART_STAGGER_MS = 10_000;
 const RESTART_CYCLE_MS = 6 * RESTART_STAGGER_MS;
+const DISK_SEARCH_INTERVAL_MS = 10_000;
 const RENEWAL_INTERVAL_MS = 10_000;
 /** Time allowed for closing the session; the monitors may be unreachable. */
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
@@ -155,6 +162,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const start = (name: string, intervalMs: number, run: Job["run"]) =>
       this.#jobs.start({ name, deletesData: false, intervalMs, maxRetryMs: intervalMs, run });
     start("credential renewal", RENEWAL_INTERVAL_MS, () => this.#renewAll());
+    start("disk search", DISK_SEARCH_INTERVAL_MS, () => this.#followDisks());
     start("peer list", RECONCILE_INTERVAL_MS, () =>
       peers.update(this.options.directory, this.#hosts, keyring.revocations()),
     );
@@ -198,6 +206,13 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
         });
       case "addDisk":
         return await this.enqueue(() => this.#addDisk(message));
+      case "identifyDisk":
+        return await this.enqueue<AgentResponse>(async () => ({
+          type: "diskIdentity",
+          found: await identifyDisk(this.options.directory, this.layout, message),
+        }));
+      case "adoptDisk":
+        return await this.enqueue(() => this.#adoptDisk(message));
       case "queryDisks": {
         const { osd } = message;
         return {
@@ -268,6 +283,45 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#disks.forget(osd);
     const lines = [`osd.${osd} added on ${name}`, ...(await listSystemDiskWarnings([disks.disk]))];
     return this.launch(`osd.${osd}`, lines.join("\n"), osd);
+  }
+
+  async #adoptDisk(message: OsdDisks & EnrolledOsd) {
+    const { disks, displaced } = await checkAdoption(this.options.directory, this.layout, message);
+    for (const entry of displaced) await this.#dropOsd(entry);
+    return await this.#addDisk({ ...message, ...disks });
+  }
+
+  /** Removes an OSD from the layout, and leaves its disks untouched. */
+  async #dropOsd({ name, isStopped }: DaemonEntry): Promise<void> {
+    // A process that waits for a hung disk survives SIGKILL, and must not block the queue.
+    if (!isStopped) await withDeadline(this.options.supervisor.kill(name), OSD_EXIT_TIMEOUT_MS);
+    await this.saveLayout(withoutDaemon(this.layout, name));
+    await rm(credentialPath(this.options.directory, name), DELETE);
+    this.options.notify(`${name} is no longer at its mount point on this host`);
+  }
+
+  /** Follows disks to other mount points, and forgets the OSDs that other hosts have adopted. */
+  async #followDisks(): Promise<void> {
+    const { supervisor, notify } = this.options;
+    const [layout, reports] = [this.layout, this.#disks.list()];
+    const running = await Promise.all(osdsOf(layout).map(({ name }) => supervisor.isRunning(name)));
+    if (reports.every(isWorking) && running.every(Boolean)) return;
+    await this.#client.sync();
+    const map = await readLatestMap(this.#client);
+    const relocated = await relocateOsds(layout, map, reports);
+    const failure = await this.enqueue(async () => {
+      if (this.layout !== layout || this.#isClosing) return;
+      if (relocated !== layout) {
+        await this.saveLayout(relocated);
+        for (const daemon of this.listDaemons()) supervisor.run(daemon);
+        notify("found disks at other mount points, and updated host.json");
+      }
+      for (const entry of osdsOf(layout)) {
+        const info = map.osds.get(osdId(entry.id));
+        if (info?.up && info.host !== entry.host) await this.#dropOsd(entry);
+      }
+    });
+    if (failure?.type === "agentError") throw new Error(failure.message);
   }
 
   async #retireDisk(message: Extract<AgentMessage, { type: "replaceDisk" | "forgetOsd" }>) {

@@ -179,8 +179,8 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
     const identity = await readIdentity(path);
     if (identity === undefined || identity.uuid === context.uuid) return path;
     const advice = context.isNewHost
-      ? "to rejoin a host with its OSDs, see kelp host add --host"
-      : "put it back where that OSD ran, and use an empty disk here";
+      ? "if this machine replaces a host, get its token from kelp host replace NAME"
+      : "use an empty disk, or run that OSD here with kelp disk add";
     throw problem(`it holds the data of another OSD; ${advice}`);
   } catch (error) {
     if (isClusterError(error, "CONFIG_INVALID")) throw problem("it is not empty");

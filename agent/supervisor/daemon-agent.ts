@@ -45,7 +45,7 @@ import {
 import type { Supervisor } from "./supervisor.ts";
 
 /** A process that waits for a hung disk survives SIGKILL, and must not block the queue. */
-const OSD_EXIT_TIMEOUT_MS = 20_000;
+export const OSD_EXIT_TIMEOUT_MS = 20_000;
 
 /** A Supervisor in this process or in its parent. */
 export interface DaemonControl
@@ -76,6 +76,7 @@ export type AgentResponse = Extract<
       | "daemons"
       | "demoLoad"
       | "disks"
+      | "diskIdentity"
       | "newDisk"
       | "keyStatus";
   }
@@ -348,7 +349,9 @@ export function stillRunning(osd: OsdId): AgentResponse {
 }
 
 export function unknownOsd(osd: OsdId): AgentResponse {
-  return refuse(`osd.${osd} is not managed by this agent; start or stop its process manually`);
+  return refuse(
+    `osd.${osd} is not managed by this agent; if it is not run by hand, give it its disk with kelp disk add HOST:PATH, or a new one with kelp disk replace ${osd} --disk PATH`,
+  );
 }
 
 /** Returns expected failures, such as a full disk, to the client as an error response. */

@@ -25,6 +25,9 @@ const MAX_DAEMONS = 4_096;
 const serverRole = oneOf("gateway", "nbd", "nfs");
 const osdDisks = { disk: str, metadataDisk: optional(str) };
 const newOsd = messageBody({ ...osdDisks, osd: osdIdCodec, uuid: str, credential: str });
+/** `path` is the disk's real path, and `problem` the reason that the host cannot run the OSD. */
+const foundOsd = record({ cluster: str, uuid: str, path: str, problem: optional(str) });
+export type FoundOsd = TypeOf<typeof foundOsd>;
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
 const demoLoadReport = record({
@@ -106,6 +109,11 @@ export const agentRegistry = createRegistry(
     forgetOsd: { id: 0x0675, body: messageBody({ osd: osdIdCodec }) },
     /** Restarts a stopped OSD of `kelp up` with an empty store. */
     resetOsd: { id: 0x0676, body: messageBody({ osd: osdIdCodec, uuid: str }) },
+    /** Looks for an OSD on a disk. These three need the feature "hardware-changes". */
+    identifyDisk: { id: 0x06a0, body: messageBody(osdDisks) },
+    diskIdentity: { id: 0x06a1, body: messageBody({ found: optional(foundOsd) }) },
+    /** Like `addDisk`, for a disk that already holds the OSD. */
+    adoptDisk: { id: 0x06a2, body: newOsd },
     /** Stops the daemons of a host that has no OSDs left, and deletes its keys. */
     leaveCluster: { id: 0x060c, body: messageBody({}) },
     /** Checks that `addServer` could listen. */

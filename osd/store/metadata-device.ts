@@ -56,6 +56,18 @@ export async function locateMetadata(store: string, vfs = nodeVfs): Promise<stri
   return target;
 }
 
+/** Like `locateMetadata`, but prefers `moved` to the link's target, and returns undefined if both are missing. */
+export async function searchMetadata(store: string, moved?: string): Promise<string | undefined> {
+  const linked = await ignoreMissing(readlink(join(store, LINK)));
+  if (linked === undefined && !(await exists(join(store, GENERATION_FILE)))) return store;
+  for (const target of [moved, linked && resolve(store, linked)]) {
+    if (!target || !(await exists(target))) continue;
+    await requireMatchingDevice(store, target);
+    return target;
+  }
+  return undefined;
+}
+
 /** Call this with the store locked, before its first write. */
 export async function advanceGeneration(store: string, metadata: string): Promise<void> {
   if (metadata === store) return;

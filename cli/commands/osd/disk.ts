@@ -57,11 +57,15 @@ export function registerDisk(program: Command): void {
   addQueryOptions(subcommand(group, "ls", "show each disk's state, device and serial number"))
     .argument("[host]", "show only the disks of this host")
     .action(async (host, flags) => print(flags, await readDisks(flags, host), formatDisks));
-  addChangeOptions(subcommand(group, "add", "add an empty disk that is mounted on a host"))
+  addConfirmOption(
+    addChangeOptions(
+      subcommand(group, "add", "add an empty disk, or one that has moved with its data"),
+    ),
+  )
     .argument("[disk]", "HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
     .option(...METADATA_DISK_OPTION)
     .action((disk, { metadataDisk, ...flags }) =>
-      runAdd(flags, { host: disk?.host, disk: disk?.path, metadataDisk }),
+      runAdd(flags, { host: disk?.host, disk: disk?.path, metadataDisk, confirm: flags.yes }),
     );
   registerReplace(group);
   addConfirmOption(

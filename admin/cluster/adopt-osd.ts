@@ -1,0 +1,109 @@
+/**
+ * `kelp disk add` for a disk that holds an OSD (invariant S29).
+ *
+ * This only moves the OSD's credential to the new host. The OSD's boot updates its CRUSH location
+ * and undoes an automatic mark-out. The old host's agent forgets it once it is up elsewhere.
+ */
+import { OperationError, refusalError } from "../../cluster/base/operation-error.ts";
+import {
+  type AgentEndpoint,
+  agentFailure,
+  readAgents,
+  requestAgent,
+  runAgentCommand,
+} from "../../cluster/coordination/agent-requests.ts";
+import { readCluster } from "../../cluster/coordination/cluster-node.ts";
+import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import { readJoinedHosts, updateHost } from "../../cluster/coordination/host-store.ts";
+import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import type { OperationContext } from "../core/context.ts";
+import { requireCli } from "../core/safeguards.ts";
+import { queryDisks } from "./disks.ts";
+import { withReplaceLock } from "./map-change.ts";
+
+const BOOT_TIMEOUT_MS = 120_000;
+
+type Disks = { readonly disk: string; readonly metadataDisk?: string | undefined };
+
+/** Returns undefined if the disk holds no OSD. Throws if its OSD must not run on the agent's host. */
+export async function planAdoption(context: OperationContext, agent: AgentEndpoint, disks: Disks) {
+  const { client } = context.session;
+  if (!(await context.map()).features.has("hardware-changes")) return undefined;
+  const response = await requestAgent(agent, { type: "identifyDisk", ...disks });
+  if (response?.type !== "diskIdentity") throw agentFailure(response, agent);
+  if (response.found === undefined) return undefined;
+  const { cluster, uuid, path, problem } = response.found;
+  const refuse = (text: string, hint: string) => refusalError(`${disks.disk} holds ${text}`, hint);
+  if (cluster !== (await readCluster(client))?.id)
+    throw refuse("an OSD of another cluster", "Return it to that cluster, or use an empty disk.");
+  const map = await context.map();
+  const [osd, info] = [...map.osds].find(([, each]) => each.uuid === uuid && !each.destroyed) ?? [];
+  if (osd === undefined || info === undefined) {
+    const hint = "To reuse the disk, erase it once kelp health reports HEALTH_OK.";
+    throw refuse("an OSD that was removed, destroyed or replaced", hint);
+  }
+  const former = (await readAgents(client)).get(info.host);
+  const [original] =
+    (former && (await queryDisks({ ...agent, ...former }))?.filter((each) => each.osd === osd)) ??
+    [];
+  const isInPlace = info.host === agent.uuid && original?.path === path;
+  if (!isInPlace && info.up) {
+    const hint = `If this is its only disk, run kelp osd kill ${osd}, and repeat this command.`;
+    throw refuse(`a copy of osd.${osd}, which is running on ${info.host}`, hint);
+  }
+  if (!isInPlace && former && original) {
+    const [current] = (await queryDisks({ ...agent, ...former }, osd)) ?? [original];
+    const place = `${info.host}:${original.path}`;
+    if (current?.uuid === uuid)
+      throw refuse(`a copy of osd.${osd}, whose disk is at ${place}`, "Unmount the outdated one.");
+  }
+  if (problem !== undefined) throw agentFailure({ type: "agentError", message: problem }, agent);
+  requireCli(context, `adopt osd.${osd}`);
+  await requireNoRotation(context.session, "move a disk");
+  return { osd, info };
+}
+
+/** Returns undefined if the disk holds no OSD. */
+export async function adoptOsd(
+  context: OperationContext,
+  agent: AgentEndpoint,
+  disks: Disks,
+  isConfirmed = false,
+) {
+  const plan = await planAdoption(context, agent, disks);
+  if (plan === undefined) return undefined;
+  const { session } = context;
+  const { osd, info } = plan;
+  const { uuid, host: former } = info;
+  const host = agent.uuid;
+  const result = { osd, text: `osd.${osd} runs on ${host}:${disks.disk}, with its data` };
+  if (info.up) return result;
+  // Any agent can read the UUIDs in the map, so its claim does not prove that it has the disk.
+  if (former !== host && !isConfirmed)
+    throw new OperationError(
+      "UNCONFIRMED",
+      `this moves osd.${osd} from ${former} to ${host}, which reports its disk at ${disks.disk}`,
+    );
+  await withReplaceLock(session.client, async () => {
+    const current = (await context.map()).osds.get(osd);
+    if (current?.uuid !== uuid || current.up)
+      throw refusalError(`osd.${osd} has just changed`, "Repeat this command.");
+    await context.audit(`started moving osd.${osd} from ${former} to ${host}`);
+    // Repeating the old host's join would yield a credential for each store in its record.
+    if (former !== host && (await readJoinedHosts(session.client)).has(former)) {
+      await updateHost(session.client, former, (record) => ({
+        ...record,
+        stores: record.stores.filter((each) => each !== uuid),
+      }));
+    }
+    await new CredentialStore(session).revoke(`osd.${osd}`);
+    const credential = await issueDaemonCredential(session, "osd", `${osd}`);
+    return await runAgentCommand(agent, { type: "adoptDisk", ...disks, osd, uuid, credential });
+  });
+  const whyNotUp = async () =>
+    (await context.map()).osds.get(osd)?.up ? undefined : `osd.${osd} is not up`;
+  const hint = `It keeps trying. See log/osd.${osd}.log on ${host}.`;
+  await context.waitUntil(whyNotUp, { timeoutMs: BOOT_TIMEOUT_MS, hint });
+  return result;
+}

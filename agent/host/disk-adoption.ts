@@ -1,0 +1,90 @@
+/** A host's checks of a disk that already holds an OSD. They change nothing. */
+
+import { readFile, realpath, stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { messageOf } from "../../cluster/base/error.ts";
+import { shellQuote } from "../../cluster/base/format.ts";
+import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import type { FoundOsd } from "../../cluster/message/agent.ts";
+import {
+  IDENTITY_FILE,
+  parseObject,
+  readIdentity,
+  storeDirectory,
+} from "../../osd/daemon/data-directory.ts";
+import { metadataPathOf, searchMetadata } from "../../osd/store/metadata-device.ts";
+import type { Layout } from "../layout/layout.ts";
+import { checkOsdDisks, type OsdDisks } from "./disk-replacement.ts";
+import { hasUnit, USER } from "./systemd.ts";
+
+/** Returns the mount point of the store's metadata disk, if it has one. Throws if that is absent. */
+export async function findMetadataDisk(disk: string, uuid: string, suggested?: string) {
+  const store = storeDirectory(disk);
+  const moved = suggested && metadataPathOf(suggested, uuid);
+  const metadata = await searchMetadata(store, moved).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== "EACCES") throw error;
+    const hint = "Give that disk the owner of the data disk, with chown -R.";
+    throw refusalError(`cannot read the metadata disk of ${disk}: ${error.message}`, hint);
+  });
+  if (metadata !== undefined) return metadata === store ? undefined : dirname(metadata);
+  const hint =
+    "Mount it on the same host, and pass it as --metadata-disk. If it is lost, use an empty disk instead of this one.";
+  throw refusalError(`the OSD on ${disk} cannot run without its metadata disk`, hint);
+}
+
+/** Returns undefined unless the disk holds an OSD that has been started before. */
+export async function identifyDisk(
+  directory: string,
+  layout: Layout,
+  disks: OsdDisks,
+): Promise<FoundOsd | undefined> {
+  const text = await readFile(join(disks.disk, IDENTITY_FILE), "utf8").catch(async ({ code }) => {
+    if (code === "EACCES" && (await stat(disks.disk)).uid !== 0)
+      await requireOwnership(directory, disks);
+    return "";
+  });
+  const { cluster, uuid, osd } = parseObject(text);
+  if (typeof cluster !== "string" || typeof uuid !== "string" || typeof osd !== "number")
+    return undefined;
+  const problem = await checkAdoption(directory, layout, { ...disks, osd, uuid }).then(
+    () => undefined,
+    messageOf,
+  );
+  return { cluster, uuid, path: await realpath(disks.disk), problem };
+}
+
+/** `displaced` has the OSD's earlier entry, and that of an OSD which used to be at its mount point. */
+export async function checkAdoption(
+  directory: string,
+  layout: Layout,
+  request: OsdDisks & { readonly osd: number; readonly uuid: string },
+) {
+  const { osd, uuid, disk } = request;
+  await requireOwnership(directory, request);
+  const identity = await readIdentity(disk);
+  if (identity?.uuid !== uuid || identity.osd !== osd)
+    throw usageError(`${disk} does not hold osd.${osd}`);
+  const metadataDisk = await findMetadataDisk(disk, uuid, request.metadataDisk);
+  const path = await realpath(disk);
+  const displaced = layout.daemons.filter(
+    (each) => each.name === `osd.${osd}` || each.disk === path,
+  );
+  const daemons = layout.daemons.filter((each) => !displaced.includes(each));
+  const disks = await checkOsdDisks(
+    directory,
+    { ...layout, daemons },
+    { disk, metadataDisk, uuid },
+  );
+  return { disks, displaced };
+}
+
+/** User IDs differ between hosts, and the disk helper hands over only empty disks (invariant S11). */
+async function requireOwnership(directory: string, { disk, metadataDisk }: OsdDisks) {
+  const uid = process.getuid?.();
+  const owner = await stat(storeDirectory(disk)).catch(() => stat(disk));
+  if (!uid || owner.uid === uid) return;
+  const paths = [disk, metadataDisk ?? []].flat().map((path) => shellQuote(join(path, "/")));
+  const command = `chown -R ${hasUnit(directory) ? `${USER}:` : uid} ${paths.join(" ")}`;
+  const hint = `Run this as root on the disk's new host, and repeat the command:\n    ${command}`;
+  throw refusalError(`the files on ${disk} belong to user ID ${owner.uid}`, hint);
+}
