@@ -423,7 +423,12 @@ export async function previewDrain(
     const problem = `cannot drain host ${name}: ${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
     const coded =
       map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
-    throw errorWithHint("REJECTED", problem, `Add a host first. ${REDUCTION_HINT}${coded}`);
+    const replace = `If another machine takes its place, run kelp host replace ${name}.`;
+    throw errorWithHint(
+      "REJECTED",
+      problem,
+      `${replace} Otherwise, add a host first. ${REDUCTION_HINT}${coded}`,
+    );
   }
   const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
   requireRoom(map, impact, `host ${name}`);

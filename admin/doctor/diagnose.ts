@@ -123,7 +123,7 @@ function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
     if (error === undefined) continue;
     const peer = hosts.find(({ ports }) => ports.get(address) === "open");
     const fix = peer
-      ? `${peer.name} can connect to ${address}. Check the firewall, the clock and log/agent.log on ${name}. If its credential is expired or revoked, rejoin it with kelp host add --host ${name}.`
+      ? `${peer.name} can connect to ${address}. Check the firewall, the clock and log/agent.log on ${name}. If its credential is expired or revoked, rejoin it with kelp host replace ${name}.`
       : `Check that ${name} is on and that its firewall allows ${address}. Start Kelp there with kelp agent --detach.`;
     const text = `its agent does not respond (${error})`;
     yield problem("AGENT_UNREACHABLE", name, text, name === LOCAL_HOST ? "Run kelp up." : fix);
@@ -275,7 +275,7 @@ function* checkCertificates(survey: Survey, wallMs: number): Check {
     const fix =
       host.name === LOCAL_HOST
         ? "Run kelp down and kelp up."
-        : `Run kelp host add --host ${host.name}. On that host, run kelp down and kelp join TOKEN.`;
+        : `Run kelp host replace ${host.name}, and then the command that it prints on that host.`;
     for (const { name, error, expiresMs } of host.report?.credentials ?? host.credentials ?? []) {
       count += 1;
       if (expiresMs === undefined) yield problem("CREDENTIAL_UNUSABLE", name, `${error}`, fix);

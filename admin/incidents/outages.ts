@@ -4,7 +4,6 @@
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
-import { DEFAULT_TOKEN_ROLES } from "../../cluster/coordination/host-store.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { PendingMarkOut } from "../../cluster/message/episode.ts";
 import { toLogText } from "../../controller/core/log-text.ts";
@@ -151,7 +150,7 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
     if (map.maintenance.has(host))
       outages.set(host, { id, osds, ...describeMaintenance(host, isOverdue) });
     else if (hasFailed && isSilent && !running.has(host))
-      outages.set(host, { id, osds, ...describeDownHost(host, codes.includes("MON_DOWN")) });
+      outages.set(host, { id, osds, ...describeDownHost(host, agents.has(host)) });
     else if (before && (!before.isRepaired || ageOf(before, facts) < SETTLING_MS))
       outages.set(host, { ...toRepaired(facts, before), osds });
   }
@@ -175,12 +174,13 @@ const describeMaintenance = (host: string, isOverdue: boolean) => ({
   isExpected: !isOverdue,
 });
 
-/** The dead host still has the monitor role, so `kelp host add` would not grant it by default. */
-function describeDownHost(host: string, hasMonitor: boolean) {
-  const add = hasMonitor ? ` with "kelp host add --roles monitor,${DEFAULT_TOKEN_ROLES}"` : "";
+function describeDownHost(host: string, isJoined: boolean) {
+  const remedy = isJoined
+    ? `or reinstalled, run "kelp host replace ${host}"`
+    : `and you have added another host, run "kelp host rm ${host}"`;
   return {
     headline: `Host ${host} is down`,
-    nextStep: `Check its power and network, and start it. If it is beyond repair, add another host${add}, then run "kelp host rm ${host}".`,
+    nextStep: `Check its power and network, and start it. If it is beyond repair ${remedy}.`,
     codes: ["OSD_HOST_DOWN"],
   };
 }

@@ -46,7 +46,7 @@ import {
   type JoinRequest,
   type JoinResult,
 } from "./join-protocol.ts";
-import { type AdmittedHost, readmitHost } from "./readmission.ts";
+import { type AdmittedHost, checkReadmission, readmitHost } from "./readmission.ts";
 
 export const DEFAULT_TOKEN_LIFETIME_MS = 86_400_000;
 
@@ -62,6 +62,13 @@ export async function handleJoin(
   try {
     const token = await checkToken(context, request, source);
     if (typeof token === "string") return { type: "refused", message: token };
+    if (request.replacement?.isCheck) {
+      const problem = await checkReadmission(context, request, {
+        hostId: token.hostId,
+        token: request.token,
+      });
+      return { type: problem ? "refused" : "checked", message: problem ?? "the host may rejoin" };
+    }
     const result = await admitHost(context, request, request.token, token.hostId);
     if (result.type === "granted" && token.rack) await placeHost(context, request.name, token.rack);
     if (result.type === "granted") await auditJoin(context, request);
@@ -95,7 +102,7 @@ async function checkToken(
   source: string,
 ) {
   const token = await findToken({ client, keyring }, request.token);
-  const advice = "get a new one with kelp host add";
+  const advice = `get a new one with kelp host ${request.stores ? `replace ${request.name}` : "add"}`;
   if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
   if (token.expiresAtMs <= client.clock.wallMs()) {
     return `the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`;
@@ -206,9 +213,10 @@ async function findConflict({ client }: ControllerAccess, applicant: Applicant, 
   const { name, address } = applicant;
   const advice = "choose another name with --name";
   if (hosts.has(name))
-    return `host ${name} already exists; ${advice}, or rejoin it with a token from kelp host add --host ${name}`;
+    return `host ${name} already exists; to take its place, use the token from kelp host replace ${name}; otherwise ${advice}`;
   const [owner] = [...hosts].find(([, host]) => host.address === address) ?? [];
-  if (owner !== undefined) return `${address} belongs to host ${owner}; run kelp host rm ${owner}`;
+  if (owner !== undefined)
+    return `${address} belongs to host ${owner}; to take its place, use the token from kelp host replace ${owner}`;
   if (hosts.size >= MAX_JOINED_HOSTS) return `the limit of ${MAX_JOINED_HOSTS} hosts is reached`;
   const { crush, osds } = await readLatestMap(client);
   // A secret that a rejoin has replaced still derives the UUIDs of that host's OSDs (invariant S14).

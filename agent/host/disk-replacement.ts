@@ -65,12 +65,12 @@ export async function checkMounts({ disk, metadataDisk }: OsdDisks, inUse: reado
 }
 
 /** The mount point of an unmounted disk looks like an empty disk (invariant O14). */
-async function requireOwnFileSystem(disk: string): Promise<void> {
+export async function requireOwnFileSystem(disk: string, command = "disk replace"): Promise<void> {
   const path = await realpath(disk).catch(() => disk);
   const mount = await findMount(path);
   if (mount?.point === path && !mount.isSystemDisk) return;
   const place = mount?.isSystemDisk ? "the system disk" : mount?.point;
   throw usageError(
-    `no disk is mounted at ${disk}; mount one, or run kelp disk replace --force to use ${place}`,
+    `no disk is mounted at ${disk}; mount one, or run kelp ${command} --force to use ${place}`,
   );
 }

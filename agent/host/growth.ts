@@ -25,7 +25,9 @@ export function planMonitors(
   rackOf: (host: string) => string | undefined = () => undefined,
 ): MonitorChange {
   const records = [...hosts.values()];
-  const leaving = members.filter((id) => records.some((host) => host.id === id && host.isLeaving));
+  const leaving = members.filter((id) =>
+    records.some((host) => (host.id === id && host.isLeaving) || host.replacedIds?.includes(id)),
+  );
   const stayingCount = members.length - leaving.length;
   const staying = [...hosts].filter(([, { id, isLeaving }]) => members.includes(id) && !isLeaving);
   const usedRacks = new Set([undefined, ...staying.map(([name]) => rackOf(name))]);

@@ -463,7 +463,12 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     let isRegistered = false;
     const onHosts = (members: Members): void => {
       this.#hosts = decodeHosts(members);
-      if (isRegistered) return;
+      if (this.#hosts.get(name)?.replacedIds?.includes(member.id) && !this.#isClosing) {
+        log.warn(`another machine has replaced ${name}; stopping. Erase this one's system disk`);
+        this.#isClosing = true;
+        this.options.shutdown();
+      }
+      if (isRegistered || this.#isClosing) return;
       // A host that was removed while it was down must not displace a successor of the same name.
       isRegistered = this.#hosts.get(name)?.id === this.layout.member.id;
       if (isRegistered) registerDaemon({ client, kind: "agent", name, daemon, onFailure: fail });

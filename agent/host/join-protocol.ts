@@ -15,6 +15,7 @@ import {
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { MAX_OSD_COUNT, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import {
+  bool,
   type Codec,
   checked,
   encode,
@@ -27,9 +28,10 @@ import {
   type TypeOf,
   tryDecode,
   u32,
+  u53,
   union,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const JOIN_PORT = 6787;
 export const MAX_REQUEST_SIZE = 8 << 10;
@@ -49,10 +51,28 @@ const applicant = {
   disks: checked(u32, (count) => (count <= MAX_DISKS_PER_JOIN ? count : undefined)),
   /** Chosen by the joining host, which must present it again to repeat the join. */
   hostSecret: secret,
-  /** The store UUIDs on the disks of a rejoining host, which gets no new OSDs. */
+  /** The store UUIDs on the disks of a rejoining host. */
   stores: optional(list(storeUuid, { max: MAX_DISKS_PER_JOIN })),
 };
-export const joinRequest = versioned(3, record({ token: secret, ...applicant }));
+const emptyDisk = record({
+  uuid: storeUuid,
+  bytes: u53,
+  deviceClass: optional(oneOf("hdd", "ssd")),
+});
+export type EmptyDisk = TypeOf<typeof emptyDisk>;
+const replacement = record({
+  /** The `stores` that do not exist yet. Their UUIDs come from `deriveStores`. */
+  emptyDisks: list(emptyDisk, { max: MAX_DISKS_PER_JOIN }),
+  /** Accepts empty disks that are too small. */
+  force: bool,
+  /** Only asks whether the host, whose daemons still run, could stop and rejoin. */
+  isCheck: bool,
+});
+export const joinRequest = extended(
+  versioned(3, record({ token: secret, ...applicant })),
+  record({ token: secret, ...applicant, replacement: optional(replacement) }),
+  (request) => request.replacement !== undefined,
+);
 export type JoinRequest = TypeOf<typeof joinRequest>;
 export type Applicant = Omit<JoinRequest, "token">;
 
@@ -83,6 +103,8 @@ export const joinResponse = versioned(
       refused: { id: 2, body: record({ message: str }) },
       /** The request may have partly succeeded, and should be repeated. */
       failed: { id: 3, body: record({ message: str }) },
+      /** The response to `isCheck`, if nothing prevents the rejoin. */
+      checked: { id: 4, body: record({ message: str }) },
     }),
   }),
 );

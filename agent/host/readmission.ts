@@ -1,24 +1,42 @@
 /** The cluster's side of a rejoin: returns a host's identity and OSDs to it (invariant S14). */
+
+import { requireOkToStop } from "../../admin/cluster/hosts.ts";
+import { withReplaceLock } from "../../admin/cluster/map-change.ts";
+import { STEP_TIMEOUT_MS } from "../../admin/cluster/probes.ts";
+import { OperationContext } from "../../admin/core/context.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
 import {
   type EnrolledOsd,
+  enrollOsd,
   findHostOsds,
   issueDaemonCredential,
 } from "../../cluster/coordination/host-osds.ts";
 import {
+  AGENT_PORT,
   type HostRecord,
   hostCredentials,
   hostRecord,
+  hostTotals,
+  MAX_DISKS_PER_JOIN,
+  MAX_REPLACED_IDS,
+  readHostTotals,
+  readJoinedHosts,
 } from "../../cluster/coordination/host-store.ts";
 import { hashSecret, spendToken } from "../../cluster/coordination/join-tokens.ts";
-import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { HOSTS_PATH } from "../../cluster/coordination/paths.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { assignDisks } from "./disk-assignment.ts";
 import type { Applicant } from "./join-protocol.ts";
 
 export interface AdmittedHost {
@@ -28,69 +46,154 @@ export interface AdmittedHost {
   readonly absentOsds?: readonly OsdId[];
 }
 
+type Access = ControllerAccess & { readonly coordinator: string };
+
 /** Names the host that may be taken over. A disaster recovery has no token. */
 interface Permit {
-  readonly hostId: number;
+  readonly hostId: number | undefined;
   readonly token?: Uint8Array | undefined;
 }
 
 /** Revokes all of the host's credentials and issues new ones for its OSDs, or returns a refusal. */
-export async function readmitHost(
-  access: ControllerAccess,
+export function readmitHost(
+  access: Access,
   applicant: Applicant,
   permit: Permit,
 ): Promise<AdmittedHost | string> {
-  const claim = await withRetries(access.client, () => claimHost(access, applicant, permit));
+  const run = () =>
+    withOperations(access, applicant, (context) => readmit(context, applicant, permit));
+  return applicant.replacement ? withReplaceLock(access.client, run) : run();
+}
+
+/** Returns the reason that a running host should not stop in order to rejoin. Changes nothing. */
+export function checkReadmission(access: Access, applicant: Applicant, permit: Permit) {
+  return withOperations(access, applicant, async (context) => {
+    const plan = await planClaim(context, applicant, permit);
+    if (typeof plan === "string") return plan;
+    const risk = await requireOkToStop(context, applicant.name).catch(toRefusal);
+    return risk ? `the cluster cannot spare ${applicant.name}: ${risk}` : undefined;
+  });
+}
+
+async function withOperations<T>(
+  { client, keyring, coordinator }: Access,
+  { name }: Applicant,
+  work: (context: OperationContext) => Promise<T>,
+) {
+  const closers: (() => Promise<void>)[] = [];
+  const onClose = (close: () => Promise<void>) => closers.push(close);
+  // Only connections to OSDs use `fail`, and a rejoin opens none.
+  const io = { machine: DEFAULT_MACHINE, log: SILENT_LOG, fail: () => {}, onClose };
+  const session = { client, keyring, coordinator, label: name, ...io };
+  try {
+    return await work(new OperationContext(session, { role: "monitor", author: name }));
+  } finally {
+    for (const close of closers) await close();
+  }
+}
+
+function toRefusal(error: unknown): string {
+  if (isOperationError(error, "REJECTED")) return error.message.replaceAll("\n ", ".");
+  throw error;
+}
+
+async function readmit(context: OperationContext, applicant: Applicant, permit: Permit) {
+  const access = context.session;
+  const claim = await withRetries(access.client, () => claimHost(context, applicant, permit));
   if (typeof claim === "string") return claim;
-  const { host, owned, adopted } = claim;
+  const { host, owned, disks } = claim;
   const names = [...hostCredentials(applicant.name), ...owned.map(([osd]) => `osd.${osd}`)];
   // Revoking by name also rejects keys whose record was lost in a disaster recovery.
   for (const name of names) await new CredentialStore(access).revoke(name);
-  const osds = [];
-  for (const [osd, uuid] of adopted) {
-    osds.push({ osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) });
+  const osds: EnrolledOsd[] = [];
+  for (const { osd, uuid, store } of disks) {
+    if (osd !== undefined && store)
+      await context.execute({ type: "osdReplace", osd, store }, applicant.replacement);
+    osds.push(
+      osd === undefined
+        ? await enrollOsd(access, applicant.name, uuid)
+        : { osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) },
+    );
   }
-  const absentOsds = owned.flatMap(([osd]) => (adopted.has(osd) ? [] : [osd]));
+  const absentOsds = owned.flatMap(([osd]) => (osds.some((each) => each.osd === osd) ? [] : [osd]));
   return { host, osds, absentOsds };
 }
 
 /** Spends the token and replaces the host's secret in one transaction, after all checks. */
-async function claimHost(access: ControllerAccess, applicant: Applicant, permit: Permit) {
-  const { client } = access;
-  const { name, roles, stores = [] } = applicant;
-  const path = childPath(HOSTS_PATH, name);
-  const secretHash = toHex(hashSecret(applicant.hostSecret));
+async function claimHost(context: OperationContext, applicant: Applicant, permit: Permit) {
   for (;;) {
-    // The record is read first, so that its version also guards the token's single use.
-    const node = await ignoreError("NONODE", client.getData(path));
-    if (node === undefined) return `host ${name} was removed; join it as a new host`;
-    const before = decode(hostRecord, node.data);
-    const mismatch = findMismatch(before, applicant, permit);
-    if (mismatch !== undefined) return mismatch;
-    const owned = [...findHostOsds(await readLatestMap(client), name, before)];
-    const adopted = new Map<OsdId, string>();
-    for (const uuid of stores) {
-      const [osd] = owned.find(([, info]) => info.uuid === uuid && !info.destroyed) ?? [];
-      if (osd === undefined) return `${uuid} is not a current OSD of ${name}; omit it from --disk`;
-      if (adopted.has(osd)) return `two disks hold osd.${osd}; omit the outdated copy`;
-      adopted.set(osd, uuid);
-    }
-    const host = { ...before, roles, secretHash };
-    const spending = permit.token && (await spendToken(access, permit.token));
-    if (permit.token && !spending && before.secretHash !== secretHash) {
-      return `the token is used up; get a new one with kelp host add --host ${name}`;
-    }
-    const transaction = spending ?? client.transaction();
-    const changes = transaction.setData(path, encode(hostRecord, host), node.stat.version);
-    if (await ignoreError("BADVERSION", changes.commit())) return { host, owned, adopted };
+    const plan = await planClaim(context, applicant, permit);
+    if (typeof plan === "string" || (await ignoreError("BADVERSION", plan.changes.commit())))
+      return plan;
   }
 }
 
-function findMismatch(host: HostRecord, { name, address, roles }: Applicant, { hostId }: Permit) {
-  const advice = `get a new token with kelp host add --host ${name}`;
-  if (host.id !== hostId) return `the token is for another host; ${advice}`;
+async function planClaim(context: OperationContext, applicant: Applicant, permit: Permit) {
+  const access = context.session;
+  const { client } = access;
+  const { name, address, roles } = applicant;
+  const path = childPath(HOSTS_PATH, name);
+  const secretHash = toHex(hashSecret(applicant.hostSecret));
+  // These are read first, so that their versions also guard the address and the token's single use.
+  const totals = await readHostTotals(client);
+  const node = await ignoreError("NONODE", client.getData(path));
+  if (node === undefined) return `host ${name} was removed; join it as a new host`;
+  const before = decode(hostRecord, node.data);
+  const mismatch = findMismatch(before, applicant, permit, before.secretHash === secretHash);
+  if (mismatch !== undefined) return mismatch;
+  const spending = permit.token && (await spendToken(access, permit.token));
+  if (permit.token && !spending && before.secretHash !== secretHash) {
+    return `the token is used up; get a new one with kelp host replace ${name}`;
+  }
+  const changes = spending ?? client.transaction();
+  let host = { ...before, address, roles, secretHash };
+  if (address !== before.address) {
+    const problem = await whyCannotMove(context, applicant, before);
+    if (problem !== undefined) return problem;
+    // With a new ID, its monitor replaces the old one in an ordinary membership change (invariant M10).
+    const replacedIds = [...(before.replacedIds ?? []), before.id].slice(-MAX_REPLACED_IDS);
+    host = { ...host, id: totals.lastId + 1, replacedIds };
+    changes.setData(HOSTS_PATH, encode(hostTotals, { ...totals, lastId: host.id }), totals.version);
+  }
+  const map = await context.map();
+  const owned = [...findHostOsds(map, name, before)];
+  const disks = await assignDisks(context, map, new Map(owned), applicant).catch(toRefusal);
+  if (typeof disks === "string") return disks;
+  const added = disks.flatMap(({ osd, uuid }) => (osd === undefined ? uuid : []));
+  host.stores = [...new Set([...before.stores, ...added])].slice(-MAX_DISKS_PER_JOIN);
+  changes.setData(path, encode(hostRecord, host), node.stat.version);
+  return { host, owned, disks, changes };
+}
+
+async function whyCannotMove(
+  context: OperationContext,
+  { name, address }: Applicant,
+  old: HostRecord,
+) {
+  const { client, keyring, machine } = context.session;
+  if (!(await context.map()).features.has("hardware-changes"))
+    return `${name} must keep its address ${old.address} until the upgrade is finished`;
+  const [owner] =
+    [...(await readJoinedHosts(client))].find(([, host]) => host.address === address) ?? [];
+  if (owner !== undefined) return `${address} belongs to host ${owner}; use another address`;
+  const agent = { keyring, machine, uuid: name, address: formatAddress(old.address, AGENT_PORT) };
+  const isRunning =
+    [...(await readRegistrations(client, "osd")).values()].some(({ host }) => host === name) ||
+    (await requestAgent(agent, { type: "queryAgent" }, STEP_TIMEOUT_MS)) !== undefined;
+  if (!isRunning) return undefined;
+  return `${name} is still running at ${old.address}; shut it down, wait a minute, and repeat this command`;
+}
+
+function findMismatch(
+  host: HostRecord,
+  { name, roles }: Applicant,
+  { hostId }: Permit,
+  isRepeat: boolean,
+) {
+  const advice = `get a new token with kelp host replace ${name}`;
+  const hasMoved = isRepeat && host.replacedIds?.some((id) => id === hostId);
+  if (host.id !== hostId && !hasMoved) return `the token is for another host; ${advice}`;
   if (host.isLeaving) return `${name} is being removed; finish that with kelp host rm ${name}`;
-  if (host.address !== address) return `${name} must keep its address ${host.address}`;
   const lost = roles.find((role) => !host.roles.includes(role));
   return lost && `${name} no longer has the ${lost} role; ${advice}`;
 }

@@ -7,12 +7,12 @@
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { probePorts } from "../../admin/cluster/probes.ts";
 import type { RecoveredCluster, TreeEdit } from "../../admin/recovery/recover.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
@@ -28,18 +28,21 @@ import {
   type HostIdentity,
   type JoinToken,
   SECRET_SIZE,
+  tokenIdOf,
 } from "../../cluster/coordination/join-tokens.ts";
 import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import { asUser } from "../../cluster/kv/path-owner.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { asUser, readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../monitor/daemon/store-admin.ts";
 import { restoreStore } from "../../monitor/daemon/store-backup.ts";
-import { findDiskOwner, readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
-import { locateMetadata } from "../../osd/store/metadata-device.ts";
+import { findDiskOwner, readIdentity } from "../../osd/daemon/data-directory.ts";
+import { detectDeviceClass } from "../../osd/store/device-class.ts";
+import { DiskSpace } from "../../osd/store/disk-space.ts";
 import { addressOf, portOf, serverLineOf } from "../layout/daemons.ts";
 import {
   findHostOwner,
@@ -51,41 +54,90 @@ import { findEntry, type JoinedLayout, keyPath } from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
 import { checkDisk, requireLocalAddress } from "../layout/preflight.ts";
 import { grantHost } from "./admission.ts";
+import { findMetadataDisk } from "./disk-adoption.ts";
+import { requireOwnFileSystem } from "./disk-replacement.ts";
+import { findOwnAddress, requestJoin } from "./join-client.ts";
+import { type Applicant, deriveStores } from "./join-protocol.ts";
 import { readmitHost } from "./readmission.ts";
+import { kelpProgram } from "./service.ts";
 import {
   acceptRoles,
   completeSetup,
   draftLayout,
   readMarker,
   requestGrant,
+  requireSameHost,
   type SetupOptions,
   type SetupPlan,
+  toJoinError,
   withMembership,
 } from "./setup.ts";
+import { mustUseSystemd, run } from "./systemd.ts";
 
 export async function rejoinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const host = assertDefined(token.host, "the token's host");
-  const plan = await planRejoin(host, token.roles, await inspectHost(options), options);
-  return await completeSetup(plan, async (undo) => {
-    options.notify(`rejoining as ${host.name} at ${host.address}`);
-    const grant = await requestGrant(token, plan, undo);
-    // The store may belong to an ensemble that a recovery has replaced. The agent starts an empty
-    // monitor, which does not vote until it has caught up (invariant M1).
-    await setStoreAside(join(options.directory, `mon.${grant.id}`));
-    return grant;
-  });
+  const { directory } = options;
+  const [receipt, tokenId] = [join(directory, "rejoin.token-id"), tokenIdOf(token.secret)];
+  const current = existsSync(markerPath(directory)) ? undefined : readJoinedLayout(directory);
+  // An earlier run has spent the token, and may have been interrupted before it started the daemons.
+  if (current && existsSync(receipt) && `${readConfinedFile(receipt)}` === tokenId)
+    return await requireSameHost(current, options);
+  const address =
+    options.address ??
+    (await requireLocalAddress(host.address).then(
+      () => host.address,
+      () => findOwnAddress(token),
+    ));
+  const found = await inspectHost(options);
+  const applicant = await describeApplicant({ ...host, address }, token.roles, found, options);
+  if (found.isRunning) {
+    const replacement = { emptyDisks: [], force: false, ...applicant.replacement, isCheck: true };
+    const result = await requestJoin(token, { ...applicant, replacement });
+    if (result.type === "refused" || result.type === "failed")
+      throw toJoinError(result, { ...found, applicant });
+    options.notify(`stopping the daemons of ${host.name}`);
+    stopDaemons(directory);
+  }
+  try {
+    const plan = await planRejoin(applicant, found, options);
+    return await completeSetup(plan, async (undo) => {
+      options.notify(`rejoining as ${host.name} at ${address}`);
+      const grant = await requestGrant(token, plan, undo);
+      // The store may belong to an ensemble that a recovery has replaced. The agent starts an empty
+      // monitor, which does not vote until it has caught up (invariant M1).
+      await setStoreAside(join(directory, `mon.${found.previous?.member.id ?? grant.id}`));
+      await writeDurableFile(receipt, tokenId);
+      return grant;
+    });
+  } catch (error) {
+    // Without a marker, the old credentials are still valid.
+    if (found.isRunning && !existsSync(found.marker))
+      run([...kelpProgram(), "agent", "--detach", "--dir", directory]);
+    throw error;
+  }
+}
+
+const markerPath = (directory: string): string => join(directory, "join.pending");
+
+/** `kelp down` gives up root, so it runs in another process. systemd also holds the dashboard's port. */
+function stopDaemons(directory: string): void {
+  if (mustUseSystemd(directory)) run(["systemctl", "stop", "kelp.*"]);
+  else run([...kelpProgram(), "down", "--yes", "--dir", directory]);
 }
 
 export interface RecoveryOptions extends SetupOptions {
   readonly keyring: Keyring;
-  readonly force?: boolean | undefined;
   /** Recovers the tree in memory, and applies `edit` to it. */
   rebuild(edit: TreeEdit): Promise<Pick<RecoveredCluster, "file">>;
 }
 
 export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayout> {
   const { directory, keyring } = options;
-  const found = await inspectHost(options);
+  const found = await inspectHost({ ...options, force: true });
+  if (found.isRunning)
+    throw refusalError("this host's daemons are running", "Stop them with kelp down first.");
+  const empty = found.disks.find((each) => each.empty);
+  if (empty) throw usageError(`${empty.disk} holds no OSD; mount its disk, or omit it from --disk`);
   const [monitor] = listStores(directory, "mon");
   if (monitor !== undefined && !options.force) {
     const hint = "Start it with kelp agent. To replace it anyway, use --force.";
@@ -125,13 +177,14 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
   const roles = HOST_ROLES.filter((role) => role === "monitor" || host.roles.includes(role));
   await updateHost(client, name, (record) => ({ ...record, roles }));
   const { id: cluster } = assertDefined(await readCluster(client), "the recovered cluster");
-  const plan = await planRejoin({ cluster, name, address: host.address }, roles, found, options);
+  const { address = host.address } = options;
+  const applicant = await describeApplicant({ cluster, name, address }, roles, found, options);
+  const plan = await planRejoin(applicant, found, options);
   await requireStoppedMonitors(await readJoinedHosts(client), options.force);
-  const admitted = await readmitHost(access, plan.applicant, { hostId: host.id });
+  const context = { ...access, cluster, coordinator: addressOf(plan.draft, `mon.${host.id}`) };
+  const admitted = await readmitHost(context, applicant, { hostId: host.id });
   if (typeof admitted === "string") throw refusalError(admitted, "Nothing was changed.");
-  const monitor = `mon.${host.id}`;
-  const context = { ...access, cluster, coordinator: addressOf(plan.draft, monitor) };
-  const serverLines = [serverLineOf(monitor, host.address)];
+  const serverLines = [serverLineOf(`mon.${admitted.host.id}`, address)];
   return { plan, grant: { ...(await grantHost(context, name, admitted)), serverLines } };
 }
 
@@ -151,7 +204,7 @@ export async function requireStoppedMonitors(hosts: Hosts, force = false): Promi
   );
   if (running) {
     const hint =
-      "If kelp status works there, rejoin this host with a token from kelp host add --host. " +
+      "If kelp status works there, rejoin this host with a token from kelp host replace. " +
       "Otherwise run kelp down --yes on every host first.";
     throw refusalError(`a monitor is still running on ${running}`, hint);
   }
@@ -163,63 +216,93 @@ export async function requireStoppedMonitors(hosts: Hosts, force = false): Promi
 type HostState = Awaited<ReturnType<typeof inspectHost>>;
 
 /** Reads what is left in the host's directory and on its disks. Changes nothing. */
-async function inspectHost({ directory, disk: given }: SetupOptions) {
-  if (existsSync(directory) && (await isDirectoryLocked(directory))) {
-    throw refusalError("this host's daemons are running", "Stop them with kelp down first.");
-  }
+async function inspectHost(options: SetupOptions) {
+  const { directory, disk: given } = options;
+  const isRunning = existsSync(directory) && (await isDirectoryLocked(directory));
   const previous = readJoinedLayout(directory);
-  const marker = join(directory, "join.pending");
+  const marker = markerPath(directory);
   const savedSecret =
     previous && !existsSync(marker) ? undefined : await readMarker(directory, marker);
   const paths = given ?? previous?.daemons.flatMap(({ disk }) => disk ?? []) ?? [];
   if (paths.length > MAX_DISKS_PER_JOIN) {
     throw usageError(`at most ${MAX_DISKS_PER_JOIN} disks can be given`);
   }
-  const disks: (Awaited<ReturnType<typeof inspectDisk>> & SetupPlan["disks"][number])[] = [];
+  const hostSecret = savedSecret ?? randomBytes(SECRET_SIZE);
+  const derived = deriveStores({ hostSecret, disks: MAX_DISKS_PER_JOIN });
+  const found: (Awaited<ReturnType<typeof inspectDisk>> & SetupPlan["disks"][number])[] = [];
   for (const path of paths) {
-    const others = disks.map(({ disk }) => disk);
+    const others = found.map(({ disk }) => disk);
     // The owner of host.json has chosen the paths in it.
     const owner = (given ? undefined : findHostOwner(directory)) ?? findDiskOwner(path);
-    const found = await asUser(owner, () => inspectDisk(resolve(path), directory, others));
-    disks.push({ ...found, owner });
+    const disk = await asUser(owner, () => inspectDisk(resolve(path), others, derived, options));
+    found.push({ ...disk, owner });
   }
-  return { previous, marker, savedSecret, disks };
+  const shared = found.find(({ disk }) => found.some(({ metadataDisk }) => metadataDisk === disk));
+  if (shared) throw usageError(`${shared.disk} is a metadata disk; omit it from --disk`);
+  const unused = derived.filter((uuid) => !found.some((disk) => disk.uuid === uuid));
+  const disks = found.map((disk) => ({
+    ...disk,
+    uuid: disk.uuid ?? assertDefined(unused.shift(), "a UUID"),
+  }));
+  return { previous, marker, hostSecret, isResumed: savedSecret !== undefined, isRunning, disks };
 }
 
-/** An empty directory is refused, because it may be the mount point of an unmounted disk. */
-async function inspectDisk(path: string, directory: string, others: readonly string[]) {
-  const identity = await readIdentity(path);
-  if (identity === undefined) {
-    const hint = "Mount its disk, or list only the other disks with --disk.";
-    throw errorWithHint("INVALID", `${path} holds no OSD`, hint);
+/** A disk counts as empty if an interrupted run has only written one of the `derived` UUIDs to it. */
+async function inspectDisk(
+  path: string,
+  others: string[],
+  derived: string[],
+  options: SetupOptions,
+) {
+  const { directory } = options;
+  const { cluster, uuid, osd } = (await readIdentity(path)) ?? {};
+  const disk = await checkDisk(path, { directory, others, uuid });
+  const context = { directory, others: [...others, disk], isMetadata: true };
+  if (uuid !== undefined && (osd !== undefined || !derived.includes(uuid))) {
+    const metadataDisk = await findMetadataDisk(disk, uuid, options.metadataDisk);
+    return { cluster, uuid, disk, metadataDisk, empty: undefined };
   }
-  const disk = await checkDisk(path, { directory, others, uuid: identity.uuid });
-  const metadata = await locateMetadata(storeDirectory(disk));
-  const metadataDisk = metadata === storeDirectory(disk) ? undefined : dirname(metadata);
-  return { ...identity, disk, metadataDisk };
+  if (!options.disk) throw usageError(`${path} holds no OSD; list the disks to use with --disk`);
+  const metadataDisk =
+    options.metadataDisk && (await checkDisk(resolve(options.metadataDisk), context));
+  if (!options.force)
+    for (const each of [disk, metadataDisk ?? []].flat()) await requireOwnFileSystem(each, "join");
+  const { totalBytes: bytes } = await new DiskSpace(disk).readUsage();
+  const empty = { bytes, deviceClass: await detectDeviceClass(disk) };
+  return { cluster, uuid, disk, metadataDisk, empty };
 }
 
-async function planRejoin(
+async function describeApplicant(
   { cluster, name, address }: HostIdentity,
   offered: readonly HostRole[],
-  { previous, marker, savedSecret, disks }: HostState,
+  { previous, hostSecret, disks }: HostState,
   options: SetupOptions,
-): Promise<SetupPlan> {
-  const { directory, notify } = options;
-  if ((options.name ?? name) !== name || (options.address ?? address) !== address) {
-    throw usageError(`the token is for ${name} at ${address}; omit --name and --address`);
-  }
+): Promise<Applicant> {
+  const { directory, force = false } = options;
+  if ((options.name ?? name) !== name) throw usageError(`the token is for ${name}; omit --name`);
   if (previous && (previous.cluster !== cluster || previous.member.name !== name)) {
     const owner = previous.cluster === cluster ? `host ${previous.member.name}` : "another cluster";
     throw usageError(`${directory} belongs to ${owner}; run this command on ${name}`);
   }
-  await requireLocalAddress(address, `run this command on ${name}`);
+  const foreign = disks.find((disk) => (disk.cluster ?? cluster) !== cluster);
+  if (foreign)
+    throw usageError(`${foreign.disk} holds an OSD of another cluster; omit it from --disk`);
+  await requireLocalAddress(address, "pass one of its own as --address");
   const roles = acceptRoles(offered, options);
   const stores = disks.map(({ uuid }) => uuid);
-  const hostSecret = savedSecret ?? randomBytes(SECRET_SIZE);
-  const applicant = { name, address, roles, disks: 0, hostSecret, stores };
+  const emptyDisks = disks.flatMap(({ uuid, empty }) => (empty ? { uuid, ...empty } : []));
+  const replacement = emptyDisks.length > 0 ? { emptyDisks, force, isCheck: false } : undefined;
+  return { name, address, roles, disks: 0, hostSecret, stores, replacement };
+}
+
+async function planRejoin(
+  applicant: Applicant,
+  { previous, marker, isResumed, disks }: HostState,
+  options: SetupOptions,
+): Promise<SetupPlan> {
+  const { directory, notify } = options;
   const fresh = await draftLayout(applicant, options, previous);
-  const daemons = fresh.daemons.map((each) => findEntry(previous ?? fresh, each.name) ?? each);
-  const isResumed = savedSecret !== undefined;
+  const kept = previous?.address === applicant.address ? previous : fresh;
+  const daemons = fresh.daemons.map((each) => findEntry(kept, each.name) ?? each);
   return { directory, notify, marker, applicant, disks, draft: { ...fresh, daemons }, isResumed };
 }

@@ -93,6 +93,7 @@ import {
   type Grant,
   isHostName,
   JOIN_PORT,
+  type JoinResult,
 } from "./join-protocol.ts";
 import { createSupervisor } from "./service.ts";
 
@@ -116,6 +117,8 @@ export interface SetupOptions {
   readonly nfs?: boolean | undefined;
   /** Declines every role but the monitor. */
   readonly witness?: boolean | undefined;
+  /** Lets a rejoin use empty disks that are too small, or are not mount points. */
+  readonly force?: boolean | undefined;
   readonly notify: (text: string) => void;
 }
 
@@ -169,16 +172,21 @@ export async function requestGrant(
     throw error;
   });
   if (result.type === "granted") return result;
+  if (result.type === "refused") await undo();
+  throw toJoinError(result, plan);
+}
+
+export function toJoinError(
+  result: Exclude<JoinResult, Grant>,
+  plan: Pick<SetupPlan, "applicant" | "disks">,
+): Error {
   let reason = sanitize(result.message);
   // The cluster knows a rejoining host's disks only by their UUIDs.
   for (const [index, uuid] of (plan.applicant.stores ?? []).entries())
     reason = reason.replace(uuid, () => plan.disks[index]?.disk ?? uuid);
-  if (result.type === "failed") {
-    const hint = "Run the same command again to complete it.";
-    throw errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
-  }
-  await undo();
-  throw new OperationError("REJECTED", `cannot join: ${reason}`);
+  if (result.type === "refused") return new OperationError("REJECTED", `cannot join: ${reason}`);
+  const hint = "Run the same command again to complete it.";
+  return errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
 }
 
 export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLayout> {
@@ -445,7 +453,7 @@ export async function completeSetup(
     await asUser(owner, () => writeLayout(directory, layout).then(() => rm(marker)));
     if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
-      plan.notify(`osd.${osd} is on none of these disks; rejoin again with its disk, or run`);
+      plan.notify(`osd.${osd} has no disk. Add its own with kelp disk add, or an empty one:`);
       plan.notify(`  kelp disk replace ${osd} --disk DIR`);
     }
     return layout;
@@ -455,7 +463,10 @@ export async function completeSetup(
 }
 
 /** Throws unless the options describe the existing host, in which case the setup is a repeat. */
-async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Promise<JoinedLayout> {
+export async function requireSameHost(
+  layout: JoinedLayout,
+  options: SetupOptions,
+): Promise<JoinedLayout> {
   const { address, member, daemons } = layout;
   const { name } = member;
   const current = { name, address, port: portOf(layout, `gateway.${name}`) };

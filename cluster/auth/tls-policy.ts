@@ -180,5 +180,5 @@ function describeExpiry(certificate: X509Certificate): string {
   const principal = readPrincipal(certificate);
   const subject = principal === undefined ? "the certificate" : describePrincipal(principal);
   const time = formatTime(expiryOf(certificate));
-  return `${subject} expired at ${time} UTC; replace it with kelp auth rotate, or rejoin its host with kelp host add --host`;
+  return `${subject} expired at ${time} UTC; replace it with kelp auth rotate, or rejoin its host with kelp host replace`;
 }

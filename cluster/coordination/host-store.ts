@@ -3,8 +3,19 @@
  * `/kelp/host/<name>`. Adding a host also writes `/kelp/host` itself, whose version orders
  * concurrent joins.
  */
-import { bool, decode, encode, list, oneOf, record, str, type TypeOf, u32 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import {
+  bool,
+  decode,
+  encode,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u32,
+} from "../wire/codec.ts";
+import { extendedRecord, versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
@@ -22,11 +33,11 @@ export const MONITOR_COUNT = 3;
 
 export const MAX_JOINED_HOSTS = 4_096;
 export const MAX_DISKS_PER_JOIN = 128;
+export const MAX_REPLACED_IDS = 16;
 export const AGENT_PORT = 6788;
 
-export const hostRecord = versioned(
-  1,
-  record({
+export const hostRecord = extendedRecord(
+  {
     /** Never reused. It is also the server ID of the host's monitor. */
     id: u32,
     /** IP address. */
@@ -38,12 +49,14 @@ export const hostRecord = versioned(
     stores: list(str, { max: MAX_DISKS_PER_JOIN }),
     /** Set by `kelp host rm`, so that the agents replace the host's monitor. */
     isLeaving: bool,
-  }),
+  },
+  /** The IDs of the machines that this one has replaced at another address. Needs "hardware-changes". */
+  { replacedIds: optional(list(u32, { max: MAX_REPLACED_IDS })) },
 );
 export type HostRecord = TypeOf<typeof hostRecord>;
 export type Hosts = ReadonlyMap<string, HostRecord>;
 
-const hostTotals = versioned(
+export const hostTotals = versioned(
   1,
   record({
     lastId: u32,

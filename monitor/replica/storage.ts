@@ -78,7 +78,7 @@ export function snapshotKey(generation: number, key: Uint8Array): Uint8Array {
 /** The remedy for a corrupt store, appended to error messages. */
 export const REJOIN_HINT =
   "run `kelp monitor rejoin` to reset this member's store and resync it from the others " +
-  "(on a joined host: `kelp down`, then `kelp join` with a token from `kelp host add --host`)";
+  "(on a joined host: `kelp join` with a token from `kelp host replace`)";
 
 export interface RecoveredReplica {
   readonly consensus: RecoveredConsensus;

@@ -32,6 +32,7 @@ import {
 } from "../../connect/coordinator.ts";
 import { print, printJson } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
+import { parseHostAddress } from "../host/setup.ts";
 import { registerBlocklist } from "./blocklist.ts";
 import { registerFlag } from "./flag.ts";
 import type { RecoverFlags } from "./recover.ts";
@@ -115,6 +116,11 @@ function registerRecovery(cluster: Command): void {
         "chroot",
         "repairMap",
       ]),
+    )
+    .option(
+      "--address <ip>",
+      "with --disk: this host's address, if it has changed",
+      parseHostAddress,
     )
     .option("--port <port>", "with --disk: the S3 port, if not the default", integerParser(65_535))
     .option("--no-nfs", "with --disk: run no NFS server")

@@ -53,6 +53,7 @@ import { formatZxid, readSnapshotFile } from "../monitor/backup.ts";
 
 export interface RecoverFlags extends MapFlags {
   readonly disk?: readonly string[];
+  readonly address?: string;
   readonly port?: number;
   readonly nfs?: boolean;
   readonly systemd?: boolean;
@@ -72,8 +73,13 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   }
   if (flags.repairMap === true) return await repairMap(sources, flags);
   if (flags.disk !== undefined) return await recoverJoinedHost([...flags.disk, ...sources], flags);
-  if (flags.port !== undefined || flags.nfs === false || flags.systemd !== undefined) {
-    throw usageError("--port, --no-nfs and --systemd need --disk");
+  if (
+    flags.address ||
+    flags.port !== undefined ||
+    flags.nfs === false ||
+    flags.systemd !== undefined
+  ) {
+    throw usageError("--address, --port, --no-nfs and --systemd need --disk");
   }
   if (out === undefined ? sources.length > 0 : sources.length === 0) {
     throw usageError(
@@ -90,7 +96,7 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
 
 async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags): Promise<void> {
   const next = [
-    "Rejoin each other host: run kelp host add --host NAME here, and there:",
+    "Rejoin each other host: run kelp host replace NAME here, and there:",
     `  kelp join TOKEN --disk DIR...${flags.systemd ? " --systemd" : ""}`,
   ];
   const setUp = async (directory: string) => {

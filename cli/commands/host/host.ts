@@ -34,7 +34,7 @@ import {
   textColumn,
   withStandardWidth,
 } from "../../output/table.ts";
-import { registerHostAdd, registerToken } from "./token.ts";
+import { registerHostAdd, registerHostReplace, registerToken } from "./token.ts";
 
 const REMOVE_HELP = `
 A running host must be drained first, with kelp host drain. The data of a dead
@@ -79,6 +79,7 @@ export function registerHost(program: Command): void {
       ]);
     });
   registerHostAdd(host);
+  registerHostReplace(host);
   registerToken(host);
   registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");

@@ -80,7 +80,7 @@ const addSetupOptions = optionGroup((command) =>
     .option("--json", "print the result as JSON"),
 );
 
-function parseHostAddress(text: string): string {
+export function parseHostAddress(text: string): string {
   if (!isHostAddress(text)) throw new InvalidArgumentError("Expected an IP address of this host.");
   // The server compares it with the address of the connection, which is in canonical form.
   return text.includes(":") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : text;
@@ -124,10 +124,11 @@ export function registerJoin(program: Command): void {
     .description(
       "Add this machine to a cluster that kelp bootstrap created, and start its daemons in " +
         "the background. The token decides which daemons it runs. If it is interrupted, run " +
-        "it again. With a token from kelp host add --host, an existing host rejoins with " +
-        "new credentials, and --disk lists the disks that hold its OSDs.",
+        "it again. With a token from kelp host replace, this machine takes that host's " +
+        "place, and --disk lists its surviving disks and any empty ones.",
     )
     .argument("[token]", `from kelp bootstrap or kelp host add (default: $${TOKEN_VARIABLE})`)
+    .option("--force", "when replacing a host: accept small disks and plain directories")
     .option("--token-file <path>", "read the token from a file")
     .addOption(
       new Option(

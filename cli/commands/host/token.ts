@@ -47,10 +47,9 @@ export function registerHostAdd(parent: Command): void {
       parseCount,
     )
     .addOption(
-      new Option(
-        "--host <name>",
-        "let this existing host rejoin, with its roles and OSDs",
-      ).conflicts(["uses", "rack"]),
+      new Option("--host <name>", "the former spelling of kelp host replace")
+        .hideHelp()
+        .conflicts(["uses", "rack"]),
     )
     .addHelpText("after", ADD_HELP)
     .action(({ lifetime: lifetimeMs = DEFAULT_TOKEN_LIFETIME_MS, uses, host, ...flags }) =>
@@ -67,6 +66,24 @@ export function registerHostAdd(parent: Command): void {
     );
 }
 
+export function registerHostReplace(parent: Command): void {
+  addQueryOptions(
+    subcommand(parent, "replace", "print the command with which a machine replaces a host"),
+  )
+    .argument("<host>", "name of the dead or reinstalled host")
+    .option("--roles <list>", "the host's roles, if its record is lost or not trusted", parseRoles)
+    .action(async (host, { roles, ...flags }) => {
+      const input = { host, roles, lifetimeMs: DEFAULT_TOKEN_LIFETIME_MS };
+      const created = await perform(flags, createJoinToken, input);
+      await print(flags, created, () => formatJoinSteps(created, host));
+    });
+}
+
+const OLD_KEY_WARNING = `
+The old system disk holds the cluster key. If it is no longer in use, erase it.
+If you cannot, run kelp auth rotate-cluster-key afterwards.
+`;
+
 function formatJoinSteps(
   { token, roles, usesLeft, expiresAtMs }: Awaited<ReturnType<typeof createJoinToken.run>>,
   rejoiningHost: string | undefined,
@@ -74,12 +91,14 @@ function formatJoinSteps(
   const hosts = usesLeft === undefined ? "any number of hosts" : formatQuantity(usesLeft, "host");
   return [
     rejoiningHost
-      ? `Run this on ${rejoiningHost}, with the mount points of its disks:\n  kelp down\n`
+      ? `Install Kelp on the machine that becomes ${rejoiningHost}. It may have another address.\n` +
+        "Mount the surviving disks without formatting them, and an empty disk for each\nlost one. Then run this there, with all of them:\n"
       : "Install Kelp on the new host, mount any disks for it, and run this there:\n",
     `  kelp join ${token}${roles.includes("osd") ? " --disk DIR..." : ""}\n\n`,
     `The token works for ${hosts}, until ${formatTime(expiresAtMs)} UTC.\n`,
     `Keep it secret: it grants the roles ${roles.join(", ")}.\n`,
     roles.includes("monitor") ? "The monitor role includes the cluster key.\n" : "",
+    rejoiningHost && roles.includes("monitor") ? OLD_KEY_WARNING : "",
   ];
 }
 

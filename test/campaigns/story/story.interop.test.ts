@@ -118,7 +118,7 @@ async function loseAllMonitors(site: Site): Promise<void> {
     "kelp cluster recover /root/extracts/* --key-file /root/kelp.key --disk /mnt/disk* --systemd",
   );
   for (const server of others) {
-    await site.follow(host1, `kelp host add --host ${server.name}`);
+    await site.follow(host1, `kelp host replace ${server.name}`);
     await site.follow(server, "kelp join TOKEN --disk /mnt/disk* --systemd");
   }
   await site.waitForHealth();

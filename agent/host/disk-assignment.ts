@@ -1,0 +1,74 @@
+/** Decides which OSD runs on each disk of a rejoining host (invariants S14 and O14). */
+import { previewDisk, requireSoundPeers } from "../../admin/cluster/replace-osd.ts";
+import type { OperationContext } from "../../admin/core/context.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { refusalError } from "../../cluster/base/operation-error.ts";
+import { MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";
+import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { findOsdByUuid } from "../../controller/membership/boot.ts";
+import { deviceWeights } from "../../controller/stats/osd-df.ts";
+import { type Applicant, deriveStores, type EmptyDisk } from "./join-protocol.ts";
+
+interface Assignment {
+  readonly uuid: string;
+  /** Undefined if the disk becomes a new OSD. */
+  osd: OsdId | undefined;
+  /** Set if the disk is empty, and the map does not have its UUID yet. */
+  readonly store: EmptyDisk | undefined;
+}
+
+/** Changes nothing. Errors name disks by UUID, for which the host substitutes their paths. */
+export async function assignDisks(
+  context: OperationContext,
+  map: OsdMap,
+  owned: OsdMap["osds"],
+  applicant: Applicant,
+) {
+  const disks = matchStores(map, owned, applicant);
+  const empty = disks.filter(({ store }) => store);
+  if (empty.length === 0) return disks;
+  await requireNoRotation(context.session, "add an empty disk");
+  // The largest disk goes to the largest OSD, so that the least data moves.
+  const weights = deviceWeights(map.crush);
+  const absent = [...owned.keys()].filter((osd) => !disks.some((disk) => disk.osd === osd));
+  absent.sort((left, right) => (weights.get(right) ?? 0) - (weights.get(left) ?? 0));
+  empty.sort((left, right) => (right.store?.bytes ?? 0) - (left.store?.bytes ?? 0));
+  if (empty.length > absent.length && !applicant.roles.includes("osd"))
+    throw refusalError("the token does not grant the osd role", "Omit the additional disks.");
+  const force = applicant.replacement?.force === true;
+  for (const [index, osd] of absent.entries()) {
+    const disk = empty[index];
+    if (disk?.store === undefined) break;
+    await context.execute({ type: "osdReplace", osd });
+    await requireSoundPeers(context, map, osd);
+    await previewDisk(context, map, { osd, disk: disk.uuid, bytes: disk.store.bytes, force });
+    disk.osd = osd;
+  }
+  return disks;
+}
+
+function matchStores(map: OsdMap, owned: OsdMap["osds"], applicant: Applicant): Assignment[] {
+  const { stores = [], hostSecret, replacement } = applicant;
+  const derived = deriveStores({ hostSecret, disks: MAX_DISKS_PER_JOIN });
+  return stores.map((uuid, index) => {
+    const refuse = (problem: string, hint = "Omit it from --disk.") =>
+      refusalError(`${uuid} ${problem}`, hint);
+    if (stores.indexOf(uuid) !== index)
+      throw refuse("and another disk hold the same OSD", "Omit the outdated copy.");
+    const store = replacement?.emptyDisks.find((each) => each.uuid === uuid);
+    const osd = findOsdByUuid(map, uuid);
+    if (osd === undefined) {
+      if (store && derived.includes(uuid)) return { uuid, osd, store };
+      throw refuse("holds an OSD that was removed, destroyed or replaced");
+    }
+    if (!owned.has(osd))
+      throw refuse(
+        `holds osd.${osd} of another host`,
+        "Omit it, and use kelp disk add afterwards.",
+      );
+    // Only an interrupted rejoin leaves an OSD whose disk is still empty (invariant C6).
+    if (store && owned.get(osd)?.born !== 0) throw refuse(`lacks the data of osd.${osd}`);
+    return { uuid, osd, store: undefined };
+  });
+}
