@@ -4,6 +4,8 @@
  * This only moves the OSD's credential to the new host. The OSD's boot updates its CRUSH location
  * and undoes an automatic mark-out. The old host's agent forgets it once it is up elsewhere.
  */
+
+import type { OsdId } from "../../cluster/base/ids.ts";
 import { OperationError, refusalError } from "../../cluster/base/operation-error.ts";
 import {
   type AgentEndpoint,
@@ -17,9 +19,11 @@ import { CredentialStore } from "../../cluster/coordination/credential-store.ts"
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import { readJoinedHosts, updateHost } from "../../cluster/coordination/host-store.ts";
 import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import type { OsdInfo } from "../../cluster/map/osd-info.ts";
+import { cleanDiskText } from "../../cluster/message/disk.ts";
 import type { OperationContext } from "../core/context.ts";
 import { requireCli } from "../core/safeguards.ts";
-import { queryDisks } from "./disks.ts";
+import { queryDisks, selectOwnDisks } from "./disks.ts";
 import { withReplaceLock } from "./map-change.ts";
 
 const BOOT_TIMEOUT_MS = 120_000;
@@ -43,25 +47,36 @@ export async function planAdoption(context: OperationContext, agent: AgentEndpoi
     const hint = "To reuse the disk, erase it once kelp health reports HEALTH_OK.";
     throw refuse("an OSD that was removed, destroyed or replaced", hint);
   }
-  const former = (await readAgents(client)).get(info.host);
-  const [original] =
-    (former && (await queryDisks({ ...agent, ...former }))?.filter((each) => each.osd === osd)) ??
-    [];
-  const isInPlace = info.host === agent.uuid && original?.path === path;
-  if (!isInPlace && info.up) {
-    const hint = `If this is its only disk, run kelp osd kill ${osd}, and repeat this command.`;
-    throw refuse(`a copy of osd.${osd}, which is running on ${info.host}`, hint);
-  }
-  if (!isInPlace && former && original) {
-    const [current] = (await queryDisks({ ...agent, ...former }, osd)) ?? [original];
-    const place = `${info.host}:${original.path}`;
-    if (current?.uuid === uuid)
-      throw refuse(`a copy of osd.${osd}, whose disk is at ${place}`, "Unmount the outdated one.");
-  }
+  await requireNoRival(context, agent, { osd, info, path });
   if (problem !== undefined) throw agentFailure({ type: "agentError", message: problem }, agent);
   requireCli(context, `adopt osd.${osd}`);
   await requireNoRotation(context.session, "move a disk");
   return { osd, info };
+}
+
+/** Throws if the OSD still has another disk, or if another OSD still runs at `path`. */
+async function requireNoRival(
+  context: OperationContext,
+  agent: AgentEndpoint,
+  { osd, info, path }: { osd: OsdId; info: OsdInfo; path: string },
+): Promise<void> {
+  const [map, disk] = [await context.map(), cleanDiskText(path)];
+  const own = selectOwnDisks(map, agent.uuid, (await queryDisks(agent)) ?? []);
+  const occupant = own.find((each) => each.path === disk)?.osd;
+  if (occupant === osd) return;
+  if (occupant !== undefined && map.osds.get(occupant)?.up)
+    throw refusalError(`osd.${occupant} is still running at ${disk}`, "Use another mount point.");
+  const copy = `${disk} holds a copy of osd.${osd}`;
+  if (info.up) {
+    const hint = `If this is its only disk, run kelp osd kill ${osd}, and repeat this command.`;
+    throw refusalError(`${copy}, which is running on ${info.host}`, hint);
+  }
+  const location = (await readAgents(context.session.client)).get(info.host);
+  const former = location && { ...agent, ...location };
+  // A probe has a long timeout, so it is sent only to an agent that responds.
+  const [old] = (former && (await queryDisks(former)) && (await queryDisks(former, osd))) ?? [];
+  if (old?.uuid !== info.uuid) return;
+  throw refusalError(`${copy}, whose disk is at ${info.host}:${old.path}`, "Unmount one of them.");
 }
 
 /** Returns undefined if the disk holds no OSD. */

@@ -45,7 +45,6 @@ import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-dire
 import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
 import { DiskMonitor, drivesPath } from "../disks/disk-monitor.ts";
-import { relocateOsds } from "../disks/relocation.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {
   addressOf,
@@ -88,6 +87,7 @@ import {
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
 import { checkAdoption, identifyDisk } from "./disk-adoption.ts";
+import { relocateOsds } from "./disk-relocation.ts";
 import { checkMounts, checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";

@@ -159,7 +159,7 @@ async function planClaim(context: OperationContext, applicant: Applicant, permit
   const owned = [...findHostOsds(map, name, before)];
   const disks = await assignDisks(context, map, new Map(owned), applicant).catch(toRefusal);
   if (typeof disks === "string") return disks;
-  const added = disks.flatMap(({ osd, uuid }) => (osd === undefined ? uuid : []));
+  const added = disks.flatMap(({ store }) => store?.uuid ?? []);
   host.stores = [...new Set([...before.stores, ...added])].slice(-MAX_DISKS_PER_JOIN);
   changes.setData(path, encode(hostRecord, host), node.stat.version);
   return { host, owned, disks, changes };

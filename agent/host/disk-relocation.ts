@@ -6,8 +6,8 @@ import type { DiskReport } from "../../cluster/message/disk.ts";
 import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { IDENTITY_FILE, parseObject } from "../../osd/daemon/data-directory.ts";
 import { GENERATION_FILE, metadataPathOf } from "../../osd/store/metadata-device.ts";
+import { probeFile } from "../disks/probe.ts";
 import { findEntry, type Layout } from "../layout/layout.ts";
-import { probeFile } from "./probe.ts";
 
 const PROBE_TIMEOUT_MS = 5_000;
 
