@@ -129,7 +129,7 @@ describe("C34: the advice of incidents", () => {
         "kelp health",
         "kelp history",
         "kelp history purge",
-        "kelp host add",
+        "kelp host replace",
         "kelp host rm",
       ]),
     );

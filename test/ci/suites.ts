@@ -81,6 +81,7 @@ const FILE_STAGES: readonly FileStage[] = [
     parts: { growth: "one server grows" },
     setupSeconds: 60,
   },
+  { name: "story", files: /\/story\/.*\.interop\./, setupSeconds: 60 },
   {
     name: "upgrade",
     files: /\/upgrade\/packages\.interop\./,

@@ -235,11 +235,11 @@ describe("a dead host", () => {
     expect(timeline.ids([])).toEqual([]);
   });
 
-  test("is replaced by a host with the monitor role only if it ran a monitor", () => {
+  test("leads to kelp host replace only if it has joined", () => {
     const stepFor = (given: Partial<Facts>) =>
       new Timeline().step(["OSD_DOWN"], given)[0]?.nextStep;
-    expect(stepFor(DEAD_HOST)).toContain("--roles monitor,");
-    expect(stepFor({ ...DEAD_HOST, faults: [] })).not.toContain("--roles");
+    expect(stepFor(DEAD_HOST)).toContain("kelp host replace h1");
+    expect(stepFor({ ...DEAD_HOST, agents: new Map() })).toContain("kelp host rm h1");
   });
 
   test.each([[[2, 3]], [[2]]])(

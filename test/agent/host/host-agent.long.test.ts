@@ -1,6 +1,6 @@
 /** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
 import { readdirSync } from "node:fs";
-import { mkdir, rename, rm, symlink } from "node:fs/promises";
+import { cp, mkdir, rename, rm, symlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -35,6 +35,7 @@ import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.t
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
 import {
+  attachMetadataDevice,
   claimDirectory,
   readIdentity,
   recordOsd,
@@ -170,6 +171,79 @@ describe("kelp disk", () => {
       expect(await preview(name), name).toBe(3);
     for (const name of [diskOf(3), "h3", "h3:", ":/mnt"]) expect(await preview(name), name).toBe(2);
   });
+});
+
+describe("S29: disk add on the disk of another host's OSD", () => {
+  const add = (...args: string[]) => kelp.run("disk", "add", `h3:${diskOf(2)}`, ...args);
+  const listCredentials = async () => [...(await new CredentialStore(kelp).list()).keys()];
+
+  async function plugIn({ cluster = CLUSTER_ID, uuid = uuidOf(2), ssd = "" } = {}) {
+    await rm(diskOf(2), { recursive: true, force: true });
+    const identity = await claimDirectory(diskOf(2), cluster, uuid);
+    await mkdir(storeDirectory(diskOf(2)));
+    if (ssd) await attachMetadataDevice(diskOf(2), identity, ssd);
+    await recordOsd(diskOf(2), identity, osdId(2));
+  }
+
+  /** An adoption would wait for the OSD to boot, so this fails as soon as one starts. */
+  async function expectRefusal(...args: string[]): Promise<void> {
+    const revoke = vi.spyOn(CredentialStore.prototype, "revoke").mockRejectedValue(new Error());
+    const { exitCode } = await kelp.run("disk", "add", ...args).finally(() => revoke.mockRestore());
+    expect([exitCode, readLayout(root), await listCredentials()]).toEqual([3, undefined, []]);
+  }
+
+  beforeEach(async () => {
+    await addHost("h3", ["osd"]);
+    await startAgent([3]);
+    await plugIn();
+  });
+
+  test("refuses running, unconfirmed, foreign and replaced OSDs", async () => {
+    const disk = `h3:${diskOf(2)}`;
+    await expectRefusal(disk, "--yes");
+    await kelp.out("osd", "down", "2");
+    await expectRefusal(disk);
+    for (const identity of [{ cluster: uuidOf(9) }, { uuid: uuidOf(9) }]) {
+      await plugIn(identity);
+      await expectRefusal(disk, "--yes");
+    }
+  });
+
+  test("refuses the mount point of a running OSD, and the copy of a mounted disk", async () => {
+    await kelp.out("osd", "down", "2");
+    await rename(diskOf(3), diskOf(9));
+    await rename(diskOf(2), diskOf(3));
+    await expectRefusal(`h3:${diskOf(3)}`, "--yes");
+    await kelp.out("osd", "down", "3");
+    await cp(diskOf(9), diskOf(3), { recursive: true });
+    await expectRefusal(`h3:${diskOf(9)}`, "--yes");
+  });
+
+  test("needs the metadata disk, and takes the store from the old host's record", async () => {
+    const [ssd, moved] = [join(root, "ssd"), join(root, "moved")];
+    await plugIn({ ssd });
+    await rename(ssd, moved);
+    await kelp.out("osd", "down", "2");
+    await expectRefusal(`h3:${diskOf(2)}`, "--yes");
+    expect(await add("--metadata-disk", moved, "--dry-run")).toMatchObject({ exitCode: 0 });
+    await addHost("h2", ["osd"], [uuidOf(2)], `${address}0`);
+    const wait = vi.spyOn(OperationContext.prototype, "waitUntil").mockResolvedValue();
+    onTestFinished(() => wait.mockRestore());
+    for (let run = 0; run < 2; run++)
+      expect(await add("--metadata-disk", moved, "--yes")).toMatchObject({ exitCode: 0 });
+    const metadata = join(moved, `osd-${uuidOf(2)}`);
+    expect(readLayout(root)?.daemons).toMatchObject([{}, { name: "osd.2", host: "h3", metadata }]);
+    expect((await readJoinedHosts(kelp.client)).get("h2")?.stores).toEqual([]);
+  });
+});
+
+test("disk rm purges an OSD that its replaced host no longer has", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([]);
+  await kelp.out("osd", "down", "3");
+  await kelp.reportStats();
+  await kelp.out("disk", "rm", "3", "--yes");
+  expect(kelp.map.osds.has(osdId(3))).toBe(false);
 });
 
 test("host add grants the monitor role until three hosts have it, but never silently", async () => {

@@ -1,18 +1,20 @@
 /** Joins against a real monitor and controller in this process (invariants S5 and S14). */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { createToken } from "../../../admin/security/credentials.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
+import { planMonitors } from "../../../agent/host/growth.ts";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
-import { JOIN_PORT } from "../../../agent/host/join-protocol.ts";
+import { deriveStores, JOIN_PORT } from "../../../agent/host/join-protocol.ts";
 import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
 import { rejoinHost, requireStoppedMonitors } from "../../../agent/host/rejoin.ts";
 import { joinHost } from "../../../agent/host/setup.ts";
+import { osdsOf } from "../../../agent/layout/layout.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { checkRevocation } from "../../../cluster/auth/revocations.ts";
@@ -46,6 +48,7 @@ import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { findAncestor } from "../../../controller/edit/crush-ancestry.ts";
+import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { runInProcess, unwrap } from "../../cli/kelp-command.ts";
 import { forgeCertificate } from "../../cluster/auth/forged-certificate.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
@@ -406,7 +409,7 @@ describe("a rejoin", () => {
     await expectRefused(token, newApplicant());
     await expectRefused(token, { ...returning, stores: other.returning.stores });
     await expectRefused(token, { ...returning, stores: [...stores, ...stores] });
-    await expectRefused(token, { ...returning, address: newAddress() });
+    await expectRefused(token, { ...returning, address: other.returning.address });
     await expectRefused(token, { ...returning, roles: HOST_ROLES });
     await updateHost(cluster.owner.client, name, (host) => ({ ...host, roles: ["osd"] }));
     await expectRefused(token, returning);
@@ -466,7 +469,52 @@ describe("a rejoin", () => {
     expect(await rejoin()).toEqual(original);
   });
 
-  test("restores the record of a host that only the map knows", async () => {
+  test("at another address retires the old monitor and the old tokens", async () => {
+    const { grant, returning, token } = await addHost();
+    const [unused, moved] = [
+      await tokenFor(returning.name),
+      { ...returning, address: newAddress() },
+    ];
+    const { id } = await grantOf(token, moved);
+    expect(id).toBeGreaterThan(grant.id);
+    expect([(await grantOf(token, moved)).id, await countValid(grant)]).toEqual([id, 0]);
+    await expectRefused(unused, { ...moved, hostSecret: randomBytes(16) });
+    const hosts = await readJoinedHosts(cluster.owner.client);
+    expect(planMonitors(hosts, new Set(), [1, grant.id]).leaving).toEqual([grant.id]);
+  });
+
+  test("cannot choose the UUID of an empty disk, or claim another host's", async () => {
+    const [{ returning, token }, other] = [await addHost(), await addHost()];
+    for (const uuid of ["chosen", ...other.returning.stores]) {
+      const replacement = { emptyDisks: [{ uuid, bytes: 2 ** 40 }], force: true, isCheck: false };
+      await expectRefused(token, { ...returning, stores: [uuid], replacement });
+    }
+  });
+
+  test("gives empty disks to the absent OSDs and then to new ones, also when repeated", async () => {
+    const { grant, returning, token } = await addHost();
+    const disk = ["a", "b", "c"].map((name) => join(directory, name));
+    for (const path of disk) mkdirSync(path);
+    const options = { directory: join(directory, "host"), notify: () => {}, disk, force: true };
+    const size = cluster.map.osds.size;
+    intercept = () => ({ type: "failed", message: "lost" });
+    await expect(rejoinHost(token, options)).rejects.toMatchObject({ code: "TIMEOUT" });
+    const hostSecret = readFileSync(join(options.directory, "join.pending"));
+    await claimDirectory(
+      join(directory, "b"),
+      clusterId,
+      deriveStores({ hostSecret, disks: 1 })[0],
+    );
+    intercept = (result) => result;
+    const layout = await rejoinHost(token, options);
+    expect(await rejoinHost(token, options)).toEqual(layout);
+    const ids = osdsOf(layout).map(({ id }) => id);
+    expect(ids).toEqual(expect.arrayContaining(grant.osds.map(({ osd }) => osd)));
+    expect([ids.length, cluster.map.osds.size]).toEqual([3, size + 1]);
+    await expectRefused(await tokenFor(returning.name), returning);
+  });
+
+  test("restores the record of a host that only the map knows, and spares its running OSD", async () => {
     await cluster.startOsd("key");
     const findBooted = () => [...cluster.map.osds].find(([, { up }]) => up);
     await expect.poll(findBooted).toBeDefined();
@@ -474,6 +522,11 @@ describe("a rejoin", () => {
     expect((await readJoinedHosts(cluster.owner.client)).has(name)).toBe(false);
     const token = await tokenFor(name, "--roles", "osd");
     const applicant = newApplicant({ name, address: "127.0.0.1", stores: [uuid] });
+    await expectRefused(token, { ...applicant, address: newAddress() });
+    const stores = deriveStores(applicant);
+    const emptyDisks = stores.map((each) => ({ uuid: each, bytes: 2 ** 40 }));
+    const replacement = { emptyDisks, force: true, isCheck: false };
+    await expectRefused(token, { ...applicant, stores, replacement });
     expect(await grantOf(token, applicant)).toMatchObject({ osds: [{ osd }] });
     expect((await kelp("token", "create", "--host", "unknown")).exitCode).not.toBe(0);
     expect((await kelp("token", "create", "--host", "first", "--roles", "osd")).exitCode).toBe(2);

@@ -65,7 +65,7 @@ async function expectOldDiskRefused(host: Machine): Promise<void> {
   const log = "cat /var/lib/kelp/log/mon.*.log";
   await waitForOutput(host, log, (out) => /exited with|following mon/.test(out));
   expect(await host.run(log)).not.toContain("following mon");
-  expect(await host.run(log)).toMatch(/kelp\s+host\s+add\s+--host/);
+  expect(await host.run(log)).toMatch(/kelp\s+host\s+replace/);
 }
 
 /** Changing a setting triggers a snapshot. */
@@ -112,6 +112,11 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     expect((await host.try(RECOVER)).isSuccess).toBe(false);
     await host.run(`rm -r /var/lib/kelp; ${RECOVER}`);
     await waitForObject(host);
+
+    await takeSnapshot(host, 6);
+    await host.run(`kelp down --yes; rm -r /var/lib/kelp; ${RECOVER} --address ${addressOf(9)}`);
+    await waitForObject(host);
+    expect(await host.json("kelp host ls")).toMatchObject([{ addresses: [addressOf(9)] }]);
   });
 
   test.runIf(KELP_LONG)("hosts that are lost during a key rotation complete it", async () => {
@@ -168,7 +173,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await waitForObject(first);
 
     await expectOldDiskRefused(witness);
-    await witness.run(`kelp down --yes; kelp join ${await token("--host host3")}`);
+    await witness.run(`kelp join ${await token("--host host3")}`);
     await waitForThreeVoters(first);
 
     // A voter returns without its store. Once the witness stops, the quorum depends on it.

@@ -44,6 +44,7 @@ import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
 import { LISTING_MUTANTS } from "./catalog/listing.ts";
 import { LOSS_MUTANTS } from "./catalog/losses.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
+import { MOVE_MUTANTS } from "./catalog/moves.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
 import { NFS_MUTANTS } from "./catalog/nfs.ts";
 import { NFS_STATE_MUTANTS } from "./catalog/nfs-state.ts";
@@ -89,6 +90,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
+  ...MOVE_MUTANTS,
   ...ENDPOINT_MUTANTS,
   ...DISK_REPLACEMENT_MUTANTS,
   ...EXPOSURE_MUTANTS,

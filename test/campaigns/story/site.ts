@@ -22,7 +22,7 @@ export class Site {
   readonly servers: readonly [Server, Server, Server];
   /** The working directory of all servers and clients. */
   readonly directory: string;
-  readonly #net = new NetHosts(5);
+  readonly #net = new NetHosts(6);
   readonly #startMs = performance.now();
   #clients: Clients | undefined;
   #token = "";
@@ -35,6 +35,11 @@ export class Site {
     const create = (number: number, diskCount: number) =>
       new Server({ name: `host${number}`, root, net: this.#net.host(number), diskCount });
     this.servers = [create(1, diskCounts[0]), create(2, diskCounts[1]), create(3, diskCounts[2])];
+  }
+
+  /** The network of a further server. */
+  get spareNet() {
+    return this.#net.host(6);
   }
 
   get clients(): Clients {

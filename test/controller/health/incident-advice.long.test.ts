@@ -75,6 +75,17 @@ describe("a disk of a joined host", () => {
     await followIncident(kelp, "diskUnmounted", "kelp disk replace SUBJECT", { subject, verify });
   });
 
+  test("has moved", async () => {
+    const { kelp, swapDisk, disk, subject, verify } = await startJoined();
+    await swapDisk("empty");
+    const values = { HOST: "h0", PATH: `${disk}/../before-empty` };
+    await followIncident(kelp, "diskUnmounted", "kelp disk add HOST:PATH", {
+      subject,
+      values,
+      verify,
+    });
+  });
+
   test("is about to fail", async () => {
     const { kelp, osd, subject, finish, verify } = await startJoined();
     const [old, { list }] = [osd(0), DiskMonitor.prototype];

@@ -99,15 +99,15 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     invariant: "S14: a token lets only its own host rejoin.",
     file: READMISSION,
     find: "host.id !== hostId",
-    replace: "hostId < 0",
+    replace: "hostId === -1",
     killedBy: { test: JOIN, title: "yields nothing but" },
   },
   {
     name: "rejoin/any-osd",
     invariant: "S14: a host adopts only its own OSDs.",
     file: READMISSION,
-    find: "findHostOsds(await readLatestMap(client), name, before)",
-    replace: "(await readLatestMap(client)).osds",
+    find: "findHostOsds(map, name, before)",
+    replace: "map.osds",
     killedBy: { test: JOIN, title: "yields nothing but" },
   },
   {
@@ -115,7 +115,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     invariant: "S14: a rejoin revokes all old credentials.",
     file: READMISSION,
     find: "...owned.map(",
-    replace: "...[...adopted].map(",
+    replace: "...disks.map(({ osd }) => [osd]).map(",
     killedBy: { test: JOIN, title: "revokes all old credentials" },
   },
   {
