@@ -149,7 +149,7 @@ function chooseSealTarget({ keys, encryptFor: host }: DeviceOptions): SealTarget
   runTool(["cryptsetup", "--version"]);
   const recipient = keys?.recipients.at(-1);
   if (recipient !== undefined) return { recipient, host };
-  const hint = `Rejoin it once, with a token from kelp host add --host ${host}.`;
+  const hint = `Rejoin it once, with a token from kelp host replace ${host}.`;
   throw refusalError("this host's credential predates disk encryption", hint);
 }
 

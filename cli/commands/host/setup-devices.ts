@@ -1,4 +1,4 @@
-/** The device arguments of `kelp bootstrap` and `kelp join`. A host that is already set up formats none. */
+/** The device arguments of `kelp bootstrap` and `kelp join`. Repeating a finished setup formats nothing. */
 import { existsSync } from "node:fs";
 import { inspectDevice, isDevicePath } from "../../../agent/devices/block-device.ts";
 import { type KeySource, keySourceOf } from "../../../agent/devices/prepare.ts";
@@ -51,6 +51,7 @@ export async function mountJoiningDisks(token: JoinToken, options: SetupOptions 
   if (!hasDevices(options) || (!token.host && readJoinedLayout(options.directory)))
     return await mountHostDisks(options, {});
   const host = token.host?.name ?? (await checkNewHost({ ...options, token }));
+  if ((options.name ?? host) !== host) throw usageError(`the token is for ${host}; omit --name`);
   const { encrypts, isSpent, recipients } = await requestDiskKeys(token, []);
   const recover: KeySource["recover"] = async (all) => {
     const seals = all.map(({ recipient, ephemeral }) => ({
@@ -60,11 +61,12 @@ export async function mountJoiningDisks(token: JoinToken, options: SetupOptions 
     return (await requestDiskKeys(token, seals)).keys;
   };
   const confirm = (text: string) => {
-    if (isSpent) throw usageError("the token is used up; get a new one with kelp host add");
+    if (isSpent)
+      throw usageError("the token is used up; get a new one with kelp host add or replace");
     requireConfirmation(options, text);
   };
   return await mountHostDisks(options, {
-    confirm: token.host ? undefined : confirm,
+    confirm,
     keys: { recipients, recover },
     encryptFor: encrypts ? host : undefined,
   });

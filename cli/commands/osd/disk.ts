@@ -68,12 +68,14 @@ export function registerDisk(program: Command): void {
     .argument("[host]", "show only the disks of this host")
     .action(async (host, flags) => print(flags, await readDisks(flags, host), formatDisks));
   addConfirmOption(
-    addChangeOptions(subcommand(group, "add", "add a blank device or a mounted disk")),
+    addChangeOptions(
+      subcommand(group, "add", "add an empty disk, or one that has moved with its data"),
+    ),
   )
     .argument("[disk]", "/dev/NAME or HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
     .option(...METADATA_DISK_OPTION)
     .action((disk, { metadataDisk, ...flags }) => {
-      const input = { host: disk?.host, disk: disk?.path, metadataDisk };
+      const input = { host: disk?.host, disk: disk?.path, metadataDisk, confirm: flags.yes };
       return (hasDevices(input) ? addDevice : runAdd)(flags, input);
     });
   registerReplace(group);
@@ -146,10 +148,7 @@ async function addDevice(flags: ControllerFlags, input: Shape<typeof addOsd.inpu
   if (disk === undefined) throw usageError("a metadata disk needs a data disk");
   if (local.isAdmin) await performDryRun(flags, addOsd, { host });
   const mounted = await mountNewDisks(flags, host, { disk, metadataDisk });
-  const entry = osdsOf(local.layout).find((each) => each.disk === mounted.disk);
-  if (entry)
-    return await printLine(flags, { osd: entry.id }, `${disk} is the disk of ${entry.name}`);
-  if (local.isAdmin) return await runAdd(flags, { host, ...mounted });
+  if (local.isAdmin) return await runAdd(flags, { ...input, host, ...mounted });
   await printRemainingStep(flags, `add ${host}:${mounted.disk}`, mounted.metadataDisk);
 }
 
