@@ -44,7 +44,7 @@ import { findAncestor } from "../../controller/edit/crush-ancestry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
-import { listExposures } from "../devices/reseal.ts";
+import { listExposures } from "./disk-keys.ts";
 import { DiskMonitor, drivesPath } from "../disks/disk-monitor.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {

@@ -81,6 +81,7 @@ const FILE_STAGES: readonly FileStage[] = [
     parts: { growth: "one server grows" },
     setupSeconds: 60,
   },
+  { name: "story", files: /\/story\/devices\./, parts: { recovery: "encrypted disks outlive" }, setupSeconds: 60 },
   { name: "story", files: /\/story\/.*\.interop\./, setupSeconds: 60 },
   {
     name: "upgrade",

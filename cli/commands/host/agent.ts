@@ -71,7 +71,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
   }
   if (flags.resealDisks) {
-    const { resealDisks } = await import("../../../agent/devices/reseal.ts");
+    const { resealDisks } = await import("../../../agent/host/disk-keys.ts");
     return await resealDisks(directory, layout);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);

@@ -31,7 +31,7 @@ import {
   requireLocalRoot,
   requireOnlyCopy,
 } from "../../../agent/devices/prepare.ts";
-import { installResealUnits } from "../../../agent/devices/reseal.ts";
+import { installResealUnits } from "../../../agent/host/disk-keys.ts";
 import { findLayout } from "../../../agent/layout/data-directory.ts";
 import { credentialPath, listMetadataDisks } from "../../../agent/layout/layout.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -39,7 +39,7 @@ import { shellQuote } from "../../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
 import { encryptsDisks } from "../../../cluster/coordination/disk-encryption.ts";
 import { requireNoRotation } from "../../../cluster/coordination/key-rotation.ts";
-import { isMetadataName } from "../../../osd/store/metadata-device.ts";
+import { holdsOnlyMetadata } from "../../../agent/layout/preflight.ts";
 import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
 import { type ControllerFlags, withContext } from "../../connect/controller.ts";
 import { addQueryOptions, KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
@@ -197,7 +197,7 @@ function readClusterUse(flags: ControllerFlags): Promise<ClusterUse> {
   });
 }
 
-/** Mounts the devices of stopped OSDs. The result omits metadata devices, which are only mounted. */
+/** Mounts the devices of stopped OSDs. The result omits empty and metadata devices, which are only mounted. */
 export async function mountOsdDisks(
   paths: readonly string[],
   keyring?: Keyring,
@@ -207,8 +207,8 @@ export async function mountOsdDisks(
     keys: keyring?.hasClusterKey ? keySourceOf(keyring) : undefined,
   });
   const isMetadata = (path: string) =>
-    isDevicePath(path) && readdirSync(locate(path)).some(isMetadataName);
+    isDevicePath(path) && holdsOnlyMetadata(readdirSync(locate(path)));
   const disks = paths.filter((path) => !isMetadata(path)).map(locate);
   if (disks.length > 0 || paths.length === 0) return disks;
-  throw usageError(`${paths.join(", ")} holds only metadata; also pass the data disks`);
+  throw usageError(`${paths.join(", ")} holds no OSD; also pass the data disks`);
 }

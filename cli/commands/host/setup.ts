@@ -9,7 +9,7 @@ import { createJoinToken } from "../../../admin/security/credentials.ts";
 import { listPools } from "../../../admin/view/pools.ts";
 import { isDevicePath } from "../../../agent/devices/block-device.ts";
 import { findManagedDisk } from "../../../agent/devices/mounts.ts";
-import { installResealUnits } from "../../../agent/devices/reseal.ts";
+import { installResealUnits } from "../../../agent/host/disk-keys.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import {

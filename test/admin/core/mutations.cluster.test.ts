@@ -159,6 +159,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "token.create": ["token create", { stub: { id: "a", token: SECRET, roles: ["osd"] } }],
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
   "cluster-key.check": "auth check-key ~/saved",
+  "disk.enable-encryption": ["disk enable-encryption ~/saved", { stub: {} }],
   // These need a cluster of their own. See cluster-key.critical.test.ts.
   "cluster-key.rotate": "",
   "cluster-key.rekey-host": "",

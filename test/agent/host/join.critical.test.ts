@@ -1,5 +1,6 @@
 /** Joins against a real monitor and controller in this process (invariants S5 and S14). */
 import { randomBytes } from "node:crypto";
+import { createDiskKey, listRecipients } from "../../../cluster/auth/disk-keys.ts";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -388,6 +389,18 @@ describe("a rejoin", () => {
     expect((await requestJoin(token, applicant)).type).toBe("refused");
     expect(await readState()).toEqual(before);
   }
+
+  test("S31: only an unused token for a host yields the keys of its disks", async () => {
+    const [own, other] = [await addHost(), await addHost()];
+    const [recipient = ""] = listRecipients(Keyring.parse("agent", own.grant.credentials.get("agent") ?? ""));
+    const { key, seal } = createDiskKey(recipient, own.original.name);
+    const seals = [{ generation: 0, ephemeral: Buffer.from(seal.ephemeral, "hex") }];
+    const yieldsKey = async (token: JoinToken) => Buffer.from((await requestDiskKeys(token, seals)).keys[0] ?? []).equals(key);
+    expect(await yieldsKey(own.token)).toBe(true);
+    await grantOf(own.token, own.returning);
+    for (const token of [own.token, other.token, await newToken()]) expect(await yieldsKey(token)).toBe(false);
+    await expect(yieldsKey({ ...own.token, secret: randomBytes(16) })).rejects.toMatchObject({ code: "REJECTED" });
+  });
 
   async function countValid({ credentials, osds }: Grant): Promise<number> {
     await loadRevocations(cluster.owner);

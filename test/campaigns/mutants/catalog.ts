@@ -1,4 +1,5 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
+import { DEVICE_MUTANTS } from "./catalog/devices.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -86,6 +87,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
   ...BACKUP_OBJECT_MUTANTS,
+  ...DEVICE_MUTANTS,
   ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,

@@ -9,11 +9,11 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { DiskExposure } from "../../cluster/message/disk.ts";
 import { isEncrypted } from "../../osd/store/block-devices.ts";
-import { kelpProgram } from "../host/service.ts";
-import { formatCommand, listDisks } from "../host/systemd.ts";
+import { kelpProgram } from "./service.ts";
+import { formatCommand, listDisks } from "./systemd.ts";
 import { openAgentKeyring } from "../layout/keyring.ts";
 import { credentialPath, type JoinedLayout, keyPath, layoutPath } from "../layout/layout.ts";
-import { runTool } from "./block-device.ts";
+import { runTool } from "../devices/block-device.ts";
 import {
   deviceLinkOf,
   enableUnit,
@@ -24,7 +24,7 @@ import {
   RESEAL_UNIT,
   saveRecord,
   withDeviceLock,
-} from "./mounts.ts";
+} from "../devices/mounts.ts";
 
 export async function installResealUnits(directory: string, host: string) {
   if (!hasEncryptedDisks()) return;

@@ -1,0 +1,86 @@
+import { randomBytes, randomUUID } from "node:crypto";
+import { describe, expect, test } from "vitest";
+import { type BlockDevice, isDevicePath, LABEL } from "../../../agent/devices/block-device.ts";
+import { whyNeeded } from "../../../agent/devices/erase.ts";
+import { UNFINISHED_LABEL } from "../../../agent/devices/luks.ts";
+import { selectBlank } from "../../../agent/devices/prepare.ts";
+import { createDiskKey, listRecipients, recoverDiskKeys } from "../../../cluster/auth/disk-keys.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { generateNextKey } from "../../../cluster/auth/secrets.ts";
+import { PG_STATES, type PgStateName } from "../../../cluster/map/pg-state.ts";
+
+describe("S30: formatting", () => {
+  const blank: BlockDevice = { path: "/dev/sdb", type: "disk", size: 2 ** 40, model: null, serial: null, ro: false, signatures: [], isBusy: false };
+  const signed = (type: string, label: string | null, uuid: string = randomUUID()) => ({ signatures: [{ type, label, uuid }] });
+  const withCode = (code: string) => expect.objectContaining({ code });
+
+  test.each(Object.entries({
+    "a file system": signed("ext4", "kelp"),
+    "a partition table": signed("gpt", null),
+    "another LUKS header": signed("crypto_LUKS", null),
+    "a path as its UUID": signed("crypto_LUKS", LABEL, "../../etc"),
+    "RAID beside Kelp's label": { signatures: [...signed("ext4", LABEL).signatures, ...signed("raid", null).signatures] },
+    "a holder": { children: [{ path: "/dev/md0" }] },
+    "a mount": { isBusy: true },
+    "the type of a partition": { type: "part" },
+    "no medium": { size: 0 },
+  }))("refuses a device with %s", (_, fields) => {
+    expect(() => selectBlank([blank, { ...blank, path: "/dev/sdc", ...fields }], true)).toThrow(withCode("REJECTED"));
+  });
+
+  test("formats a device again only if it was never finished", () => {
+    const finished = { ...blank, path: "/dev/sdc", ...signed("crypto_LUKS", LABEL) };
+    const unfinished = { ...blank, path: "/dev/sdd", ...signed("crypto_LUKS", UNFINISHED_LABEL) };
+    expect(selectBlank([blank, finished, unfinished], true)).toEqual([blank, unfinished]);
+    for (const device of [blank, unfinished]) expect(() => selectBlank([device], false)).toThrow(withCode("REJECTED"));
+    for (const devices of [[blank, blank], [finished, { ...finished, path: "/dev/sde" }]])
+      expect(() => selectBlank(devices, true)).toThrow(withCode("INVALID"));
+  });
+
+  test("takes /dev/shm for a directory", () => {
+    expect(["/dev/shm/a", "/devices", "/dev/sda"].filter(isDevicePath)).toEqual(["/dev/sda"]);
+  });
+});
+
+describe("S31: disk keys", () => {
+  const sealFor = (key: Uint8Array) => createDiskKey(listRecipients(new Keyring(key)).at(-1) ?? "", "host1");
+
+  test("a key file opens the disks of all earlier generations, and of no later one", () => {
+    const keys: Uint8Array[] = [];
+    for (let count = 0; count < 4; count++) keys.push(generateNextKey(keys.at(-1) ?? randomBytes(32), count === 1));
+    const disks = keys.map(sealFor);
+    for (const [generation, key] of keys.entries()) {
+      const { clusterKey } = Keyring.parse("key", new Keyring(key).exportClusterKeys());
+      expect(recoverDiskKeys(clusterKey, disks.map(({ seal }) => seal))).toEqual(disks.map((disk, index) => (index <= generation ? disk.key : undefined)));
+    }
+    expect(keys[0]).toHaveLength(96);
+  });
+
+  test("another host's name or a damaged seal does not yield the key", () => {
+    const clusterKey = randomBytes(32);
+    const { seal, key } = sealFor(clusterKey);
+    const seals = [{ host: "host2" }, { ephemeral: "00".repeat(32) }, { ephemeral: "x" }].map((change) => ({ ...seal, ...change }));
+    expect(recoverDiskKeys(clusterKey, seals)).not.toContainEqual(key);
+  });
+
+  test("the derivation never changes", () => {
+    const clusterKey = new Uint8Array(32).fill(1);
+    const seal = { ...sealFor(clusterKey).seal, ephemeral: "09".repeat(32) };
+    expect(Buffer.from(recoverDiskKeys(clusterKey, [seal])[0] ?? []).toString("hex")).toMatchInlineSnapshot(`"92660eac315e812a790d9d4e999f1610a817de62d62ab3161a4b9ff6130ac528"`);
+  });
+});
+
+test("S32: erasing needs an unused disk and clean PGs", () => {
+  const stateOf = (...names: PgStateName[]) => names.reduce((state, name) => state | (1 << PG_STATES.indexOf(name)), 0);
+  const clean = stateOf("active", "clean");
+  const cluster = { id: "a", stores: ["new"], paths: [], pgStates: [clean] };
+  const contents = { isEmpty: false, cluster: "a", stores: ["old"] };
+  for (const found of [contents, undefined]) {
+    expect(whyNeeded("/disk", found, cluster)).toBeUndefined();
+    expect(whyNeeded("/disk", found, { ...cluster, paths: ["/disk"] })).toBeDefined();
+    for (const state of [0, stateOf("active", "degraded"), clean | stateOf("stale"), clean | stateOf("inconsistent")])
+      expect(whyNeeded("/disk", found, { ...cluster, pgStates: [clean, state] })).toBeDefined();
+  }
+  expect(whyNeeded("/disk", { ...contents, cluster: "b" }, cluster)).toBeDefined();
+  expect(whyNeeded("/disk", { ...contents, stores: ["old", "new"] }, cluster)).toBeDefined();
+});
