@@ -35,6 +35,9 @@ export function registerAgent(program: Command): void {
   declareAgent(program).action((flags) => run(flags, program.version() ?? ""));
 }
 
+/** Loaded on demand, to keep it out of the supervisor. */
+const loadDiskKeys = () => import("../../../agent/host/disk-keys.ts");
+
 type Flags = FlagsOf<typeof declareAgent>;
 
 function declareAgent(program: Command) {
@@ -71,7 +74,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
   }
   if (flags.resealDisks) {
-    const { resealDisks } = await import("../../../agent/host/disk-keys.ts");
+    const { resealDisks } = await loadDiskKeys();
     return await resealDisks(directory, layout);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);
@@ -81,6 +84,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   if (flags.systemd) {
     requireSystemd();
     await installUnit(directory, layout);
+    await (await loadDiskKeys()).installResealUnits(directory, layout.member.name);
   } else if (!flags.isolateServers && mustUseSystemd(directory)) startUnit();
   else if (!flags.detach) {
     becomeUser(owner);

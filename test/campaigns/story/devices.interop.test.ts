@@ -72,7 +72,7 @@ describeWithLinux("devices", () => {
     expect(await host.run("wipefs /dev/ubd[b-d]")).toBe("");
     // Kill the command while the first device is unlocked and has no file system.
     await host.run("mkdir bin; printf '#!/bin/sh\\nkill -9 $PPID' >bin/mkfs.ext4; chmod +x bin/*");
-    await host.run(`! PATH=/srv/bin:$PATH ${bootstrap} --yes && ls /dev/mapper/kelp-*`);
+    await host.run(`! PATH=/srv/bin:$PATH ${bootstrap} --yes &>/dev/null && ls /dev/mapper/kelp-*`);
     await host.run(`${bootstrap} --yes`);
     await store(host);
     await host.run("! setpriv --reuid=kelp head -c0 /var/lib/kelp-disks/*.key");

@@ -74,7 +74,7 @@ export class GuestServer {
       export PATH=/usr/sbin:/usr/bin
       mount -t proc none /proc; mount -t tmpfs none /run
       mkdir /run/lib; ln -s /usr/lib/uml/modules /run/lib
-      modprobe -d /run -a overlay dm-crypt ecb xts algif_skcipher
+      modprobe -d /run -a overlay cbc ecb hmac xts algif_skcipher dm-crypt
       ip address add ${this.address}/24 dev vec0; ip link set vec0 up
       mount /dev/ubda /mnt; cd /mnt
       mount -t overlay -o lowerdir=/usr,upperdir=.usr/upper,workdir=.usr/work overlay usr
