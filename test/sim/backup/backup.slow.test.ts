@@ -90,13 +90,16 @@ test("B30: a small subject keeps its schedule during large first backups", async
 }, 60_000);
 
 test("B30: a run ends even if every backup takes longer than the interval", async () => {
-  const plan = { kind: "fs", isLarge: true, itemCount: 20 } as const;
+  // The smaller subjects are queued again, and still open when the last first backup ends.
+  const plan = { kind: "fs", isLarge: true } as const;
   const timesMs = await runOnce(
-    ["a", "b", "c"].map((name) => ({ ...plan, name })),
+    [30, 35, 45].map((itemCount) => ({ ...plan, itemCount, name: `fs${itemCount}` })),
     100,
     write,
   );
   expect([...timesMs.values()].flat().length).toBeGreaterThanOrEqual(3);
+  // The largest first backup ends last, and no later round queues it again.
+  expect(timesMs.get("fs45")).toHaveLength(1);
 }, 60_000);
 
 test("B29: consecutive slices have new IDs, and one timeline even if its marker is lost", async () => {
