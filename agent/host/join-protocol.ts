@@ -34,7 +34,7 @@ import {
 import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const JOIN_PORT = 6787;
-export const MAX_REQUEST_SIZE = 8 << 10;
+export const MAX_REQUEST_SIZE = 16 << 10;
 export const MAX_RESPONSE_SIZE = 1 << 20;
 const LENGTH_SIZE = 4;
 
@@ -104,7 +104,7 @@ export const joinResponse = versioned(
       /** The request may have partly succeeded, and should be repeated. */
       failed: { id: 3, body: record({ message: str }) },
       /** The response to `isCheck`, if nothing prevents the rejoin. */
-      checked: { id: 4, body: record({ message: str }) },
+      checked: { id: 5, body: record({ message: str }) },
     }),
   }),
 );
