@@ -119,6 +119,34 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     expect(await host.json("kelp host ls")).toMatchObject([{ addresses: [addressOf(9)] }]);
   });
 
+  test("O14: a replacement keeps the last copy, and its disk can move elsewhere", async () => {
+    const [first, second, third] = [await bootstrap(), createHost(2), createHost(3)];
+    const { token } = await first.json("kelp host add --roles osd");
+    const join = `kelp join ${token} --address ${addressOf(2)}`;
+    await second.run(`${join} ${DISK} --metadata-disk /mnt/disk2`);
+    await first.run("kelp crush rule create-replicated second host2 osd");
+    await first.run("kelp pool create single 1 --size 1 --rule second --application test --yes");
+    await first.run("kelp object put single file /mnt/file");
+    await second.run("kelp down --yes");
+
+    for (const name of ["host2", "host3"])
+      expect((await third.try(`${join} ${DISK} --name ${name}`)).err).toMatch(/replace\s+host2/);
+    const [command] = /kelp join \S+/.exec(await first.run("kelp host replace host2")) ?? [];
+    const refused = await third.try(`${command} --address ${addressOf(3)} ${DISK} --force`);
+    expect(refused.err).toMatch(/osd\s+lost\s+1/);
+    expect(await third.run("find /var/lib /mnt -type f")).toBe("");
+
+    await first.run(
+      `mv ${second.pathOf("mnt/disk1")} /mnt/moved; mv ${second.pathOf("mnt/disk2")} /mnt/ssd`,
+    );
+    await first.run("kelp disk add host1:/mnt/moved --metadata-disk /mnt/ssd --yes");
+    await first.run("kelp crush rule create-replicated any default osd");
+    await first.run("kelp pool set single crush_rule any --yes");
+    await waitForOutput(first, "kelp object get single file -", (out) => out === "kept\n");
+    await second.run("kelp agent --detach");
+    await waitForOutput(second, "ls /var/lib/kelp/tls", (out) => !out.includes("osd.1"));
+  });
+
   test.runIf(KELP_LONG)("hosts that are lost during a key rotation complete it", async () => {
     const [first, second] = [await bootstrap(), createHost(2)];
     const token = async (options: string) =>
