@@ -219,12 +219,14 @@ function registerOsdAgent(osd: Command): void {
   addCommand("stop", "shut down OSD processes gracefully");
   addCommand("kill", "kill OSD processes, simulating a crash");
   addCommand("start", "restart OSDs that were stopped or killed");
-  addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster"))
+  addConfirmOption(
+    addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster")),
+  )
     .option("--host <name>", "CRUSH host, new or existing (default: has the fewest working OSDs)")
     .option("--disk <path>", "empty directory on that host; not for kelp up")
     .option(...METADATA_DISK_OPTION)
     .action(({ host, disk, metadataDisk, ...flags }) =>
-      runAdd(flags, { host, disk, metadataDisk }),
+      runAdd(flags, { host, disk, metadataDisk, confirm: flags.yes }),
     );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
     .argument("<osd>", OSD, parseOsd)
