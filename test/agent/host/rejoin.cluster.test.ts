@@ -65,7 +65,7 @@ async function expectOldDiskRefused(host: Machine): Promise<void> {
   const log = "cat /var/lib/kelp/log/mon.*.log";
   await waitForOutput(host, log, (out) => /exited with|following mon/.test(out));
   expect(await host.run(log)).not.toContain("following mon");
-  expect(await host.run(log)).toMatch(/kelp\s+host\s+add\s+--host/);
+  expect(await host.run(log)).toMatch(/kelp\s+host\s+replace/);
 }
 
 /** Changing a setting triggers a snapshot. */
@@ -112,6 +112,39 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     expect((await host.try(RECOVER)).isSuccess).toBe(false);
     await host.run(`rm -r /var/lib/kelp; ${RECOVER}`);
     await waitForObject(host);
+
+    await takeSnapshot(host, 6);
+    await host.run(`kelp down --yes; rm -r /var/lib/kelp; ${RECOVER} --address ${addressOf(9)}`);
+    await waitForObject(host);
+    expect(await host.json("kelp host ls")).toMatchObject([{ addresses: [addressOf(9)] }]);
+  });
+
+  test("O14: a replacement keeps the last copy, and its disk can move elsewhere", async () => {
+    const [first, second, third] = [await bootstrap(), createHost(2), createHost(3)];
+    const { token } = await first.json("kelp host add --roles osd");
+    const join = `kelp join ${token} --address ${addressOf(2)}`;
+    await second.run(`${join} ${DISK} --metadata-disk /mnt/disk2`);
+    await first.run("kelp crush rule create-replicated second host2 osd");
+    await first.run("kelp pool create single 1 --size 1 --rule second --application test --yes");
+    await first.run("kelp object put single file /mnt/file");
+    await second.run("kelp down --yes");
+
+    for (const name of ["host2", "host3"])
+      expect((await third.try(`${join} ${DISK} --name ${name}`)).err).toMatch(/replace\s+host2/);
+    const [command] = /kelp join \S+/.exec(await first.run("kelp host replace host2")) ?? [];
+    const refused = await third.try(`${command} --address ${addressOf(3)} ${DISK} --force`);
+    expect(refused.err).toMatch(/osd\s+lost\s+1/);
+    expect(await third.run("find /var/lib /mnt -type f")).toBe("");
+
+    await first.run(
+      `mv ${second.pathOf("mnt/disk1")} /mnt/moved; mv ${second.pathOf("mnt/disk2")} /mnt/ssd`,
+    );
+    await first.run("kelp disk add host1:/mnt/moved --metadata-disk /mnt/ssd --yes");
+    await first.run("kelp crush rule create-replicated any default osd");
+    await first.run("kelp pool set single crush_rule any --yes");
+    await waitForOutput(first, "kelp object get single file -", (out) => out === "kept\n");
+    await second.run("kelp agent --detach");
+    await waitForOutput(second, "ls /var/lib/kelp/tls", (out) => !out.includes("osd.1"));
   });
 
   test.runIf(KELP_LONG)("hosts that are lost during a key rotation complete it", async () => {
@@ -168,7 +201,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await waitForObject(first);
 
     await expectOldDiskRefused(witness);
-    await witness.run(`kelp down --yes; kelp join ${await token("--host host3")}`);
+    await witness.run(`kelp join ${await token("--host host3")}`);
     await waitForThreeVoters(first);
 
     // A voter returns without its store. Once the witness stops, the quorum depends on it.

@@ -1,0 +1,124 @@
+/**
+ * `kelp disk add` for a disk that holds an OSD (invariant S29).
+ *
+ * This only moves the OSD's credential to the new host. The OSD's boot updates its CRUSH location
+ * and undoes an automatic mark-out. The old host's agent forgets it once it is up elsewhere.
+ */
+
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { OperationError, refusalError } from "../../cluster/base/operation-error.ts";
+import {
+  type AgentEndpoint,
+  agentFailure,
+  readAgents,
+  requestAgent,
+  runAgentCommand,
+} from "../../cluster/coordination/agent-requests.ts";
+import { readCluster } from "../../cluster/coordination/cluster-node.ts";
+import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import { readJoinedHosts, updateHost } from "../../cluster/coordination/host-store.ts";
+import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import type { OsdInfo } from "../../cluster/map/osd-info.ts";
+import { cleanDiskText } from "../../cluster/message/disk.ts";
+import type { OperationContext } from "../core/context.ts";
+import { requireCli } from "../core/safeguards.ts";
+import { queryDisks, selectOwnDisks } from "./disks.ts";
+import { withReplaceLock } from "./map-change.ts";
+
+const BOOT_TIMEOUT_MS = 120_000;
+
+type Disks = { readonly disk: string; readonly metadataDisk?: string | undefined };
+
+/** Returns undefined if the disk holds no OSD. Throws if its OSD must not run on the agent's host. */
+export async function planAdoption(context: OperationContext, agent: AgentEndpoint, disks: Disks) {
+  const { client } = context.session;
+  if (!(await context.map()).features.has("hardware-changes")) return undefined;
+  const response = await requestAgent(agent, { type: "identifyDisk", ...disks });
+  if (response?.type !== "diskIdentity") throw agentFailure(response, agent);
+  if (response.found === undefined) return undefined;
+  const { cluster, uuid, path, problem } = response.found;
+  const refuse = (text: string, hint: string) => refusalError(`${disks.disk} holds ${text}`, hint);
+  if (cluster !== (await readCluster(client))?.id)
+    throw refuse("an OSD of another cluster", "Return it to that cluster, or use an empty disk.");
+  const map = await context.map();
+  const [osd, info] = [...map.osds].find(([, each]) => each.uuid === uuid && !each.destroyed) ?? [];
+  if (osd === undefined || info === undefined) {
+    const hint = "To reuse the disk, erase it once kelp health reports HEALTH_OK.";
+    throw refuse("an OSD that was removed, destroyed or replaced", hint);
+  }
+  await requireNoRival(context, agent, { osd, info, path });
+  if (problem !== undefined) throw agentFailure({ type: "agentError", message: problem }, agent);
+  requireCli(context, `adopt osd.${osd}`);
+  await requireNoRotation(context.session, "move a disk");
+  return { osd, info };
+}
+
+/** Throws if the OSD still has another disk, or if another OSD still runs at `path`. */
+async function requireNoRival(
+  context: OperationContext,
+  agent: AgentEndpoint,
+  { osd, info, path }: { osd: OsdId; info: OsdInfo; path: string },
+): Promise<void> {
+  const [map, disk] = [await context.map(), cleanDiskText(path)];
+  const own = selectOwnDisks(map, agent.uuid, (await queryDisks(agent)) ?? []);
+  const occupant = own.find((each) => each.path === disk)?.osd;
+  if (occupant === osd) return;
+  if (occupant !== undefined && map.osds.get(occupant)?.up)
+    throw refusalError(`osd.${occupant} is still running at ${disk}`, "Use another mount point.");
+  const copy = `${disk} holds a copy of osd.${osd}`;
+  if (info.up) {
+    const hint = `If this is its only disk, run kelp osd kill ${osd}, and repeat this command.`;
+    throw refusalError(`${copy}, which is running on ${info.host}`, hint);
+  }
+  const location = (await readAgents(context.session.client)).get(info.host);
+  const former = location && { ...agent, ...location };
+  // A probe has a long timeout, so it is sent only to an agent that responds.
+  const [old] = (former && (await queryDisks(former)) && (await queryDisks(former, osd))) ?? [];
+  if (old?.uuid !== info.uuid) return;
+  throw refusalError(`${copy}, whose disk is at ${info.host}:${old.path}`, "Unmount one of them.");
+}
+
+/** Returns undefined if the disk holds no OSD. */
+export async function adoptOsd(
+  context: OperationContext,
+  agent: AgentEndpoint,
+  disks: Disks,
+  isConfirmed = false,
+) {
+  const plan = await planAdoption(context, agent, disks);
+  if (plan === undefined) return undefined;
+  const { session } = context;
+  const { osd, info } = plan;
+  const { uuid, host: former } = info;
+  const host = agent.uuid;
+  const result = { osd, text: `osd.${osd} runs on ${host}:${disks.disk}, with its data` };
+  if (info.up) return result;
+  // Any agent can read the UUIDs in the map, so its claim does not prove that it has the disk.
+  if (former !== host && !isConfirmed)
+    throw new OperationError(
+      "UNCONFIRMED",
+      `this moves osd.${osd} from ${former} to ${host}, which reports its disk at ${disks.disk}`,
+    );
+  await withReplaceLock(session.client, async () => {
+    const current = (await context.map()).osds.get(osd);
+    if (current?.uuid !== uuid || current.up)
+      throw refusalError(`osd.${osd} has just changed`, "Repeat this command.");
+    await context.audit(`started moving osd.${osd} from ${former} to ${host}`);
+    // Repeating the old host's join would yield a credential for each store in its record.
+    if (former !== host && (await readJoinedHosts(session.client)).has(former)) {
+      await updateHost(session.client, former, (record) => ({
+        ...record,
+        stores: record.stores.filter((each) => each !== uuid),
+      }));
+    }
+    await new CredentialStore(session).revoke(`osd.${osd}`);
+    const credential = await issueDaemonCredential(session, "osd", `${osd}`);
+    return await runAgentCommand(agent, { type: "adoptDisk", ...disks, osd, uuid, credential });
+  });
+  const whyNotUp = async () =>
+    (await context.map()).osds.get(osd)?.up ? undefined : `osd.${osd} is not up`;
+  const hint = `It keeps trying. See log/osd.${osd}.log on ${host}.`;
+  await context.waitUntil(whyNotUp, { timeoutMs: BOOT_TIMEOUT_MS, hint });
+  return result;
+}
