@@ -268,7 +268,7 @@ export function formatZooCfg(name: string, layout: Layout, directory: string): s
     "maxClientCnxns=0",
     `kelp.clusterKeyFile=${keyPath(directory)}`,
     ...(layout.tls ? ["kelp.tls=always"] : []),
-    ...(layout.member ? ["kelp.requireCredential=true"] : []),
+    ...(layout.member ? ["kelp.requireCredential=true", "followPeerAddresses=true"] : []),
     ...["controller", "dashboard", "http"].flatMap((key) => [
       `kelp.${key}Address=${listenIpOf(layout, `${name} ${key}`)}`,
       `kelp.${key}Port=${portOf(layout, `${name} ${key}`)}`,

@@ -191,6 +191,8 @@ export const ZOO_SETTINGS = {
   "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
   "kelp.requireCredential": flag(false),
   "kelp.tls": tlsMode,
+  /** Has no prefix, because older builds refuse an unknown `kelp.` key after a rollback. */
+  followPeerAddresses: flag(false),
   sslQuorum: flag(false),
   /** How often the leader deletes empty container znodes and expired TTL znodes. */
   "kelp.reapIntervalMs": integer({ min: MIN_REAP_INTERVAL_MS, default: REAP_INTERVAL_MS }),

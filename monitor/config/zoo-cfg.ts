@@ -52,6 +52,8 @@ export interface ZooCfg {
   readonly requiredSchemes: readonly string[] | undefined;
   /** Beyond loopback, clientPort admits only certificates from the cluster's CA. */
   readonly requiresCredential: boolean;
+  /** Members are dialed at the addresses in this file and in their hellos (see peer-routes.ts). */
+  readonly followsPeerAddresses: boolean;
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
   readonly enforceQuota: boolean;
@@ -380,6 +382,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     allowSaslFailedClients: getSetting(state, "allowSaslFailedClients"),
     requiredSchemes: readRequiredSchemes(state, path),
     requiresCredential: getSetting(state, "kelp.requireCredential"),
+    followsPeerAddresses: getSetting(state, "followPeerAddresses"),
     skipAcl: getSetting(state, "skipACL"),
     extendedTypes: getSetting(state, "extendedTypesEnabled"),
     enforceQuota: getSetting(state, "enforceQuota"),

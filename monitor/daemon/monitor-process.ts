@@ -59,8 +59,9 @@ import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { createAdminServer } from "./admin-server.ts";
 import { ClientPort, capConnections, MAX_CONNECTIONS } from "./client-port.ts";
 import { ClientPortTlsPolicy, isExemptHost } from "./client-tls.ts";
-import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
+import { Monitor, type MonitorOptions, monitorName, parseMonitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
+import { PeerRoutes } from "./peer-routes.ts";
 import { SecurePortTlsPolicy } from "./secure-port.ts";
 import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
@@ -486,22 +487,29 @@ function createPeers(
       ? memberOnlyNetwork(network, cfg, log)
       : withTls(network, new ClusterTlsPolicy(keyring));
   let messenger: Messenger<MonitorMessage> | undefined;
-  let routed: readonly NodeId[] = [];
-  // A guest has no route, so that it is reached over its own connection, wherever it runs.
+  const attached = () => assertDefined(messenger, "the monitor's messenger");
+  const routes = new PeerRoutes(
+    {
+      route: (id, address) => attached().route(monitorName(id), address),
+      isConnected: (id) => attached().keepConnected(monitorName(id)) !== undefined,
+    },
+    cfg.followsPeerAddresses ? servers : [],
+  );
   const route = (membership: Membership): void => {
-    const attached = assertDefined(messenger, "the monitor's messenger");
     const current = currentServers(membership, listServers(cfg));
-    const others = current.filter(({ id }) => id !== member.id);
-    const ids = others.map(({ id }) => id);
-    for (const id of routed) if (!ids.includes(id)) attached.route(monitorName(id), undefined);
-    for (const server of others) attached.route(monitorName(server.id), peerAddressOf(server));
-    routed = ids;
+    routes.setMembers(current.filter(({ id }) => id !== member.id));
     if (idsWithRole(current, "participant").join() === servers.map(({ id }) => id).join()) return;
     log.warn("zoo.cfg lists other members than /zookeeper/config; update its server lines");
   };
   return {
     route,
     attach: (handler) => {
+      const receive: typeof handler.receive = (received) => {
+        const { from, message } = received;
+        if (cfg.followsPeerAddresses && message.type === "hello")
+          routes.followClaim(parseMonitorName(from) ?? member.id, message.address);
+        return handler.receive(received);
+      };
       messenger = new Messenger({
         identity: {
           name: monitorName(member.id),
@@ -515,7 +523,7 @@ function createPeers(
         log,
         prng: createPrng(randomNumber()),
         randomBytes: (size) => randomBytes(size),
-        handler,
+        handler: { ...handler, receive },
         fail,
       });
       return messenger;
