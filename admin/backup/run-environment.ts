@@ -1,5 +1,6 @@
 /** What a backup run needs from the OSDs and the remote. The simulator supplies models of both. */
 import type { Catalog } from "../../block/volume/catalog.ts";
+import { requireConfirmedMove } from "../../cluster/coordination/host-moves.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import type { OperationContext } from "../core/context.ts";
 import { LockingStore, removeSuperseded } from "../repository/locks.ts";
@@ -31,6 +32,8 @@ export function createRunEnvironment(context: OperationContext) {
 
     withRemote: (plan: Plan, body: (remote: OpenRemote) => Promise<void>) =>
       withStore(context, plan.target, async (store) => {
+        // The remote was read from the OSDs, which start only after a pause is stored (invariant S27).
+        await requireConfirmedMove(context.session.client);
         checkLockedUrl(plan, store);
         await store.ensureBucket({ hasObjectLock: plan.isLocked ?? false });
         const locks = plan.isLocked ? new LockingStore(store, plan.keepMs) : undefined;

@@ -7,6 +7,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
 import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
@@ -65,6 +66,7 @@ export class BackupScheduler {
     if (!plan) return this.cancelBackup();
     const progress = await readProgress(client);
     const isAbandoned = progress.activity && !(await currentLeader(client, BACKUP_LOCK_PATH));
+    const isPaused = await isMoveUnconfirmed(client);
     if (signal.aborted) return;
     const { isEnabled } = plan;
     this.protectedMs = isEnabled ? (progress.protectedMs ?? 0) : undefined;
@@ -80,6 +82,11 @@ export class BackupScheduler {
     this.#isIdle = !isEnabled && !isDue;
 
     const last = this.#last;
+    if (isPaused) {
+      last?.child.kill();
+      this.#last = undefined;
+      return;
+    }
     if (last?.planMs !== plan.changedMs) last?.child.kill();
     else if (clock.nowMs() - last.startMs < Math.min(RETRY_MS, plan.intervalMs)) return;
     if (isDue && !last?.child.connected)

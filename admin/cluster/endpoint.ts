@@ -159,7 +159,7 @@ async function planAddresses(
   return { address, extraAddresses: extras.length > 0 ? extras : undefined };
 }
 
-function parseFloatingAddress(text: string): string {
+export function parseFloatingAddress(text: string): string {
   const [, ip = "", prefix] = /^([\d.]+|[\da-f:]+)\/([1-9]\d{0,2})$/i.exec(text) ?? [];
   if (isIP(ip) === 0 || parseIpRange(text) === undefined)
     throw usageError(`invalid address "${text}"; expected IP/PREFIX, such as 10.0.0.100/24`);

@@ -11,6 +11,7 @@ import {
   renewClusterCertificate,
 } from "../../cluster/coordination/endpoint-certificates.ts";
 import { createHistoryClockJob } from "../../cluster/coordination/history-clock.ts";
+import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
@@ -84,6 +85,9 @@ export class LeaderJobs {
       });
     }
     this.#startCheck("key check", "KEY_ROTATION_UNFINISHED", () => this.#describeKeyRotation());
+    this.#startCheck("move check", "MOVE_UNCONFIRMED", async () =>
+      (await isMoveUnconfirmed(context.client)) ? "the monitors have new addresses" : undefined,
+    );
     this.#startCheck("endpoint renewal", "ENDPOINT_CERTIFICATE", () => this.#maintainEndpoint());
   }
 

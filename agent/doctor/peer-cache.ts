@@ -1,6 +1,6 @@
 /**
- * A copy of the host list and the revocation list, with which `kelp doctor` finds and authenticates
- * the agents while there is no quorum. Nothing else reads it, and an agent rewrites it at startup.
+ * A copy of the host list and the revocation list, with which `kelp doctor` and `kelp host set-address`
+ * find and authenticate the agents while there is no quorum. An agent rewrites it at startup.
  */
 import { join } from "node:path";
 import {

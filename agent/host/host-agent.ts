@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { isIPv6 } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
@@ -80,12 +80,15 @@ import {
   refuse,
   stillRunning,
 } from "../supervisor/daemon-agent.ts";
+import { selectListening } from "./address-change.ts";
+import { renewForAddress } from "./address-startup.ts";
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
 import { checkMounts, checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
+import { relocateServers, storeServerLines } from "./server-lines.ts";
 import { kelpProgram } from "./service.ts";
 
 const RECONCILE_INTERVAL_MS = 1_000;
@@ -452,7 +455,11 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     if (own.hasClusterKey && (await renewIfExpired({ client, keyring: own }, keyring))) {
       notify(`renewed the expired certificate of ${name}`);
       await this.handle({ type: "restartDaemon", name });
-    } else if (definitionOf(name).layer === LAYER.server) await renewIfDue({ client, keyring });
+    } else if (definitionOf(name).layer === LAYER.server) {
+      const hasMoved = await renewForAddress({ client, keyring }, this.layout.address);
+      if (hasMoved) await this.handle({ type: "restartDaemon", name });
+      else await renewIfDue({ client, keyring });
+    }
   }
 
   async #renewAll(): Promise<void> {
@@ -489,16 +496,28 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const map = planMonitors(...inputs).joining[0] && (await readLatestMap(client));
     const rackOf = (host: string) => map && findAncestor(map.crush, host, "rack");
     const { joining, leaving } = planMonitors(...inputs, rackOf);
-    const lines = decodeUtf8Lossy(config)
-      .split("\n")
-      .filter((line) => line.startsWith("server."));
+    const { address, member } = this.layout;
+    const own = { id: member.id, address };
+    const { lines, moved } = relocateServers(config, hosts ? [own, ...hosts.values()] : []);
+    const monitors = readEnsembleConfig(utf8(lines.join("\n"))).servers.flatMap(
+      (each) => each.address ?? [],
+    );
+    const coordinator = monitors.join(",");
+    // Without the host records, the lines may still have the addresses from before a move.
+    const isUnverified = !hosts && coordinator !== member.coordinator;
+    if (isUnverified && (await selectListening(monitors)).length === 0) return;
     const lineOf = ({ id, address }: HostRecord) => serverLineOf(`mon.${id}`, address);
     const candidate = joining.find(({ id }) => id === this.layout.member.id);
     if (candidate) lines.push(lineOf(candidate));
     const serverLines = candidate || members.includes(this.layout.member.id) ? lines : undefined;
-    const coordinator = servers.flatMap(({ address }) => address ?? []).join(",");
     const failure = await this.enqueue(() => this.#adopt({ coordinator, serverLines }));
     if (failure?.type === "agentError") throw new Error(failure.message);
+    const recorded = hosts?.get(member.name);
+    if (recorded?.id === member.id && recorded.address !== address) {
+      const fix = `if that is wrong, run kelp host set-address ${member.name}=${address}`;
+      throw new Error(`the cluster expects ${member.name} at ${recorded.address}; ${fix}`);
+    }
+    if (moved.length > 0 && (await storeServerLines(client, moved, version))) return;
     if (joining.length + leaving.length === 0) return;
     // The leader refuses this until the joining monitors have caught up.
     await client.reconfigure({

@@ -82,6 +82,7 @@ export async function refreshUnits(): Promise<void> {
 }
 
 export const startUnit = () => run(["systemctl", "start", UNIT]);
+export const stopUnit = () => run(["systemctl", "stop", UNIT]);
 const isServiceActive = () => tryRun(["systemctl", "is-active", "--quiet", UNIT]) === undefined;
 
 /** Throws if the unit could not be installed or would not start. */
@@ -211,6 +212,8 @@ ExecStart=${formatCommand(command)}
 User=${USER}
 Restart=on-failure
 RestartSec=2
+# The agent sets the status line if the host has lost its address.
+NotifyAccess=all
 # The main process stops the daemons in order.
 KillMode=mixed
 TimeoutStopSec=${SERVICE_STOP_TIMEOUT_MS / 1_000 + 10}

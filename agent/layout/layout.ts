@@ -12,6 +12,7 @@
  */
 import { isIP } from "node:net";
 import { basename, dirname, isAbsolute, join } from "node:path";
+import type { HostMove } from "../../cluster/coordination/host-moves.ts";
 import { parseProfile } from "../../cluster/erasure/profile.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
@@ -52,6 +53,15 @@ export interface HostMembership {
   readonly serverLines?: readonly string[] | undefined;
 }
 
+/** A change of addresses that the cluster may not have recorded yet. */
+export interface PendingMove {
+  readonly hosts: readonly HostMove[];
+  /** The new floating addresses, as IP/PREFIX. */
+  readonly floating: readonly string[];
+  /** True if there was no quorum when the change was made. */
+  readonly isOffline: boolean;
+}
+
 /** One OSD's copy of an object. */
 export interface Replica {
   readonly osd: number;
@@ -73,6 +83,7 @@ export interface Layout {
   readonly ports: Readonly<Record<string, number>>;
   /** Undefined if the directory holds the whole cluster, as with `kelp up`. */
   readonly member?: HostMembership | undefined;
+  readonly move?: PendingMove | undefined;
   /** The profile, such as "4+2", with which `kelp up` creates the S3 data pool. */
   readonly erasure?: string | undefined;
   /** Memory budget in bytes for all daemons together. */
@@ -169,6 +180,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
     listen: isOptional(layout.listen, (ip) => isIP(ip) && member === undefined),
     tls: tls === true || (tls === false && member === undefined),
     member: isOptional(member, isValidMembership),
+    move: isOptional(layout.move, isValidMove),
     daemons:
       daemons.every((entry) => isValidEntry(entry, layout)) &&
       hasMonitor === (member === undefined || member.serverLines !== undefined),
@@ -190,6 +202,11 @@ function isValidMembership(member: HostMembership) {
   const { id, name, hasClusterKey, coordinator, externalTls = "off", serverLines = [] } = member;
   const hasTexts = [name, coordinator, externalTls].every(isText) && serverLines.every(isText);
   return hasTexts && isCount(id) && typeof hasClusterKey === "boolean";
+}
+
+function isValidMove({ hosts, floating, isOffline }: PendingMove) {
+  const hasAddresses = hosts.every(({ name, from, to }) => isText(name) && isIP(from) && isIP(to));
+  return hasAddresses && floating.every(isText) && typeof isOffline === "boolean";
 }
 
 function isValidEntry(entry: DaemonEntry, layout: Layout) {

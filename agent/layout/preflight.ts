@@ -82,11 +82,15 @@ function tryListen(host: string, port: number): Promise<string | undefined> {
   });
 }
 
+export async function isLocalAddress(address: string): Promise<boolean> {
+  return (await tryListen(address, 0)) === undefined && !(await isNonlocalBind(address));
+}
+
 export async function requireLocalAddress(
   address: string,
   advice = "list them with ip address",
 ): Promise<void> {
-  if ((await tryListen(address, 0)) === undefined && !(await isNonlocalBind(address))) return;
+  if (await isLocalAddress(address)) return;
   throw usageError(`${address} is not an address of this host; ${advice}`);
 }
 

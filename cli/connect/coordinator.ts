@@ -4,9 +4,9 @@
  * session.
  */
 import type { Command } from "@commander-js/extra-typings";
-import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
+import { DIRECTORY_HELP, findLayout, findLocalCluster } from "../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../agent/layout/keyring.ts";
-import type { HostMembership } from "../../agent/layout/layout.ts";
+import { type HostMembership, isJoined } from "../../agent/layout/layout.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
@@ -86,6 +86,15 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   const s3Hint = "AWS_ENDPOINT_URL" in env ? `\n  ${S3_KEYS_HINT}` : "";
   const hint = coordinator ? "" : `\n  ${LOCAL_HINT}${s3Hint}`;
   throw usageError(`${missing.join("\n  ")}${hint}`);
+}
+
+/** Returns undefined unless the command addresses this host's cluster, and its address is wrong. */
+export async function findLocalIncident({ coordinator, dir }: CoordinatorFlags) {
+  if (coordinator || (dir === undefined && process.env[COORDINATOR_VARIABLE])) return undefined;
+  const found = findLayout(dir);
+  if (!found || !isJoined(found.layout)) return undefined;
+  const { findAddressIncident } = await import("../../agent/host/address-incident.ts");
+  return await findAddressIncident(found.directory, found.layout);
 }
 
 /** Resolves the key file for a command that needs no coordinator. */

@@ -14,6 +14,7 @@ import { readRegistrations } from "./registration.ts";
 
 /** A starting OSD needs time to load its store and catch up on maps. */
 export const AGENT_TIMEOUT_MS = 60_000;
+const PROBE_TIMEOUT_MS = 5_000;
 const QUERY_TIMEOUT_MS = 10_000;
 
 export interface AgentLocation {
@@ -43,6 +44,8 @@ export function connectAgents({ keyring, machine }: AgentAccess) {
       messenger.route(agentName(uuid), address);
       return (await messenger.request(agentName(uuid), { message }, { timeoutMs })).message;
     },
+    canConnect: ({ uuid, address }: AgentLocation) =>
+      messenger.canConnect(agentName(uuid), address, PROBE_TIMEOUT_MS),
     close: () => messenger.close(0),
   };
 }
@@ -62,6 +65,12 @@ export async function requestAgent(
   } finally {
     await close();
   }
+}
+
+/** Whether the agent authenticates under its name at the address. */
+export function isAgentAt(agent: AgentEndpoint): Promise<boolean> {
+  const { canConnect, close } = connectAgents(agent);
+  return canConnect(agent).finally(close);
 }
 
 /** Returns the OSDs that the agent keeps running, or none if it does not respond. */

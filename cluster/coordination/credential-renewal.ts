@@ -59,6 +59,11 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
   const { credential } = session.keyring;
   if (credential === undefined || session.keyring.isRotating) return false;
   if (session.client.clock.wallMs() < renewalTimeOf(credential.certificate)) return false;
+  await renewCertificate(session);
+  return true;
+}
+
+export async function renewCertificate(session: ControllerAccess): Promise<void> {
   const writeProblem = await session.keyring.checkWritable();
   const willSave = writeProblem === undefined;
   const response = await withControllerClient(session, (controller) =>
@@ -69,7 +74,6 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
   }
   await session.keyring.install(parseCertificate(response.der), { save: willSave });
   if (!willSave) throw configError(writeProblem);
-  return true;
 }
 
 /**

@@ -318,6 +318,21 @@ export class CredentialStore {
     });
   }
 
+  /** Changes an address in a server's record, if it has one. The next renewal certifies it. */
+  async replaceHost(name: string, role: SharedRole, from: string, to: string): Promise<void> {
+    if ((await readCredential(this.#client, name)) === undefined) return;
+    await this.#update(name, (stored) => {
+      if (stored === undefined) return "done";
+      const base = hasTrustedRights(this.#keyring, name, stored.record)
+        ? stored.record
+        : { ...stored.record, role, pools: [], hosts: [], lifetimeMs: DEFAULT_LIFETIME_MS };
+      const others = base.hosts.filter((host) => host !== from && host !== to);
+      const record = { ...base, hosts: [to, ...others].slice(0, MAX_HOSTS) };
+      const rightsMac = signRights(this.#keyring.newest, name, record);
+      return { record: { ...record, rightsMac }, validKeys: undefined };
+    });
+  }
+
   /** Rejects every key that was ever issued under this name. Idempotent. */
   async revoke(name: string): Promise<void> {
     this.#keyring.requireClusterKey(); // Its error is clearer than the coordinator's NOAUTH.

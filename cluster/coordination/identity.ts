@@ -31,6 +31,7 @@ import {
   HISTORY_CLOCK_PATH,
   JANITOR_PATH,
   JOB_REPORTS_PATH,
+  MOVES_PATH,
   NBD_METRICS_PATH,
   NBD_PATH,
   NFS_GROUPS_PATH,
@@ -42,6 +43,7 @@ import {
   PATHS,
   RECOVERIES_PATH,
   SERVICE_ROLES,
+  UNCONFIRMED_MOVE_PATH,
   VOLUME_WAKEUP_PATH,
 } from "./paths.ts";
 
@@ -67,6 +69,8 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [CREDENTIALS_PATH, { reader: READ }],
   [ENDPOINT_PATH, { reader: READ }],
   [HISTORY_CLOCK_PATH, { reader: READ }],
+  [MOVES_PATH, { reader: READ }],
+  [UNCONFIRMED_MOVE_PATH, { reader: READ }],
   [PATHS.osd, { osd: MODIFY }],
   [PATHS.user, { gateway: READ }],
   [OIDC_PATH, { gateway: READ }],

@@ -39,6 +39,8 @@
  *   /kelp/saved-key           the ID of the last cluster key whose copy was checked
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
+ *   /kelp/moves               the latest change of each host's address
+ *   /kelp/unconfirmed-move    exists while the cluster may be a copy at other addresses
  *   /kelp/token/<id>          hashes of join tokens
  *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
  *   /kelp/damage/<role>       damaged buckets, volumes and file systems
@@ -116,6 +118,8 @@ export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;
 /** Each running rotation command holds an ephemeral sequential znode with this prefix. */
 export const KEY_ROTATION_LOCK_PATH = `${KELP}/key-rotation-lock`;
 export const HOSTS_PATH = `${KELP}/host`;
+export const MOVES_PATH = `${KELP}/moves`;
+export const UNCONFIRMED_MOVE_PATH = `${KELP}/unconfirmed-move`;
 export const TOKENS_PATH = `${KELP}/token`;
 export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;
 export const BACKUPS_PATH = `${KELP}/backup`;

@@ -37,6 +37,7 @@ export const JOB_HEALTH_CODES = [
   "ALERT_FAILED",
   "ENDPOINT_PORT",
   "HISTORY_OVER_BUDGET",
+  "MOVE_UNCONFIRMED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -3,6 +3,7 @@ import { connect, createServer, isIP, type Server, type ServerOpts, type Socket 
 import { networkInterfaces } from "node:os";
 import { setTimeout as delay, setImmediate } from "node:timers/promises";
 import type { Log } from "../base/log.ts";
+import { isInRanges, parseIpRange } from "./ip-range.ts";
 import { isLoopbackHost, LISTEN_BACKLOG } from "./tcp.ts";
 
 export const FLOATING_IP_POLL_MS = 250;
@@ -44,6 +45,11 @@ export function listLocalAddresses() {
       .filter(({ internal }) => !internal)
       .map(({ address, cidr }) => ({ device: label.split(":", 1).join(), ip: address, cidr })),
   );
+}
+
+export function isInLocalSubnet(ip: string): boolean {
+  const subnets = listLocalAddresses().flatMap(({ cidr }) => parseIpRange(cidr ?? "") ?? []);
+  return isInRanges(ip, subnets);
 }
 
 export function holdsIp(ip: string | undefined): boolean {

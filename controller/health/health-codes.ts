@@ -458,6 +458,12 @@ export const HEALTH_CODES = {
       "The old cluster key still works. Until it is retired, hosts cannot join and certificates are not renewed. Finish the rotation with the key file that it created.",
     command: "kelp auth rotate-cluster-key FILE --retire",
   },
+  MOVE_UNCONFIRMED: {
+    ...warning("Backups and replication are paused after a change of addresses"),
+    explanation:
+      "A copy of a cluster would overwrite the backups and replicas of the original. Confirm the move only if this cluster is not a copy, or the original will never run again.",
+    command: "kelp host confirm-move",
+  },
   ENDPOINT_PORT: {
     ...warning("A gateway cannot use port 443"),
     explanation:

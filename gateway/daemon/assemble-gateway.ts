@@ -7,10 +7,12 @@ import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
+import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
 import { createConversionJob } from "../../cluster/jobs/conversion-job.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock, withDeadline } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { GatewayJob } from "../jobs/gateway-jobs.ts";
 import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-sweep.ts";
 import { Notifier } from "../jobs/notifier.ts";
@@ -180,6 +182,7 @@ function createSweepJob(
 export function createReplicationJob(
   gateway: Gateway,
   { client, pools, metrics }: GatewayParts,
+  zookeeper: ZooKeeperClient,
 ): GatewayJob {
   const replicator: Replicator = new Replicator({
     ...gateway,
@@ -194,7 +197,8 @@ export function createReplicationJob(
     deletesData: false,
     intervalMs: REPLICATION_INTERVAL_MS,
     failureCode: "REPLICATION_DELAYED",
-    run: (signal, alerts) => replicator.run(signal, alerts),
+    run: async (signal, alerts) =>
+      replicator.run(signal, alerts, { isPaused: await isMoveUnconfirmed(zookeeper) }),
   };
 }
 

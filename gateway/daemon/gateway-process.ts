@@ -123,7 +123,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     ...createJobs({ gateway, storage, controller, config }, index),
     createHistoryJob({ ...index, buckets: gateway.buckets }, zookeeper, parts),
     ...ownJobs,
-    createReplicationJob(gateway, parts),
+    createReplicationJob(gateway, parts, zookeeper),
     clockCheck(zookeeper, realClock, host),
   ];
   const mayHaveReverted = () => client.mayHaveReverted(pools.index);

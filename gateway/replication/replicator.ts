@@ -70,6 +70,7 @@ export class Replicator {
   readonly #listShards = coalesce(() => listPendingShards(this.#options));
   #session: Promise<void> | undefined;
   #sweptAtMs = -Infinity;
+  #isPaused = false;
 
   constructor(options: ReplicatorOptions) {
     this.#options = options;
@@ -84,8 +85,10 @@ export class Replicator {
     );
   }
 
-  /** Sending continues in the background, until the signal aborts or no bucket is replicated. */
-  async run(signal: AbortSignal, alerts: JobAlerts): Promise<void> {
+  /** Sending continues in the background, until it is paused or aborted, or no bucket is replicated. */
+  async run(signal: AbortSignal, alerts: JobAlerts, { isPaused = false } = {}): Promise<void> {
+    this.#isPaused = isPaused;
+    if (isPaused) return;
     for (const [bucket, report] of this.reports) {
       const delay = describeDelay(report, this.#options.clock.wallMs());
       if (delay !== undefined) alerts.raise("REPLICATION_DELAYED", `bucket ${bucket}: ${delay}`);
@@ -141,6 +144,7 @@ export class Replicator {
     let expiry: Timer | undefined;
     try {
       for (; !signal.aborted; await pause(clock, WAKEUP_INTERVAL_MS, signal)) {
+        if (this.#isPaused) break;
         const expiresAtMs = clock.nowMs() + LEASE_MS;
         const { senderId, woken } = await this.#board.poll(this.#id);
         if (senderId !== this.#id) return senderId !== undefined;

@@ -79,13 +79,17 @@ async function stopHost(directory: string, name: string, isConfirmed = false): P
     const risk = await findStopRisk(directory, name);
     if (risk !== undefined) throw new OperationError("UNCONFIRMED", risk);
   }
+  await stopService(directory);
+  process.stdout.write(`the daemons of ${name} are stopped; start them with kelp agent\n`);
+}
+
+export async function stopService(directory: string): Promise<void> {
   becomeUser(findHostOwner(directory)); // The PID file could name any process.
   const pid = await findServicePid(directory);
   if (pid !== undefined) {
     await withDirectoryErrors(`process ${pid}`, () => process.kill(pid, "SIGTERM"));
     await waitForExit(pid);
   }
-  process.stdout.write(`the daemons of ${name} are stopped; start them with kelp agent\n`);
 }
 
 async function waitForExit(pid: number): Promise<void> {

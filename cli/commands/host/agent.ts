@@ -87,12 +87,14 @@ async function run(flags: Flags, version: string): Promise<void> {
   );
 }
 
-async function runAgent(directory: string, layout: JoinedLayout, version: string): Promise<void> {
+async function runAgent(directory: string, saved: JoinedLayout, version: string): Promise<void> {
+  let layout = saved;
   startLogRotation(directory);
   // These modules are loaded here to keep them out of the parent process.
   const { runInForeground } = await import("../../connect/foreground.ts");
   const { openAgentKeyring } = await import("../../../agent/layout/keyring.ts");
   const { HostAgent } = await import("../../../agent/host/host-agent.ts");
+  const { reportAddress, settleAddress } = await import("../../../agent/host/address-startup.ts");
   const keyring = await openAgentKeyring(directory, layout);
   const name = `agent.${layout.member.name}`;
   await runInForeground({ name, label: "the agent", level: "info" }, async (foreground) => {
@@ -100,6 +102,8 @@ async function runAgent(directory: string, layout: JoinedLayout, version: string
     const supervisor = new ParentSupervisor();
     const { shutdown, restartAgent: restart } = supervisor;
     const notify = (text: string): void => log.info(text);
+    reportAddress(directory, () => layout, log).catch(fail);
+    layout = await settleAddress({ directory, layout, keyring, supervisor, log });
     const context = { directory, layout, keyring, version, log, notify, fail };
     const agent = new HostAgent({ ...context, supervisor, shutdown, restart });
     foreground.shutdown.register({ name, phase: "drain", close: () => agent.close() });

@@ -22,7 +22,7 @@ import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
-import { addQueryOptions, resolveCluster } from "../../connect/coordinator.ts";
+import { addQueryOptions, findLocalIncident, resolveCluster } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { type Paint, wrapHanging } from "../../output/text.ts";
 
@@ -49,6 +49,12 @@ function declareDoctor(program: Command) {
 }
 
 async function run(flags: Flags, version: string | undefined): Promise<void> {
+  const checks = await checkAddress(flags);
+  // The other checks would only report the consequences.
+  if (checks.length > 0 && flags.bundle === undefined) {
+    await print(flags, { checks }, (_, { paint }) => formatDiagnosis({ checks }, paint));
+    throw new OperationError("FAILED", "found problems with: address");
+  }
   const local = findLocalHost(flags);
   if (process.stderr.isTTY)
     process.stderr.write("Checking. Hosts that are down can delay this by 30 s.\n");
@@ -56,7 +62,7 @@ async function run(flags: Flags, version: string | undefined): Promise<void> {
   const own = survey.hosts.find(({ name }) => name === local?.name);
   if (local && own && !own.report)
     own.credentials = await readCredentials(local.directory, local.layout, keyring.revocations());
-  const diagnosis = diagnose(survey, Date.now());
+  const diagnosis = { checks: [...checks, ...diagnose(survey, Date.now()).checks] };
   await print(flags, diagnosis, (_, { paint }) => formatDiagnosis(diagnosis, paint));
   if (flags.bundle !== undefined) {
     const files = await fetchHostFiles(
@@ -76,6 +82,23 @@ async function run(flags: Flags, version: string | undefined): Promise<void> {
   const failed = diagnosis.checks.flatMap(({ name, status }) => (status === "problem" ? name : []));
   if (failed.length > 0)
     throw new OperationError("FAILED", `found problems with: ${failed.join(", ")}`);
+}
+
+async function checkAddress(flags: Flags): Promise<Diagnosis["checks"]> {
+  const incident = await findLocalIncident(flags);
+  if (incident === undefined) return [];
+  const { headline, details, nextStep, command: fix } = incident;
+  const text = [`${headline}.`, ...details, nextStep].join(" ");
+  const finding = {
+    code: "HOST_ADDRESS",
+    level: "problem",
+    subject: "cluster",
+    text,
+    fix,
+  } as const;
+  return [
+    { name: "address", status: "problem", summary: "this host is offline", findings: [finding] },
+  ];
 }
 
 /** Returns undefined unless the cluster was found through a directory on this machine. */

@@ -1,5 +1,6 @@
 /** `kelp host`: lists, adds, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "@commander-js/extra-typings";
+import { confirmMove } from "../../../admin/cluster/host-moves.ts";
 import { removeHost, SETTLE_TIMEOUT_MS } from "../../../admin/cluster/host-removal.ts";
 import {
   cancelDrain,
@@ -12,9 +13,10 @@ import {
 } from "../../../admin/cluster/hosts.ts";
 import { waitUntilDrained } from "../../../admin/cluster/osds.ts";
 import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
+import { HOST_DIRECTORY_HELP } from "../../../agent/layout/data-directory.ts";
 import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
@@ -78,6 +80,7 @@ export function registerHost(program: Command): void {
         `${changes.join("\n") || "nothing to change"}\n`,
       ]);
     });
+  registerAddressChange(host);
   registerHostAdd(host);
   registerToken(host);
   registerHostRemove(host);
@@ -89,6 +92,26 @@ export function registerHost(program: Command): void {
   addChangeOptions(subcommand(maintenance, "exit", "end the maintenance of a host"))
     .argument("<host>", "host name")
     .action(changeHost(exitMaintenance));
+}
+
+function registerAddressChange(host: Command): void {
+  subcommand(host, "set-address", "tell the cluster that hosts have new IP addresses")
+    .description(
+      "Tell the cluster that hosts have new IP addresses. Run the same command on each of them, " +
+        "in any order, and on at least one monitor's host. It restarts the daemons of a host " +
+        "that has moved, and works without a quorum. If it is interrupted, run it again.",
+    )
+    .argument("<host=ip...>", "every host that has moved, with its new address")
+    .option("--floating <ip/prefix...>", "replace the floating addresses of the old subnet")
+    .option("--dir <path>", HOST_DIRECTORY_HELP)
+    .option("--json", "print the result as JSON")
+    .action(async (hosts, flags) => (await import("./set-address.ts")).setAddresses(hosts, flags));
+  const confirm = subcommand(host, "confirm-move", "resume backups and replication after a move");
+  addConfirmOption(addQueryOptions(confirm)).action(async (flags) =>
+    print(flags, await perform(flags, confirmMove, {}), ({ resumed }) => [
+      resumed ? "resumed backups and replication\n" : "no move needs confirmation\n",
+    ]),
+  );
 }
 
 function registerHostRemove(host: Command): void {

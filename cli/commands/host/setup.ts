@@ -80,7 +80,7 @@ const addSetupOptions = optionGroup((command) =>
     .option("--json", "print the result as JSON"),
 );
 
-function parseHostAddress(text: string): string {
+export function parseHostAddress(text: string): string {
   if (!isHostAddress(text)) throw new InvalidArgumentError("Expected an IP address of this host.");
   // The server compares it with the address of the connection, which is in canonical form.
   return text.includes(":") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : text;

@@ -4,11 +4,15 @@ import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/cluster/clust
 import { readHealth, readIncidents } from "../../../admin/incidents/operations.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
-import { quorumIncident } from "../../../admin/view/incidents.ts";
+import { type Incident, quorumIncident } from "../../../admin/view/incidents.ts";
 import { findLayout } from "../../../agent/layout/data-directory.ts";
 import { daemonsOf } from "../../../agent/layout/layout.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { isOperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import {
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import {
   ClusterLogFollower,
   MAX_EVENTS,
@@ -32,7 +36,12 @@ import {
   perform,
   withContext,
 } from "../../connect/controller.ts";
-import { addQueryOptions, resolveCluster, withCluster } from "../../connect/coordinator.ts";
+import {
+  addQueryOptions,
+  findLocalIncident,
+  resolveCluster,
+  withCluster,
+} from "../../connect/coordinator.ts";
 import { isQuorumLoss } from "../../connect/zookeeper.ts";
 import {
   formatJsonLine,
@@ -176,11 +185,20 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
   }
 }
 
-/** Like `withContext`, but prints the incident of a lost quorum before it fails. */
-function withQuorum(flags: ControllerFlags, body: (context: CommandContext) => Promise<void>) {
-  return withContext(flags, body).catch(async (error: unknown) => {
-    const health = { status: "HEALTH_ERR", checks: [], incidents: [quorumIncident([])] } as const;
-    if (isQuorumLoss(error)) await printHealth(flags, health);
+/** Like `withContext`, but prints the incident of a lost address or quorum before it fails. */
+async function withQuorum(
+  flags: ControllerFlags,
+  body: (context: CommandContext) => Promise<void>,
+) {
+  const show = (incident: Incident) =>
+    printHealth(flags, { status: "HEALTH_ERR", checks: [], incidents: [incident] });
+  const local = await findLocalIncident(flags);
+  if (local !== undefined) {
+    await show(local);
+    throw new OperationError("FAILED", "this host is offline; other hosts may still be serving");
+  }
+  await withContext(flags, body).catch(async (error: unknown) => {
+    if (isQuorumLoss(error)) await show(quorumIncident([]));
     throw error;
   });
 }

@@ -161,6 +161,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   ALERT_FAILED: { jobAlerts: [{ code: "ALERT_FAILED", count: 1, details: ["a"] }] },
   BACKUP_STALE: { jobAlerts: [{ code: "BACKUP_STALE", count: 1, details: ["a"] }] },
   BACKUP_KEY_UNSAVED: { jobAlerts: [{ code: "BACKUP_KEY_UNSAVED", count: 1, details: ["a"] }] },
+  MOVE_UNCONFIRMED: { jobAlerts: [{ code: "MOVE_UNCONFIRMED", count: 1, details: ["a"] }] },
   HISTORY_OVER_BUDGET: { jobAlerts: [{ code: "HISTORY_OVER_BUDGET", count: 1, details: ["a"] }] },
   ENDPOINT_PORT: { jobAlerts: [{ code: "ENDPOINT_PORT", count: 1, details: ["a"] }] },
   ENDPOINT_CERTIFICATE: {

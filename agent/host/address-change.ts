@@ -1,0 +1,96 @@
+/**
+ * Plans `kelp host set-address` on one host. The plan is a layout with a pending move, which the
+ * agent completes once the monitors have a quorum (address-startup.ts).
+ */
+import { isIP } from "node:net";
+import { attempt, probePorts } from "../../admin/cluster/probes.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { isAgentAt } from "../../cluster/coordination/agent-requests.ts";
+import { type HostMove, requireDistinctAddresses } from "../../cluster/coordination/host-moves.ts";
+import { AGENT_PORT } from "../../cluster/coordination/host-store.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { readPeerCache } from "../doctor/peer-cache.ts";
+import { portOf } from "../layout/daemons.ts";
+import type { JoinedLayout, PendingMove } from "../layout/layout.ts";
+import { isLocalAddress } from "../layout/preflight.ts";
+
+/** IP addresses by host name. */
+export type Addresses = ReadonlyMap<string, string>;
+
+export const monitorAddressOf = (ip: string) => formatAddress(ip, portOf({ ports: {} }, "mon.1"));
+
+export async function selectListening(addresses: readonly string[]): Promise<string[]> {
+  const distinct = [...new Set(addresses)];
+  const outcomes = await probePorts(distinct);
+  return distinct.filter((_, index) => outcomes[index] === "open");
+}
+
+/** Returns the addresses that the cluster last recorded. Without the cluster key, only this host's. */
+export async function readSavedAddresses(directory: string, layout: JoinedLayout) {
+  const { agents = [], revocations } = (await attempt(readPeerCache(directory))).value ?? {};
+  const addresses = new Map(agents.map(({ name, address }) => [name, parseAddress(address).host]));
+  addresses.set(layout.member.name, layout.address);
+  for (const { name, from } of layout.move?.hosts ?? []) addresses.set(name, from);
+  return { addresses, revocations };
+}
+
+/** Pairs each wanted address with the recorded one. Throws if a change is invalid. */
+export function planMoves(recorded: Addresses, wanted: Addresses, floating: readonly string[]) {
+  const moves = [...wanted].map(([name, to]): HostMove => {
+    const from = recorded.get(name);
+    if (from === undefined)
+      throw usageError(
+        `unknown host "${name}"; this host knows ${[...recorded.keys()].join(", ")}`,
+      );
+    if (isIP(from) === isIP(to)) return { name, from, to };
+    throw usageError(`cannot move ${name} from ${from} to ${to}: the IP version must not change`);
+  });
+  requireDistinctAddresses(recorded, moves, floating);
+  return moves;
+}
+
+/** Throws if a host's agent still authenticates at its old address on another machine (invariant S27). */
+export async function requireVacated(keyring: Keyring, moves: readonly HostMove[]): Promise<void> {
+  const checks = moves.map(async ({ name, from }) => {
+    const agent = { uuid: name, address: formatAddress(from, AGENT_PORT) };
+    const isThere =
+      !(await isLocalAddress(from)) &&
+      (await isAgentAt({ ...agent, keyring, machine: DEFAULT_MACHINE }));
+    return isThere ? [`${name} still answers at ${from}`] : [];
+  });
+  const problems = (await Promise.all(checks)).flat();
+  if (problems.length === 0) return;
+  const hint =
+    "If this machine is a copy, keep it off that network. While the old addresses work, " +
+    "name one host at a time, and run the command on that host first.";
+  throw refusalError(`${problems.join(", ")}; nothing was changed`, hint);
+}
+
+/** Returns the layout at the wanted addresses. `seeds` are further monitors for the connect string. */
+export function withAddresses(
+  layout: JoinedLayout,
+  { saved, wanted, seeds }: { saved: Addresses; wanted: Addresses; seeds: readonly string[] },
+  move: PendingMove,
+): JoinedLayout {
+  const { member } = layout;
+  const inUse = new Map(saved);
+  for (const { name, to } of layout.move?.hosts ?? []) inUse.set(name, to);
+  const replacements = new Map([...wanted].map(([name, to]) => [inUse.get(name), to]));
+  const replace = (ip: string) => replacements.get(ip) ?? ip;
+  // All addresses are replaced in one pass, because two hosts may have swapped theirs.
+  const replaceAll = (text: string) => text.replaceAll(/(?<=\[)[\da-f:.]+|[\d.]+/g, replace);
+  const servers = new Set([...replaceAll(member.coordinator).split(","), ...seeds]);
+  const coordinator = member.externalTls ? member.coordinator : [...servers].join();
+  const unnamed = layout.move?.hosts.filter(({ name }) => !wanted.has(name)) ?? [];
+  return {
+    ...layout,
+    address: replace(layout.address),
+    daemons: layout.daemons.map((entry) =>
+      entry.address ? { ...entry, address: replace(entry.address) } : entry,
+    ),
+    member: { ...member, coordinator, serverLines: member.serverLines?.map(replaceAll) },
+    move: { ...move, hosts: [...unnamed, ...move.hosts] },
+  };
+}

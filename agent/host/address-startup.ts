@@ -1,0 +1,139 @@
+/**
+ * The first phase of a host's agent: waits for the host's address, and completes a pending move.
+ * Only the monitor or controller runs until the cluster has recorded the move (invariant S27).
+ */
+import { execFile } from "node:child_process";
+import { setTimeout as delay } from "node:timers/promises";
+import { isExpected } from "../../admin/core/context.ts";
+import { coversHost } from "../../cluster/auth/certificate.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import {
+  type ControllerAccess,
+  withControllerClient,
+} from "../../cluster/coordination/client-messenger.ts";
+import { renewCertificate } from "../../cluster/coordination/credential-renewal.ts";
+import { readCredential } from "../../cluster/coordination/credential-store.ts";
+import { ipOf, updateEndpoint } from "../../cluster/coordination/endpoint.ts";
+import { issueClusterCertificate } from "../../cluster/coordination/endpoint-certificates.ts";
+import { commitMoves, describeMoves, readMoves } from "../../cluster/coordination/host-moves.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { isInLocalSubnet } from "../../cluster/net/floating-ip.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { requestKeeper } from "../address/keeper-client.ts";
+import { LAYER, listDaemons } from "../layout/daemons.ts";
+import { writeConfigFiles, writeLayout } from "../layout/data-directory.ts";
+import { openKeyring } from "../layout/keyring.ts";
+import { credentialPath, type JoinedLayout, type PendingMove } from "../layout/layout.ts";
+import { isLocalAddress } from "../layout/preflight.ts";
+import type { DaemonAgentOptions } from "../supervisor/daemon-agent.ts";
+import { selectListening } from "./address-change.ts";
+import { findAddressIncident } from "./address-incident.ts";
+import { kelpProgram } from "./service.ts";
+
+const RETRY_MS = 1_000;
+const STATUS_INTERVAL_MS = 5_000;
+
+type StartupOptions = { readonly log: Log } & Pick<
+  DaemonAgentOptions<JoinedLayout>,
+  "directory" | "layout" | "keyring" | "supervisor"
+>;
+
+/** Keeps the status line of `systemctl status kelp` current. Never resolves. */
+export async function reportAddress(directory: string, getLayout: () => JoinedLayout, log: Log) {
+  for (let shown: string | undefined; ; await delay(STATUS_INTERVAL_MS, 0, { ref: false })) {
+    const incident = await findAddressIncident(directory, getLayout());
+    const status = incident ? `${incident.headline}; run ${incident.command}` : "";
+    if (status === shown) continue;
+    shown = status;
+    if (incident) log.warn(status);
+    if ("NOTIFY_SOCKET" in process.env) execFile("systemd-notify", [`STATUS=${status}`], () => {});
+  }
+}
+
+/** Resolves with a layout that has no pending move. */
+export async function settleAddress(options: StartupOptions): Promise<JoinedLayout> {
+  const { directory, layout, keyring, supervisor, log } = options;
+  const { move, ...settled } = layout;
+  while (!(await isLocalAddress(layout.address))) await delay(RETRY_MS);
+  if (move === undefined) return layout;
+  await writeConfigFiles(directory, layout);
+  const daemons = listDaemons(layout, directory);
+  for (const daemon of daemons) if (daemon.layer === LAYER.monitor) supervisor.run(daemon);
+  const { coordinator, externalTls } = layout.member;
+  const client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
+  const access = { client, keyring };
+  let lastProblem = "";
+  const warn = (error: unknown): void => {
+    if (!isExpected(error)) throw error;
+    if (error.message !== lastProblem) log.warn("the change of address is incomplete", { error });
+    lastProblem = error.message;
+  };
+  while (!(await recordMove(access, layout, move).catch(warn))) await delay(RETRY_MS);
+  // Neither failure may keep the data offline. Health reports both, and the agent retries renewals.
+  await moveFloatingAddresses(access, options, move.floating).catch(warn);
+  for (const { name } of daemons.filter(({ layer }) => layer === LAYER.server)) {
+    await openKeyring(credentialPath(directory, name))
+      .then((own) => renewForAddress({ client, keyring: own }, layout.address))
+      .catch(warn);
+  }
+  if (!keyring.hasClusterKey && !externalTls) {
+    // This host's connect string also has the old addresses, which would delay every connection.
+    const monitors = await selectListening(coordinator.split(","));
+    settled.member = { ...layout.member, coordinator: monitors.join() || coordinator };
+  }
+  await writeLayout(directory, settled);
+  await client.close();
+  return settled;
+}
+
+/** Returns whether the cluster has this host's address. Only the cluster key records it (invariant S26). */
+export async function recordMove(
+  access: ControllerAccess,
+  { address, member }: JoinedLayout,
+  move: PendingMove,
+): Promise<boolean> {
+  const { client, keyring } = access;
+  if (!keyring.hasClusterKey) {
+    const hasMoved = move.hosts.some(({ from, to }) => from !== to);
+    return (await readMoves(client)).get(member.name)?.to === address || !hasMoved;
+  }
+  const readRecord = async () => (await readJoinedHosts(client)).get(member.name);
+  if ((await readRecord())?.id !== member.id)
+    throw usageError(`${member.name} was removed from the cluster; stop it with kelp down`);
+  const text = describeMoves(await commitMoves(access, move.hosts, move));
+  const entry = { type: "audit", author: `agent.${member.name}`, text } as const;
+  if (text) await withControllerClient(access, (controller) => controller.request(entry));
+  return (await readRecord())?.address === address;
+}
+
+/** Replaces only addresses of a subnet that this host has left, so a late host undoes no change. */
+async function moveFloatingAddresses(
+  { client, keyring }: ControllerAccess,
+  { directory, layout: { address: source } }: StartupOptions,
+  addresses: readonly string[],
+): Promise<void> {
+  const [first, ...extras] = addresses;
+  if (first === undefined || !keyring.hasClusterKey) return;
+  await updateEndpoint(client, async (old) => {
+    if (old?.address === undefined || isInLocalSubnet(ipOf(old.address))) return old;
+    for (const address of addresses) {
+      const check = { type: "check", address, source, candidates: [source] } as const;
+      const problem = await requestKeeper(kelpProgram(), directory, check);
+      if (problem !== undefined) throw usageError(`cannot use ${address}: ${problem}`);
+    }
+    const moved = { ...old, address: first, extraAddresses: extras[0] ? extras : undefined };
+    return { ...moved, clusterCertificate: await issueClusterCertificate(keyring, moved) };
+  });
+}
+
+/** Renews a certificate that lacks the address although its record has it. Returns whether it did. */
+export async function renewForAddress(session: ControllerAccess, ip: string): Promise<boolean> {
+  const { credential, isRotating } = session.keyring;
+  if (!credential || isRotating || coversHost(credential.certificate, ip)) return false;
+  const stored = await readCredential(session.client, credential.principal.name);
+  if (!stored?.record.hosts.includes(ip)) return false;
+  await renewCertificate(session);
+  return coversHost((await session.keyring.certificate()).certificate, ip);
+}

@@ -1,0 +1,43 @@
+/** Makes the monitors' server lines follow the addresses in the host records. */
+
+import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import type { HostRecord } from "../../cluster/coordination/host-store.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { parseServerLine } from "../../monitor/config/ensemble-config.ts";
+import { serverLineOf } from "../layout/daemons.ts";
+
+/** Returns the lines of /zookeeper/config with the hosts' addresses, and those that this changed. */
+export function relocateServers(
+  config: Uint8Array,
+  hosts: readonly Pick<HostRecord, "id" | "address">[],
+) {
+  const stored = decodeUtf8Lossy(config)
+    .split("\n")
+    .filter((line) => line.startsWith("server."));
+  const lines = stored.map((line) => {
+    const server = parseServerLine(line);
+    if ("problem" in server) return line;
+    const host = hosts.find(({ id }) => id === server.id);
+    const hasMoved = host && host.address !== server.addresses[0]?.host;
+    return hasMoved ? serverLineOf(`mon.${host.id}`, host.address) : line;
+  });
+  return { lines, moved: lines.filter((line) => !stored.includes(line)) };
+}
+
+/**
+ * The leader accepts a line only if its monitor listens there (invariant M10). Swapped addresses must
+ * change together, but a monitor that is down must not hold up the others.
+ */
+export async function storeServerLines(
+  client: ZooKeeperClient,
+  lines: readonly string[],
+  curConfigId: number,
+): Promise<boolean> {
+  for (const joiningServers of new Set([lines.join(), ...lines])) {
+    const edits = { joiningServers, leavingServers: undefined, newMembers: undefined };
+    const change = client.reconfigure({ ...edits, curConfigId });
+    if (await ignoreError("NEWCONFIGNOQUORUM", ignoreError("BADARGUMENTS", change))) return true;
+  }
+  return false;
+}
