@@ -1,7 +1,7 @@
 """client.py s3|nfs|nbd|iscsi ARGUMENT...
 
 Writes numbered blocks until the file "stop" exists, and then reads back the acknowledged ones.
-Reads one of them before each write.
+Reads one of them before each write. PROTOCOL.acknowledged lists the blocks of an earlier run.
 Prints "wrote" or "failed" for each write, and "verified" at the end.
 """
 
@@ -156,7 +156,11 @@ def write_until_stopped(client, numbers, acknowledged):
 def main(protocol, *arguments):
     client = {"s3": S3, "nfs": Nfs, "nbd": Nbd, "iscsi": Iscsi}[protocol](*arguments)
     acknowledged = []
-    work = {"target": write_until_stopped, "args": (client, itertools.count(), acknowledged)}
+    if os.path.exists(f"{protocol}.acknowledged"):
+        with open(f"{protocol}.acknowledged") as file:
+            acknowledged = [int(line) for line in file]
+    numbers = itertools.count(max(acknowledged, default=-1) + 1)
+    work = {"target": write_until_stopped, "args": (client, numbers, acknowledged)}
     threads = [threading.Thread(**work) for _ in range(client.writers)]
     for thread in threads:
         thread.start()

@@ -38,7 +38,8 @@ export class Clients {
       ip address add ${guestNet.address}/24 dev vec0; ip link set vec0 up
       cd /run; ${mountCommand.replace("sudo ", "")}
       cd ${directory}; ${client} nfs /run/shared; sleep 60`;
-    const boot = `ip address flush eth0; ip tuntap add tap0 mode tap; ip link add br0 up type bridge
+    const boot = `for old in tap0 br0; do ip link del $old 2>/dev/null || true; done
+      ip address flush eth0; ip tuntap add tap0 mode tap; ip link add br0 up type bridge
       for port in eth0 tap0; do ip link set $port master br0 up; done
       ${prepareBoot(directory, init, "tap0", 256)}`;
     this.#start("S3", net, `${environment}\n${client} s3`);
@@ -82,6 +83,18 @@ export class Clients {
     for (const [name, child] of this.#processes)
       await child.until(`${name} has verified`, () => /^verified \d+\s/m.test(child.stdout), WAIT);
     return this.#takeLines(/^verified \d+/gm).join(", ");
+  }
+
+  /** Kills the clients. Their successors also verify the writes that these have completed. */
+  async handOver(): Promise<void> {
+    await this.close();
+    for (const [name, { stdout }] of this.#processes) {
+      const numbers = stdout.match(/(?<=^wrote )\d+(?= )/gm) ?? [];
+      writeFileSync(
+        join(this.#directory, `${name.toLowerCase()}.acknowledged`),
+        numbers.join("\n"),
+      );
+    }
   }
 
   async close(): Promise<void> {

@@ -1,5 +1,5 @@
 /** Three servers, their clients, and an operator who knows only the commands in the guides. */
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -63,15 +63,28 @@ export class Site {
     const [host1] = this.servers;
     // The previous release has no `kelp bucket create`.
     await host1.run("kelp s3 mb s3://photos");
-    const instructions = await this.follow(
+    await this.follow(
       host1,
       "kelp endpoint set --name s3.example.com --address 10.0.0.100/24",
       "kelp volume create disk --size 10G",
       "kelp nbd credential hypervisor1 --out /mnt/hypervisor1",
       "kelp volume grant disk hypervisor1",
       "kelp fs create shared --clients 10.0.0.0/24",
-      "kelp fs mount-command shared",
     );
+    await this.connectClients();
+  }
+
+  /** Gives all machines, and the cluster's name, addresses in another subnet. */
+  changeSubnet(): void {
+    const move = (text: string) => text.replace("198.18.", "198.19.");
+    for (const host of this.#net.hosts) host.changeAddress(move(host.address));
+    const path = join(this.directory, "hosts");
+    writeFileSync(path, move(readFileSync(path, "utf8")));
+  }
+
+  async connectClients(): Promise<void> {
+    const [host1] = this.servers;
+    const instructions = await this.follow(host1, "kelp fs mount-command shared");
     const variables = await host1.run(
       "cp -r /mnt/hypervisor1 /var/lib/kelp/tls/ca.pem .; kelp env",
     );

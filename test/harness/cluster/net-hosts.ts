@@ -13,7 +13,7 @@ const BRIDGE_MAC = "02:00:00:00:00:02";
 
 export class NetHost {
   readonly namespace: string;
-  readonly address: string;
+  address: string;
   readonly #bridge: string;
 
   /** The bridge port of the host has the same name as its namespace. */
@@ -35,6 +35,11 @@ export class NetHost {
   resetAddresses(): void {
     ip("-n", this.namespace, "-4", "address", "flush", "dev", DEVICE);
     ip("-n", this.namespace, "address", "add", `${this.address}/24`, "dev", DEVICE);
+  }
+
+  changeAddress(address: string): void {
+    this.address = address;
+    this.resetAddresses();
   }
 
   /** Drops packets to the other host. Packets from it still arrive. */

@@ -1,0 +1,104 @@
+/** Changes of address without systemd. test/campaigns/story has those of three packaged servers. */
+import { readFileSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
+import { beforeEach, describe, expect, test } from "vitest";
+import { REPLICATION_INTERVAL_MS } from "../../../gateway/replication/replicator.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { checkNamespaceSupport, NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { Machine } from "./machine.ts";
+
+const POLL = { timeout: 90_000, interval: 2_000 };
+const OPTIONS = "--disk /mnt/disk1 --no-nbd --no-nfs";
+const root = useTemporaryDirectory(beforeEach);
+const onCleanup = useCleanup();
+
+function createHosts() {
+  const network = new NetHosts(4);
+  onCleanup(network.remove);
+  const create = (number: number) => {
+    const net = network.host(number);
+    const machine = new Machine({ name: `host${number}`, root, script: KELP_SCRIPT, net });
+    onCleanup(() => machine.kill());
+    return Object.assign(machine, { net });
+  };
+  const ip = (number: number) => network.ipOf(number);
+  return { ip, hosts: [create(1), create(2), create(3), create(4)] as const };
+}
+
+const waitFor = (host: Machine, command: string, text: string) =>
+  expect.poll(() => host.run(command), POLL).toContain(text);
+const readLayout = (host: Machine) => readFileSync(host.pathOf("var/lib/kelp/host.json"), "utf8");
+
+describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => {
+  test("a copy is refused while the original runs, and then writes nothing off-site", async () => {
+    const { ip, hosts } = createHosts();
+    const [original, copy, vault] = hosts;
+    await original.run(`kelp bootstrap --address ${ip(1)} ${OPTIONS}`);
+    await vault.run(`kelp bootstrap --address ${ip(3)} ${OPTIONS}; kelp auth ca > ${root}/ca.pem`);
+    const keysOf = (name: string) =>
+      `--access-key ${name.repeat(4)} --secret-key ${name.repeat(8)}`;
+    for (const name of ["vault", "away"]) {
+      await vault.run(`kelp user create ${name} ${keysOf(name)}`);
+      const url = `https://${ip(3)}:9000 --ca-file ${root}/ca.pem`;
+      await original.run(`kelp remote create ${name} ${url} ${keysOf(name)}`);
+    }
+    await original.run(`kelp bucket create photos; kelp bucket replicate photos away/photos
+      kelp backup enable vault/backups --every 5s --keep 1h --no-lock --yes
+      kelp config set monitor anonymous-clients ${ip(1)}
+      kelp down --yes; cp -a /mnt ${copy.pathOf("")}; cp -a /var/lib ${copy.pathOf("var")}
+      kelp agent --detach`);
+    await waitFor(original, "kelp host ls", "agent");
+    const [command, before] = [`kelp host set-address host1=${ip(2)}`, readLayout(copy)];
+    for (const refused of [command, `${command} host9=${ip(9)}`, `${command}0`, `${command}x`])
+      expect((await copy.try(refused)).isSuccess, refused).toBe(false);
+    expect(readLayout(copy)).toBe(before);
+
+    original.kill();
+    const listBackups = () => vault.run(`kelp s3 ls -r s3://backups ${keysOf("vault")}`);
+    const listReplicas = `kelp s3 ls s3://photos ${keysOf("away")}`;
+    const backups = await listBackups();
+    const outdated = [{ addresses: [ip(1)] }];
+    expect(await copy.json(command)).toMatchObject({ isPending: false, isPaused: true, outdated });
+    await waitFor(copy, `kelp s3 cp ${root}/ca.pem s3://photos/late`, "late");
+    expect((await copy.try("kelp backup run")).err).toContain("confirm-move");
+    await delay(5 * REPLICATION_INTERVAL_MS);
+    expect(await vault.run(listReplicas)).not.toContain("late");
+    expect(await listBackups()).toBe(backups);
+    await copy.run("kelp host confirm-move --yes");
+    await waitFor(vault, listReplicas, "late");
+    await expect.poll(listBackups, POLL).not.toBe(backups);
+  });
+
+  test("hosts swap addresses, and a storage host needs the cluster key's consent", async () => {
+    const { ip, hosts } = createHosts();
+    const [host1, host2, host3, host4] = hosts;
+    const { token } = await host1.json(`kelp bootstrap --address ${ip(1)} ${OPTIONS}`);
+    for (const host of [host2, host3]) await host.run(`kelp join ${token} --witness`);
+    await host4.run(`kelp join ${(await host1.json("kelp host add")).token} ${OPTIONS}`);
+    const config = "kelp znode get /zookeeper/config";
+    await waitFor(host1, config, `server.3=${ip(3)}:`);
+    await host1.run("kelp bucket create photos; echo early | kelp s3 cp - s3://photos/early");
+
+    host4.net.changeAddress(ip(14));
+    const command = `kelp host set-address host4=${ip(14)}`;
+    expect(await host4.json(command)).toMatchObject({ isPending: true });
+    expect(await host1.json(command)).toMatchObject({ isPaused: false });
+    await waitFor(host4, "openssl x509 -text -in /var/lib/kelp/tls/gateway.host4.pem", ip(14));
+
+    // Two monitors swap, the storage host moves back, and host3 misses it all.
+    for (const host of hosts) host.kill();
+    host1.net.changeAddress(ip(2));
+    host2.net.changeAddress(ip(1));
+    host4.net.changeAddress(ip(4));
+    const swap = `kelp host set-address host1=${ip(2)} host2=${ip(1)} host4=${ip(4)}`;
+    for (const host of [host4, host1, host1, host2]) await host.run(swap);
+    await waitFor(host1, config, `server.1=${ip(2)}:`);
+    host2.kill();
+    await host3.run("kelp agent --detach");
+    await waitFor(host3, `${config} | grep server.2`, `${ip(1)}:`);
+    await waitFor(host3, "kelp host ls | grep host4", "1/1");
+    await waitFor(host1, "kelp s3 cp s3://photos/early -", "early");
+  });
+});
