@@ -54,7 +54,7 @@ const SOURCES: Record<string, (context: OperationContext, check: Check) => Promi
     for (const { name, url } of await (await openRemotes(context)).list())
       check(`remote ${name}`, new URL(url).hostname, `kelp remote set ${name} --url URL`);
     for (const { webhook } of (await (await openWebhooks(context)).list()) ?? [])
-      check(`webhook ${webhook.name}`, new URL(webhook.url).hostname, "see kelp webhook --help");
+      check(`webhook ${webhook.name}`, new URL(webhook.url).hostname, "kelp bucket webhook --help");
   },
 };
 

@@ -151,6 +151,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "osd.remove": ["osd rm 0", { stub: { text: "removed" }, refusal: 409 }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
+  // This needs a joined host. See set-address.cluster.test.ts.
+  "host.address.set": "",
+  "host.move.confirm": ["host confirm-move --yes", { stub: { resumed: true } }],
   "host.set": ["host set HOST --nbd", { stub: { changes: ["started nbd"] } }],
   "host.remove": ["host rm HOST", { stub: { osds: [] } }],
   "cluster.restart": ["restart --rolling", { stub: { daemons: [] } }],

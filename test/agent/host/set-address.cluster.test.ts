@@ -45,7 +45,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
       await original.run(`kelp remote create ${name} ${url} ${keysOf(name)}`);
     }
     await original.run(`kelp bucket create photos; kelp bucket replicate photos away/photos
-      kelp backup enable vault/backups --every 5s --keep 1h --no-lock --yes
+      kelp backup enable vault/backups --every 5s --keep 20m --no-lock --yes
       kelp config set monitor anonymous-clients ${ip(1)}
       kelp down --yes; cp -a /mnt ${copy.pathOf("")}; cp -a /var/lib ${copy.pathOf("var")}
       kelp agent --detach`);

@@ -35,6 +35,7 @@ import { BUCKET_HISTORY_MUTANTS } from "./catalog/history-buckets.ts";
 import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
+import { HOST_MOVE_MUTANTS } from "./catalog/host-moves.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -83,6 +84,7 @@ import type { Mutant } from "./mutant.ts";
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
+  ...HOST_MOVE_MUTANTS,
   ...ADMIN_MUTANTS,
   ...BACKUP_OBJECT_MUTANTS,
   ...HISTORY_ACCESS_MUTANTS,
