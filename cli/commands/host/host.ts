@@ -36,7 +36,7 @@ import {
   textColumn,
   withStandardWidth,
 } from "../../output/table.ts";
-import { registerHostAdd, registerToken } from "./token.ts";
+import { registerHostAdd, registerHostReplace, registerToken } from "./token.ts";
 
 const REMOVE_HELP = `
 A running host must be drained first, with kelp host drain. The data of a dead
@@ -82,6 +82,7 @@ export function registerHost(program: Command): void {
     });
   registerAddressChange(host);
   registerHostAdd(host);
+  registerHostReplace(host);
   registerToken(host);
   registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");
