@@ -118,7 +118,8 @@ async function moveFloatingAddresses(
   if (first === undefined || !keyring.hasClusterKey) return;
   await updateEndpoint(client, async (old) => {
     if (old?.address === undefined || isInLocalSubnet(ipOf(old.address))) return old;
-    for (const address of addresses) {
+    // The keeper checks that a list shares one subnet, but probes only its first address.
+    for (const address of [addresses.join(), ...extras]) {
       const check = { type: "check", address, source, candidates: [source] } as const;
       const problem = await requestKeeper(kelpProgram(), directory, check);
       if (problem !== undefined) throw usageError(`cannot use ${address}: ${problem}`);

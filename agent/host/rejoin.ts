@@ -15,6 +15,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
+import { commitMoves } from "../../cluster/coordination/host-moves.ts";
 import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
 import {
   HOST_ROLES,
@@ -181,6 +182,7 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
   const applicant = await describeApplicant({ cluster, name, address }, roles, found, options);
   const plan = await planRejoin(applicant, found, options);
   await requireStoppedMonitors(await readJoinedHosts(client), options.force);
+  await commitMoves(access, [{ name, from: host.address, to: address }], { isOffline: true });
   const context = { ...access, cluster, coordinator: addressOf(plan.draft, `mon.${host.id}`) };
   const admitted = await readmitHost(context, applicant, { hostId: host.id });
   if (typeof admitted === "string") throw refusalError(admitted, "Nothing was changed.");

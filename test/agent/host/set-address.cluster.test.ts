@@ -69,6 +69,13 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     await copy.run("kelp host confirm-move --yes");
     await waitFor(vault, listReplicas, "late");
     await expect.poll(listBackups, POLL).not.toBe(backups);
+
+    await copy.run("kelp down --yes; cp /var/lib/kelp/key /mnt; rm -r /var/lib/kelp");
+    copy.net.changeAddress(ip(12));
+    const recover = "kelp cluster recover --key-file /mnt/key --disk /mnt/disk1 --force";
+    await copy.run(`${recover} --address ${ip(12)}`);
+    await waitFor(copy, "kelp health --json", "MOVE_UNCONFIRMED");
+    await waitFor(copy, "kelp s3 cp s3://photos/late -", "CERTIFICATE");
   });
 
   test("hosts swap addresses, and a storage host needs the cluster key's consent", async () => {
