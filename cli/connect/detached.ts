@@ -2,7 +2,8 @@
 import { spawn } from "node:child_process";
 import { closeSync, fstatSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { kelpProgram } from "../../agent/host/service.ts";
+import { setTimeout as delay } from "node:timers/promises";
+import { findServicePid, kelpProgram, SERVICE_STOP_TIMEOUT_MS } from "../../agent/host/service.ts";
 import { findHostOwner, withDirectoryErrors } from "../../agent/layout/data-directory.ts";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { openLog } from "../../agent/supervisor/supervisor.ts";
@@ -10,6 +11,10 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { becomeUser } from "../../cluster/kv/path-owner.ts";
 import { errorCodeOfExit } from "../args/errors.ts";
+
+/** How long to wait for the cluster to stop. Longer than every shutdown deadline. */
+export const STOP_TIMEOUT_MS = SERVICE_STOP_TIMEOUT_MS + 5_000;
+const POLL_INTERVAL_MS = 20;
 
 /** IPC messages from the detached process to its parent. */
 export type ChildMessage<Ready extends object = object> =
@@ -82,4 +87,29 @@ export async function startService(directory: string): Promise<void> {
     log: join(directory, "log", "service.log"),
     notify: () => {},
   });
+}
+
+export async function stopService(directory: string): Promise<void> {
+  becomeUser(findHostOwner(directory)); // The PID file could name any process.
+  const pid = await findServicePid(directory);
+  if (pid !== undefined) {
+    await withDirectoryErrors(`process ${pid}`, () => process.kill(pid, "SIGTERM"));
+    await waitForExit(pid);
+  }
+}
+
+export async function waitForExit(pid: number): Promise<void> {
+  for (let leftMs = STOP_TIMEOUT_MS; isAlive(pid); leftMs -= POLL_INTERVAL_MS) {
+    if (leftMs <= 0)
+      throw new OperationError("FAILED", `timed out waiting for process ${pid} to exit`);
+    await delay(POLL_INTERVAL_MS);
+  }
+}
+
+function isAlive(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch {
+    return false;
+  }
 }

@@ -91,7 +91,8 @@ async function tryCommit(access: ControllerAccess, moves: readonly HostMove[], i
   if (stored) changes.setData(MOVES_PATH, encode(hostMoves, latest));
   else changes.create(MOVES_PATH, encode(hostMoves, latest));
   // Copies of a majority of the monitors form a quorum of their own (invariant S27).
-  const { servers } = readEnsembleConfig(await client.getConfig());
+  const config = await ignoreError("NOAUTH", ignoreError("NONODE", client.getConfig()));
+  const { servers } = readEnsembleConfig(config ?? EMPTY_BYTES);
   const monitors = servers.filter(({ id }) => due.some(({ name }) => hosts.get(name)?.id === id));
   const mayBeCopy = isOffline || 2 * monitors.length > servers.length;
   if (mayBeCopy && !(await isMoveUnconfirmed(client))) changes.create(UNCONFIRMED_MOVE_PATH);

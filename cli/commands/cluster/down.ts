@@ -1,32 +1,26 @@
 /** `kelp down`: stops the cluster that `kelp up` started, or the daemons of a joined host. */
-import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "@commander-js/extra-typings";
 import { requireOkToStop } from "../../../admin/cluster/hosts.ts";
-import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../../agent/host/service.ts";
+import { findServicePid } from "../../../agent/host/service.ts";
 import {
   DEFAULT_DIRECTORY,
   DIRECTORY_VARIABLE,
-  findHostOwner,
   findLayout,
   resolveDirectory,
-  withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { findRunningAgent } from "../../../agent/local/prepare-directory.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
-import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { withContextOn } from "../../connect/controller.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
+import { STOP_TIMEOUT_MS, stopService, waitForExit } from "../../connect/detached.ts";
 
-/** How long to wait for the cluster to stop. Longer than every shutdown deadline. */
-const STOP_TIMEOUT_MS = SERVICE_STOP_TIMEOUT_MS + 5_000;
 /** Applies to connecting, and again to the check of whether the cluster can spare the host. */
 const CHECK_TIMEOUT_MS = 5_000;
-const POLL_INTERVAL_MS = 20;
 
 export function registerDown(program: Command): void {
   addConfirmOption(subcommand(program, "down", "stop the local cluster, keeping its data"))
@@ -81,29 +75,4 @@ async function stopHost(directory: string, name: string, isConfirmed = false): P
   }
   await stopService(directory);
   process.stdout.write(`the daemons of ${name} are stopped; start them with kelp agent\n`);
-}
-
-export async function stopService(directory: string): Promise<void> {
-  becomeUser(findHostOwner(directory)); // The PID file could name any process.
-  const pid = await findServicePid(directory);
-  if (pid !== undefined) {
-    await withDirectoryErrors(`process ${pid}`, () => process.kill(pid, "SIGTERM"));
-    await waitForExit(pid);
-  }
-}
-
-async function waitForExit(pid: number): Promise<void> {
-  for (let leftMs = STOP_TIMEOUT_MS; isAlive(pid); leftMs -= POLL_INTERVAL_MS) {
-    if (leftMs <= 0)
-      throw new OperationError("FAILED", `timed out waiting for process ${pid} to exit`);
-    await delay(POLL_INTERVAL_MS);
-  }
-}
-
-function isAlive(pid: number): boolean {
-  try {
-    return process.kill(pid, 0);
-  } catch {
-    return false;
-  }
 }

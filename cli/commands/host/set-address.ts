@@ -51,11 +51,10 @@ import { isInLocalSubnet } from "../../../cluster/net/floating-ip.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { perform, withContext } from "../../connect/controller.ts";
 import { withSession } from "../../connect/coordinator.ts";
-import { startService } from "../../connect/detached.ts";
+import { startService, stopService } from "../../connect/detached.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { DelayedProgress } from "../../output/progress.ts";
 import { wrapHanging } from "../../output/text.ts";
-import { stopService } from "../cluster/down.ts";
 import { notify, parseHostAddress } from "./setup.ts";
 
 const QUORUM_TIMEOUT_MS = 10_000;
