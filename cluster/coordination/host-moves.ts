@@ -1,5 +1,6 @@
 /** Changes of the hosts' addresses, and the pause of backups and replication that can follow one. */
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { configError } from "../base/error.ts";
 import { refusalError, usageError } from "../base/operation-error.ts";
 import { decode, encode, map, record, str, type TypeOf, tryDecode } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
@@ -22,7 +23,9 @@ const hostMoves = versioned(1, map(str, addressChange, { max: MAX_JOINED_HOSTS }
 /** Returns the latest move of each host. */
 export async function readMoves(client: ZooKeeperClient): Promise<TypeOf<typeof hostMoves>> {
   const node = await readNode(client, MOVES_PATH);
-  return node ? decode(hostMoves, node.data) : new Map();
+  const moves = node ? tryDecode(hostMoves, node.data) : new Map();
+  if (moves !== undefined) return moves;
+  throw configError(`${MOVES_PATH} is damaged; rejoin a host that waits with kelp host replace`);
 }
 
 export function describeMoves(moves: readonly HostMove[]): string {

@@ -82,6 +82,8 @@ export async function setAddresses(assignments: readonly string[], flags: Flags)
   const listening = externalTls ? known : await selectListening([...known, ...named]);
   const { value: cluster, error } = await readClusterState(listening.join(), keyring);
   if (externalTls && !cluster) throw refusalError(`${error}`, "Restore access to ZooKeeper first.");
+  if (cluster?.hosts && cluster.hosts.get(name)?.id !== layout.member.id)
+    throw refusalError(`${name} was removed or replaced`, "Stop this machine with kelp down.");
   // A host without the cluster key knows no other host, and tries each address as a monitor's.
   const own = hasClusterKey ? wanted : new Map([[name, address]]);
   const reserved = [...floating, ...(cluster?.floating ?? [])];
@@ -101,7 +103,7 @@ export async function setAddresses(assignments: readonly string[], flags: Flags)
   if (mustUseSystemd(directory)) startUnit();
   else if ((await findServicePid(directory)) === undefined) await startService(directory);
   await waitForMove(directory, keyring, cluster !== undefined);
-  await report(directory, flags);
+  await report(directory, floating, flags);
 }
 
 function requireLayout(directory: string): JoinedLayout {
@@ -137,6 +139,7 @@ function readClusterState(coordinator: string, keyring: Keyring) {
   const state = withSession({ coordinator, keyring, waitMs: QUORUM_TIMEOUT_MS }, async (client) => {
     const hosts = keyring.hasClusterKey ? await readJoinedHosts(client) : undefined;
     return {
+      hosts,
       addresses: hosts && new Map([...hosts].map(([name, { address }]) => [name, address])),
       floating: addressesOf(await tryReadEndpoint(client)),
       canMove: (await readLatestMap(client)).features.has("hardware-changes"),
@@ -172,12 +175,13 @@ async function waitForMove(directory: string, keyring: Keyring, hadQuorum: boole
   }
 }
 
-async function report(directory: string, flags: Flags): Promise<void> {
+async function report(directory: string, floating: readonly string[], flags: Flags): Promise<void> {
   const layout = requireLayout(directory);
   const { address, member } = layout;
   const waiting = await findAddressIncident(directory, layout);
   const survey = () =>
     withContext({ dir: directory }, async (context) => ({
+      floating: addressesOf(await tryReadEndpoint(context.session.client)),
       isPaused: await isMoveUnconfirmed(context.session.client),
       ...(await runOperation(context, listOldAddresses, {})),
     }));
@@ -188,6 +192,10 @@ async function report(directory: string, flags: Flags): Promise<void> {
         `${member.name} is at ${address}.`,
         "Update the DNS records and clients that use an old address.",
       ];
+  if (found && floating.some((each) => !found.floating.includes(each))) {
+    lines.push("", "The floating address has not changed. Once all hosts are up, run:");
+    lines.push(`  > kelp endpoint set --address ${floating.join(" ")}`);
+  }
   if (found?.outdated.length) lines.push("", "These still name an old address or subnet:");
   for (const { subject, addresses, fix } of found?.outdated ?? [])
     lines.push(`  ${subject}: ${addresses.join(", ")}`, `    > ${fix}`);
