@@ -46,12 +46,17 @@ async function verifyAddresses(site: Site): Promise<void> {
   for (const server of site.servers) {
     const { address } = server.net;
     const script = `kelp znode get /zookeeper/config | grep -F =${address}:
-      for port in 2049 3260 10809; do ss -Hltn src ${address}:$port | grep .; done
+      for port in 3260 10809; do ss -Hltn src ${address}:$port | grep .; done
       openssl s_client -connect ${address}:9000 -CAfile ca.pem -verify_ip ${address} -verify_return_error
       openssl verify -CAfile ca.pem -verify_ip ${address} /var/lib/kelp/tls/nbd.${server.name}.pem
       test -z "$(systemctl show --value --property=StatusText kelp)"`;
     await vi.waitFor(() => server.run(script), { ...WAIT, timeout: 60_000 });
   }
+  // Only the active NFS server listens.
+  await vi.waitFor(async () => {
+    const holder = await site.waitForHolder();
+    await holder.run(`ss -Hltn src ${holder.net.address}:2049 | grep .`);
+  }, WAIT);
 }
 
 async function moveOneUnderLoad(site: Site): Promise<void> {
