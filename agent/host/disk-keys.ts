@@ -9,10 +9,6 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { DiskExposure } from "../../cluster/message/disk.ts";
 import { isEncrypted } from "../../osd/store/block-devices.ts";
-import { kelpProgram } from "./service.ts";
-import { formatCommand, listDisks } from "./systemd.ts";
-import { openAgentKeyring } from "../layout/keyring.ts";
-import { credentialPath, type JoinedLayout, keyPath, layoutPath } from "../layout/layout.ts";
 import { runTool } from "../devices/block-device.ts";
 import {
   deviceLinkOf,
@@ -25,6 +21,10 @@ import {
   saveRecord,
   withDeviceLock,
 } from "../devices/mounts.ts";
+import { openAgentKeyring } from "../layout/keyring.ts";
+import { credentialPath, type JoinedLayout, keyPath, layoutPath } from "../layout/layout.ts";
+import { kelpProgram } from "./service.ts";
+import { formatCommand, listDisks } from "./systemd.ts";
 
 export async function installResealUnits(directory: string, host: string) {
   if (!hasEncryptedDisks()) return;

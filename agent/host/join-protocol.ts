@@ -36,7 +36,7 @@ import {
 import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const JOIN_PORT = 6787;
-export const MAX_REQUEST_SIZE = 8 << 10;
+export const MAX_REQUEST_SIZE = 16 << 10;
 export const MAX_RESPONSE_SIZE = 1 << 20;
 /** A disk has two seals while its key is being replaced. */
 const MAX_SEALS = 2 * MAX_DISKS_PER_JOIN;
@@ -124,9 +124,9 @@ export const joinResponse = versioned(
       refused: { id: 2, body: record({ message: str }) },
       /** The request may have partly succeeded, and should be repeated. */
       failed: { id: 3, body: record({ message: str }) },
+      diskKeys: { id: 4, body: diskKeys },
       /** The response to `isCheck`, if nothing prevents the rejoin. */
-      checked: { id: 4, body: record({ message: str }) },
-      diskKeys: { id: 5, body: diskKeys },
+      checked: { id: 5, body: record({ message: str }) },
     }),
   }),
 );

@@ -32,6 +32,7 @@ import {
   HISTORY_CLOCK_PATH,
   JANITOR_PATH,
   JOB_REPORTS_PATH,
+  MOVES_PATH,
   NBD_METRICS_PATH,
   NBD_PATH,
   NFS_GROUPS_PATH,
@@ -43,6 +44,7 @@ import {
   PATHS,
   RECOVERIES_PATH,
   SERVICE_ROLES,
+  UNCONFIRMED_MOVE_PATH,
   VOLUME_WAKEUP_PATH,
 } from "./paths.ts";
 
@@ -69,6 +71,8 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [DISK_ENCRYPTION_PATH, { reader: READ }],
   [ENDPOINT_PATH, { reader: READ }],
   [HISTORY_CLOCK_PATH, { reader: READ }],
+  [MOVES_PATH, { reader: READ }],
+  [UNCONFIRMED_MOVE_PATH, { reader: READ }],
   [PATHS.osd, { osd: MODIFY }],
   [PATHS.user, { gateway: READ }],
   [OIDC_PATH, { gateway: READ }],

@@ -77,11 +77,16 @@ const FILE_STAGES: readonly FileStage[] = [
   { name: "long", files: /\.long\./, workers: 3, setupSeconds: 15 },
   {
     name: "story",
-    files: /\/story\.interop\./,
+    files: /\/story\/.*\.interop\./,
     parts: { growth: "one server grows" },
     setupSeconds: 60,
   },
-  { name: "story", files: /\/story\/devices\./, parts: { recovery: "encrypted disks outlive" }, setupSeconds: 60 },
+  {
+    name: "story",
+    files: /\/story\/devices\./,
+    parts: { recovery: "encrypted disks outlive" },
+    setupSeconds: 60,
+  },
   { name: "story", files: /\/story\/.*\.interop\./, setupSeconds: 60 },
   {
     name: "upgrade",

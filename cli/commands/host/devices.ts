@@ -34,12 +34,12 @@ import {
 import { installResealUnits } from "../../../agent/host/disk-keys.ts";
 import { findLayout } from "../../../agent/layout/data-directory.ts";
 import { credentialPath, listMetadataDisks } from "../../../agent/layout/layout.ts";
+import { holdsOnlyMetadata } from "../../../agent/layout/preflight.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { shellQuote } from "../../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
 import { encryptsDisks } from "../../../cluster/coordination/disk-encryption.ts";
 import { requireNoRotation } from "../../../cluster/coordination/key-rotation.ts";
-import { holdsOnlyMetadata } from "../../../agent/layout/preflight.ts";
 import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
 import { type ControllerFlags, withContext } from "../../connect/controller.ts";
 import { addQueryOptions, KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";

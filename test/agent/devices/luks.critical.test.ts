@@ -13,7 +13,8 @@ import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 /** An ordinary user's PATH lacks this directory. */
 const CRYPTSETUP = "/sbin/cryptsetup";
-const run: typeof runTool = ([file = "", ...args], input) => runTool([file === "cryptsetup" ? CRYPTSETUP : file, ...args], input);
+const run: typeof runTool = ([file = "", ...args], input) =>
+  runTool([file === "cryptsetup" ? CRYPTSETUP : file, ...args], input);
 const oldKey = randomBytes(32);
 const newKey = generateNextKey(oldKey);
 const recipients = listRecipients(new Keyring(newKey));
@@ -28,7 +29,8 @@ async function createDisk() {
   return { image, files, disk };
 }
 
-const opens = (disk: LuksDevice, clusterKey: Uint8Array) => recoverDiskKeys(clusterKey, disk.listSeals()).some((key) => key && disk.findSeal(key));
+const opens = (disk: LuksDevice, clusterKey: Uint8Array) =>
+  recoverDiskKeys(clusterKey, disk.listSeals()).some((key) => key && disk.findSeal(key));
 
 interopTool({ command: CRYPTSETUP, debianPackage: "cryptsetup-bin" })("S31: LUKS headers", () => {
   test("a rotation that is killed at any step locks nobody out, and can be repeated", async () => {
@@ -54,7 +56,9 @@ interopTool({ command: CRYPTSETUP, debianPackage: "cryptsetup-bin" })("S31: LUKS
 
   test("keeps the old slot if the new one does not work", async () => {
     const { image, files, disk } = await createDisk();
-    const faulty = new LuksDevice(image, files, (command, input) => run(command, command.includes("luksAddKey") ? "another key" : input));
+    const faulty = new LuksDevice(image, files, (command, input) =>
+      run(command, command.includes("luksAddKey") ? "another key" : input),
+    );
     await expect(faulty.reseal(recipients)).rejects.toMatchObject({ code: "FAILED" });
     expect(disk.findSeal()).toBeDefined();
     expect(opens(disk, newKey)).toBe(true);
@@ -62,7 +66,11 @@ interopTool({ command: CRYPTSETUP, debianPackage: "cryptsetup-bin" })("S31: LUKS
 
   test("never returns to an older key, and keeps the owner's passphrase until the erasure", async () => {
     const { files, disk } = await createDisk();
-    disk.run("luksAddKey", [`--key-file=${files.key}`, "--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000", "-"], "own");
+    disk.run(
+      "luksAddKey",
+      [`--key-file=${files.key}`, "--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000", "-"],
+      "own",
+    );
     const openAsOwner = () => disk.run("open", ["--test-passphrase", "--key-file=-"], "own");
     await disk.reseal(recipients, "host2");
     await expect(disk.reseal(recipients.slice(0, 1))).rejects.toMatchObject({ code: "FAILED" });

@@ -1,6 +1,5 @@
 /** Joins against a real monitor and controller in this process (invariants S5 and S14). */
 import { randomBytes } from "node:crypto";
-import { createDiskKey, listRecipients } from "../../../cluster/auth/disk-keys.ts";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -18,6 +17,7 @@ import { rejoinHost, requireStoppedMonitors } from "../../../agent/host/rejoin.t
 import { joinHost } from "../../../agent/host/setup.ts";
 import { osdsOf } from "../../../agent/layout/layout.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
+import { createDiskKey, listRecipients } from "../../../cluster/auth/disk-keys.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { checkRevocation } from "../../../cluster/auth/revocations.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -392,14 +392,20 @@ describe("a rejoin", () => {
 
   test("S31: only an unused token for a host yields the keys of its disks", async () => {
     const [own, other] = [await addHost(), await addHost()];
-    const [recipient = ""] = listRecipients(Keyring.parse("agent", own.grant.credentials.get("agent") ?? ""));
+    const [recipient = ""] = listRecipients(
+      Keyring.parse("agent", own.grant.credentials.get("agent") ?? ""),
+    );
     const { key, seal } = createDiskKey(recipient, own.original.name);
     const seals = [{ generation: 0, ephemeral: Buffer.from(seal.ephemeral, "hex") }];
-    const yieldsKey = async (token: JoinToken) => Buffer.from((await requestDiskKeys(token, seals)).keys[0] ?? []).equals(key);
+    const yieldsKey = async (token: JoinToken) =>
+      Buffer.from((await requestDiskKeys(token, seals)).keys[0] ?? []).equals(key);
     expect(await yieldsKey(own.token)).toBe(true);
     await grantOf(own.token, own.returning);
-    for (const token of [own.token, other.token, await newToken()]) expect(await yieldsKey(token)).toBe(false);
-    await expect(yieldsKey({ ...own.token, secret: randomBytes(16) })).rejects.toMatchObject({ code: "REJECTED" });
+    for (const token of [own.token, other.token, await newToken()])
+      expect(await yieldsKey(token)).toBe(false);
+    await expect(yieldsKey({ ...own.token, secret: randomBytes(16) })).rejects.toMatchObject({
+      code: "REJECTED",
+    });
   });
 
   async function countValid({ credentials, osds }: Grant): Promise<number> {

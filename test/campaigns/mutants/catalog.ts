@@ -1,5 +1,4 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
-import { DEVICE_MUTANTS } from "./catalog/devices.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -18,6 +17,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { COPY_MUTANTS } from "./catalog/copies.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { CSI_MUTANTS } from "./catalog/csi.ts";
+import { DEVICE_MUTANTS } from "./catalog/devices.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { DISK_REPLACEMENT_MUTANTS } from "./catalog/disk-replacement.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
@@ -36,6 +36,7 @@ import { BUCKET_HISTORY_MUTANTS } from "./catalog/history-buckets.ts";
 import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
+import { HOST_MOVE_MUTANTS } from "./catalog/host-moves.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -85,6 +86,7 @@ import type { Mutant } from "./mutant.ts";
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
+  ...HOST_MOVE_MUTANTS,
   ...ADMIN_MUTANTS,
   ...BACKUP_OBJECT_MUTANTS,
   ...DEVICE_MUTANTS,
