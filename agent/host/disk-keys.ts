@@ -3,6 +3,7 @@
  * whenever a disk is mounted, or the agent's key file or the layout changes (invariant S31).
  */
 import { existsSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 import { listRecipients } from "../../cluster/auth/disk-keys.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { messageOf } from "../../cluster/base/error.ts";
@@ -21,6 +22,7 @@ import {
   saveRecord,
   withDeviceLock,
 } from "../devices/mounts.ts";
+import { readJoinedLayout } from "../layout/data-directory.ts";
 import { openAgentKeyring } from "../layout/keyring.ts";
 import { credentialPath, type JoinedLayout, keyPath, layoutPath } from "../layout/layout.ts";
 import { kelpProgram } from "./service.ts";
@@ -58,19 +60,30 @@ WantedBy=paths.target
   runTool(["systemctl", "restart", "--no-block", `${RESEAL_UNIT}.service`]);
 }
 
-export async function resealDisks(directory: string, layout: JoinedLayout): Promise<void> {
+async function readSealGoal(directory: string) {
+  const layout = readJoinedLayout(directory);
+  if (layout === undefined) return undefined;
   // The owner may not have saved the new key until the old one is retired.
   const recipients = listRecipients((await openAgentKeyring(directory, layout)).oldest);
+  return { recipients, host: layout.member.name, inUse: listDisks(layout) };
+}
+
+export async function resealDisks(directory: string): Promise<void> {
+  const goal = await readSealGoal(directory);
+  if (goal === undefined) return;
+  const { recipients, inUse } = goal;
   const reseal = async (path: string) => {
     const disk = findManagedDisk(path);
     if (disk?.sealedTo === undefined || !existsSync(deviceLinkOf(disk.uuid))) return;
     // A disk from another host keeps that host's name until the cluster has adopted it.
-    const host = listDisks(layout).includes(path) ? layout.member.name : undefined;
+    const host = inUse.includes(path) ? goal.host : undefined;
     await saveRecord({ ...disk, sealedTo: await openLuks(disk.uuid).reseal(recipients, host) });
   };
   const problems: string[] = [];
   for (const path of listMountPoints())
     await withDeviceLock(() => reseal(path)).catch((error) => problems.push(messageOf(error)));
+  // systemd ignores changes while this service runs.
+  if (!isDeepStrictEqual(goal, await readSealGoal(directory))) return await resealDisks(directory);
   if (problems.length > 0) throw new OperationError("FAILED", problems.join("\n"));
 }
 

@@ -75,7 +75,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   }
   if (flags.resealDisks) {
     const { resealDisks } = await loadDiskKeys();
-    return await resealDisks(directory, layout);
+    return await resealDisks(directory);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);
   const { refuseOutdatedOsds } = await import("../../../osd/daemon/baseline.ts");

@@ -55,7 +55,8 @@ import { startService, stopService } from "../../connect/detached.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { DelayedProgress } from "../../output/progress.ts";
 import { wrapHanging } from "../../output/text.ts";
-import { notify, parseHostAddress } from "./setup.ts";
+import { notify } from "./devices.ts";
+import { parseHostAddress } from "./setup.ts";
 
 const QUORUM_TIMEOUT_MS = 10_000;
 const START_TIMEOUT_MS = 120_000;

@@ -32,6 +32,7 @@ test("no feature bypasses the registry by using the cluster key as a secret", ()
       primitive.test(text),
   );
   expect(users.map(([path]) => path).toSorted()).toEqual([
+    "cluster/auth/disk-keys.ts", // Uses only the registered secret `diskRecovery`.
     "cluster/auth/secrets.ts",
     "cluster/coordination/credential-store.ts",
     "cluster/wire/handshake.ts",

@@ -50,7 +50,7 @@ const mountPointOf = (host: GuestServer, device: string) =>
 const listFindings = async (host: GuestServer) =>
   (
     await host.run(
-      "kelp doctor --json | grep -oE 'DISK_(UNENCRYPTED|KEY_OUTDATED|NOT_ERASED)' || true",
+      "kelp doctor --json 2>/dev/null >report; grep -q certificates report && { grep -oE 'DISK_(UNENCRYPTED|KEY_OUTDATED|NOT_ERASED)' report || true; }",
     )
   )
     .split("\n")

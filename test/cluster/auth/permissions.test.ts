@@ -56,6 +56,7 @@ const AGENT: Table = {
     queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
     queryDisks disks checkReplacement newDisk replaceDisk forgetOsd resetOsd
     checkAddress checkMounts setDemoLoad queryDemoLoad demoLoad
+    identifyDisk diskIdentity adoptDisk queryExposures exposures
     queryKeys installKeys advanceKeys keyStatus agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };
@@ -101,6 +102,13 @@ test.each<[string, Registry<unknown>, Table]>([
     permittedRoles(registry, { type, ...fields }),
   ]);
   expect(Object.fromEntries(actual)).toEqual(Object.fromEntries(expected));
+});
+
+test("S32: an agent's credential may also read the states of the PGs", () => {
+  const agent = principalOf("client", "agent.host1");
+  const registry: Registry<unknown> = controllerRegistry;
+  const permitted = listTypes(registry).filter((type) => registry.permits(agent, { type }));
+  expect(permitted.toSorted()).toEqual(["queryPgMap", "renewCertificate"]);
 });
 
 describe("commands", () => {
