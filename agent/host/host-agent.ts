@@ -10,16 +10,11 @@ import { rm } from "node:fs/promises";
 import { isIPv6 } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import { messageOf } from "../../cluster/base/error.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
-import {
-  renewIfDue,
-  renewIfExpired,
-  startCredentialRenewal,
-} from "../../cluster/coordination/credential-renewal.ts";
+import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { EndpointWatch, readEndpoint } from "../../cluster/coordination/endpoint.ts";
 import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
 import { decodeHosts, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
@@ -46,16 +41,8 @@ import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
 import { DiskMonitor, drivesPath } from "../disks/disk-monitor.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
-import {
-  addressOf,
-  definitionOf,
-  LAYER,
-  listListeners,
-  portOf,
-  serverLineOf,
-} from "../layout/daemons.ts";
+import { addressOf, listListeners, portOf, serverLineOf } from "../layout/daemons.ts";
 import { saveCredential, writeConfigFiles } from "../layout/data-directory.ts";
-import { openKeyring } from "../layout/keyring.ts";
 import {
   credentialPath,
   type DaemonEntry,
@@ -85,9 +72,9 @@ import {
   stillRunning,
 } from "../supervisor/daemon-agent.ts";
 import { selectListening } from "./address-change.ts";
-import { renewForAddress } from "./address-startup.ts";
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
+import { renewDaemons } from "./daemon-renewal.ts";
 import { checkAdoption, identifyDisk } from "./disk-adoption.ts";
 import { relocateOsds } from "./disk-relocation.ts";
 import { checkMounts, checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
@@ -502,30 +489,9 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     });
   }
 
-  /**
-   * Renews a credential where its daemon cannot. An expired credential cannot connect, and a server
-   * that runs as another user can renew only its temporary copy.
-   */
-  async #renew(name: string): Promise<void> {
-    const { directory, keyring: own, notify } = this.options;
-    const client = this.#client;
-    const keyring = await openKeyring(credentialPath(directory, name));
-    keyring.revocations = own.revocations;
-    if (own.hasClusterKey && (await renewIfExpired({ client, keyring: own }, keyring))) {
-      notify(`renewed the expired certificate of ${name}`);
-      await this.handle({ type: "restartDaemon", name });
-    } else if (definitionOf(name).layer === LAYER.server) {
-      const hasMoved = await renewForAddress({ client, keyring }, this.layout.address);
-      if (hasMoved) await this.handle({ type: "restartDaemon", name });
-      else await renewIfDue({ client, keyring });
-    }
-  }
-
-  async #renewAll(): Promise<void> {
-    const problems: string[] = [];
-    for (const { name } of this.listDaemons().filter(({ name }) => definitionOf(name).role))
-      await this.#renew(name).catch((error) => problems.push(`${name}: ${messageOf(error)}`));
-    if (problems.length > 0) throw new Error(problems.join("; "));
+  #renewAll(): Promise<void> {
+    const restartDaemon = (name: string) => this.handle({ type: "restartDaemon", name });
+    return renewDaemons(this.#client, { ...this.options, layout: this.layout, restartDaemon });
   }
 
   /** Only the running agent with the lowest ID reports TOO_FEW_HOSTS. */

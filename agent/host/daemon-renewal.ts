@@ -1,0 +1,40 @@
+/**
+ * Renews the credentials of a host's daemons where they cannot. An expired credential cannot connect,
+ * and a server that runs as another user can renew only its temporary copy.
+ */
+import { messageOf } from "../../cluster/base/error.ts";
+import { renewIfDue, renewIfExpired } from "../../cluster/coordination/credential-renewal.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { definitionOf, LAYER, listDaemons } from "../layout/daemons.ts";
+import { openKeyring } from "../layout/keyring.ts";
+import { credentialPath } from "../layout/layout.ts";
+import type { DaemonAgentOptions } from "../supervisor/daemon-agent.ts";
+import { renewForAddress } from "./address-startup.ts";
+
+interface RenewalOptions extends DaemonAgentOptions {
+  readonly restartDaemon: (name: string) => Promise<unknown>;
+}
+
+export async function renewDaemons(client: ZooKeeperClient, options: RenewalOptions) {
+  const problems: string[] = [];
+  for (const { name } of listDaemons(options.layout, options.directory)) {
+    if (definitionOf(name).role === undefined) continue;
+    await renew(client, name, options).catch((error) =>
+      problems.push(`${name}: ${messageOf(error)}`),
+    );
+  }
+  if (problems.length > 0) throw new Error(problems.join("; "));
+}
+
+async function renew(client: ZooKeeperClient, name: string, options: RenewalOptions) {
+  const { directory, layout, keyring: own, notify, restartDaemon } = options;
+  const keyring = await openKeyring(credentialPath(directory, name));
+  keyring.revocations = own.revocations;
+  if (own.hasClusterKey && (await renewIfExpired({ client, keyring: own }, keyring))) {
+    notify(`renewed the expired certificate of ${name}`);
+    await restartDaemon(name);
+  } else if (definitionOf(name).layer === LAYER.server) {
+    if (await renewForAddress({ client, keyring }, layout.address)) await restartDaemon(name);
+    else await renewIfDue({ client, keyring });
+  }
+}
