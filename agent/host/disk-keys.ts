@@ -24,9 +24,15 @@ import {
 } from "../devices/mounts.ts";
 import { readJoinedLayout } from "../layout/data-directory.ts";
 import { openAgentKeyring } from "../layout/keyring.ts";
-import { credentialPath, type JoinedLayout, keyPath, layoutPath } from "../layout/layout.ts";
+import {
+  credentialPath,
+  type JoinedLayout,
+  keyPath,
+  layoutPath,
+  listDisks,
+} from "../layout/layout.ts";
 import { kelpProgram } from "./service.ts";
-import { formatCommand, listDisks } from "./systemd.ts";
+import { formatCommand } from "./systemd.ts";
 
 export async function installResealUnits(directory: string, host: string) {
   if (!hasEncryptedDisks()) return;

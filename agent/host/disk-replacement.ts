@@ -8,7 +8,7 @@ import { findMount } from "../../osd/store/block-devices.ts";
 import { detectDeviceClass } from "../../osd/store/device-class.ts";
 import { DiskSpace } from "../../osd/store/disk-space.ts";
 import { isDiskRoot } from "../disks/helper.ts";
-import { type Layout, listMetadataDisks, withoutDaemon } from "../layout/layout.ts";
+import { type Layout, listDataDisks, listDisks, withoutDaemon } from "../layout/layout.ts";
 import { checkDisk } from "../layout/preflight.ts";
 import { hasUnit, requirePersistent } from "./systemd.ts";
 
@@ -24,11 +24,10 @@ export async function checkOsdDisks(
   requested: OsdDisks & { readonly uuid?: string },
 ): Promise<OsdDisks> {
   if (hasUnit(directory)) await requirePersistent([requested.disk, requested.metadataDisk]);
-  const dataDisks = layout.daemons.flatMap((entry) => entry.disk ?? []);
-  const others = [...dataDisks, ...listMetadataDisks(layout)];
+  const others = listDisks(layout);
   const disk = await checkDisk(requested.disk, { directory, others, uuid: requested.uuid });
   if (requested.metadataDisk === undefined) return { disk };
-  const context = { directory, others: [...dataDisks, disk], isMetadata: true };
+  const context = { directory, others: [...listDataDisks(layout), disk], isMetadata: true };
   return { disk, metadataDisk: await checkDisk(requested.metadataDisk, context) };
 }
 

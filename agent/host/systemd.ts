@@ -17,13 +17,7 @@ import { CLEANUP_FILE, KEEPER_NAME, KEEPER_SOCKET } from "../address/keeper-clie
 import { DISK_HELPER_SOCKET } from "../disks/helper.ts";
 import { portOf } from "../layout/daemons.ts";
 import { withDirectoryErrors } from "../layout/data-directory.ts";
-import {
-  kindOf,
-  type Layout,
-  layoutPath,
-  listMetadataDisks,
-  parseLayout,
-} from "../layout/layout.ts";
+import { kindOf, type Layout, layoutPath, listDisks, parseLayout } from "../layout/layout.ts";
 import { holdsOnlyMetadata } from "../layout/preflight.ts";
 import { runnerSocketOf } from "./isolated-server.ts";
 import { findServicePid, kelpProgram, SERVICE_STOP_TIMEOUT_MS } from "./service.ts";
@@ -152,10 +146,6 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
     await withDirectoryErrors(path, () => writeDurableFile(path, text, { mode: WORLD_READABLE }));
   }
   run(["systemctl", "daemon-reload"]);
-}
-
-export function listDisks({ daemons }: Pick<Layout, "daemons">): string[] {
-  return [...daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks({ daemons })];
 }
 
 /**

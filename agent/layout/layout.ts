@@ -114,6 +114,14 @@ export function osdsOf(layout: Layout) {
   }));
 }
 
+export function listDisks(layout: Pick<Layout, "daemons">): string[] {
+  return [...listDataDisks(layout), ...listMetadataDisks(layout)];
+}
+
+export function listDataDisks({ daemons }: Pick<Layout, "daemons">): string[] {
+  return daemons.flatMap(({ disk }) => disk ?? []);
+}
+
 export function listMetadataDisks({ daemons }: Pick<Layout, "daemons">): string[] {
   return [...new Set(daemons.flatMap(({ metadata }) => (metadata ? dirname(metadata) : [])))];
 }

@@ -33,7 +33,7 @@ import {
 } from "../../../agent/devices/prepare.ts";
 import { installResealUnits } from "../../../agent/host/disk-keys.ts";
 import { findLayout } from "../../../agent/layout/data-directory.ts";
-import { credentialPath, listMetadataDisks } from "../../../agent/layout/layout.ts";
+import { credentialPath, listDisks } from "../../../agent/layout/layout.ts";
 import { holdsOnlyMetadata } from "../../../agent/layout/preflight.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { shellQuote } from "../../../cluster/base/format.ts";
@@ -191,7 +191,7 @@ function readClusterUse(flags: ControllerFlags): Promise<ClusterUse> {
     return {
       id,
       stores: [...osds.values()].map(({ uuid }) => uuid),
-      paths: [...layout.daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks(layout)],
+      paths: listDisks(layout),
       pgStates: pgMap.pools.flatMap(({ runs }) => runs.map(({ state }) => state)),
     };
   });

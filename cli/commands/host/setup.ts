@@ -20,7 +20,6 @@ import {
 } from "../../../agent/host/setup.ts";
 import {
   installUnit,
-  listDisks,
   mustUseSystemd,
   requirePersistent,
   requireSystemd,
@@ -33,7 +32,13 @@ import {
   resolveDirectory,
   withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
-import { type JoinedLayout, keyPath, osdsOf } from "../../../agent/layout/layout.ts";
+import {
+  type JoinedLayout,
+  keyPath,
+  listDataDisks,
+  listDisks,
+  osdsOf,
+} from "../../../agent/layout/layout.ts";
 import { listSystemDiskWarnings } from "../../../agent/layout/preflight.ts";
 import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { createConnectionInfo } from "../../../agent/local/local-cluster.ts";
@@ -217,8 +222,7 @@ export async function startHost(
   } else if (mustUseSystemd(directory))
     throw usageError("this host runs as kelp.service; omit --no-systemd");
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
-  const disks = layout.daemons.flatMap(({ disk }) => disk ?? []);
-  for (const warning of await listSystemDiskWarnings(disks)) notify(warning);
+  for (const warning of await listSystemDiskWarnings(listDataDisks(layout))) notify(warning);
   if (isRoot() && listDisks(layout).some(isManagedPath))
     await installResealUnits(directory, layout.member.name);
   notify(`starting the daemons of ${layout.member.name}`);
