@@ -8,8 +8,9 @@ import { constants, existsSync, lstatSync, readlinkSync, rmSync, statSync } from
 import { dirname, isAbsolute, join } from "node:path";
 import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { runTool } from "../devices/block-device.ts";
 import { readerSocketOf } from "./certificate-renewal.ts";
-import { formatCommand, formatPrivateSocket, run, UNIT_DIRECTORY } from "./systemd.ts";
+import { formatCommand, formatPrivateSocket, UNIT_DIRECTORY } from "./systemd.ts";
 
 const SOCKET_UNIT = "kelp-certificate.socket";
 const SERVICE_UNIT = "kelp-certificate@.service";
@@ -20,14 +21,14 @@ export async function updateCertificateReader(directory: string, paths?: Certifi
   const hasService = uid !== 0 && existsSync(join(UNIT_DIRECTORY, "kelp.service"));
   if (process.getuid?.() !== 0 || !hasService) return;
   if (existsSync(join(UNIT_DIRECTORY, SOCKET_UNIT))) {
-    run(["systemctl", "disable", "--now", SOCKET_UNIT]);
+    runTool(["systemctl", "disable", "--now", SOCKET_UNIT]);
     for (const name of [SOCKET_UNIT, SERVICE_UNIT])
       rmSync(join(UNIT_DIRECTORY, name), { force: true });
   }
   if (!paths || [paths.certFile, paths.keyFile].some((path) => canRedirect(uid, path))) return;
   for (const [name, text] of Object.entries(formatReaderUnits(paths)))
     await writeDurableFile(join(UNIT_DIRECTORY, name), text, { mode: WORLD_READABLE });
-  run(["systemctl", "enable", "--now", SOCKET_UNIT]);
+  runTool(["systemctl", "enable", "--now", SOCKET_UNIT]);
 }
 
 export function isInSharedDirectory(path: string): boolean {

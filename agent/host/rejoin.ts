@@ -45,6 +45,7 @@ import { restoreStore } from "../../monitor/daemon/store-backup.ts";
 import { findDiskOwner, readIdentity } from "../../osd/daemon/data-directory.ts";
 import { detectDeviceClass } from "../../osd/store/device-class.ts";
 import { DiskSpace } from "../../osd/store/disk-space.ts";
+import { runTool } from "../devices/block-device.ts";
 import { findManagedDisk } from "../devices/mounts.ts";
 import { addressOf, portOf, serverLineOf } from "../layout/daemons.ts";
 import {
@@ -75,7 +76,7 @@ import {
   toJoinError,
   withMembership,
 } from "./setup.ts";
-import { mustUseSystemd, run } from "./systemd.ts";
+import { mustUseSystemd } from "./systemd.ts";
 
 export async function rejoinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const host = assertDefined(token.host, "the token's host");
@@ -115,7 +116,7 @@ export async function rejoinHost(token: JoinToken, options: SetupOptions): Promi
   } catch (error) {
     // Without a marker, the old credentials are still valid.
     if (found.isRunning && !existsSync(found.marker))
-      run([...kelpProgram(), "agent", "--detach", "--dir", directory]);
+      runTool([...kelpProgram(), "agent", "--detach", "--dir", directory]);
     throw error;
   }
 }
@@ -124,8 +125,8 @@ const markerPath = (directory: string): string => join(directory, "join.pending"
 
 /** `kelp down` gives up root, so it runs in another process. systemd also holds the dashboard's port. */
 function stopDaemons(directory: string): void {
-  if (mustUseSystemd(directory)) run(["systemctl", "stop", "kelp.*"]);
-  else run([...kelpProgram(), "down", "--yes", "--dir", directory]);
+  if (mustUseSystemd(directory)) runTool(["systemctl", "stop", "kelp.*"]);
+  else runTool([...kelpProgram(), "down", "--yes", "--dir", directory]);
 }
 
 export interface RecoveryOptions extends SetupOptions {

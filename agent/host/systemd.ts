@@ -5,7 +5,7 @@ import { lstat, open, readdir, realpath } from "node:fs/promises";
 import { isIPv6 } from "node:net";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { formatAddress, HTTPS_PORT } from "../../cluster/net/tcp.ts";
@@ -14,6 +14,7 @@ import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
 import { CLEANUP_FILE, KEEPER_NAME, KEEPER_SOCKET } from "../address/keeper-client.ts";
+import { runTool } from "../devices/block-device.ts";
 import { DISK_HELPER_SOCKET } from "../disks/helper.ts";
 import { portOf } from "../layout/daemons.ts";
 import { withDirectoryErrors } from "../layout/data-directory.ts";
@@ -75,8 +76,8 @@ export async function refreshUnits(): Promise<void> {
   if (isServiceActive()) startUnit();
 }
 
-export const startUnit = () => run(["systemctl", "start", UNIT]);
-export const stopUnit = () => run(["systemctl", "stop", UNIT]);
+export const startUnit = () => runTool(["systemctl", "start", UNIT]);
+export const stopUnit = () => runTool(["systemctl", "stop", UNIT]);
 const isServiceActive = () => tryRun(["systemctl", "is-active", "--quiet", UNIT]) === undefined;
 
 /** Throws if the unit could not be installed or would not start. */
@@ -119,11 +120,11 @@ export async function installUnit(directory: string, layout: Layout): Promise<vo
   }
   await writeUnits(directory, layout);
   if (!isActive) {
-    const handOver = (path: string) => run(["chown", "-R", "--", `${USER}:`, path]);
+    const handOver = (path: string) => runTool(["chown", "-R", "--", `${USER}:`, path]);
     handOver(directory);
     for await (const disk of openOsdDisks(layout)) handOver(disk);
   }
-  run(["systemctl", "enable", "--now", UNIT]);
+  runTool(["systemctl", "enable", "--now", UNIT]);
 }
 
 /** Creates the units and their users. */
@@ -139,13 +140,13 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
   for (const user of [USER, KEEPER_NAME, ...SERVER_USERS]) {
     if (tryRun(["id", user]) === undefined) continue;
     const account = ["--home-dir", directory, "--shell", "/usr/sbin/nologin", user];
-    run(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
+    runTool(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
   }
   for (const [name, text] of units) {
     const path = join(UNIT_DIRECTORY, name);
     await withDirectoryErrors(path, () => writeDurableFile(path, text, { mode: WORLD_READABLE }));
   }
-  run(["systemctl", "daemon-reload"]);
+  runTool(["systemctl", "daemon-reload"]);
 }
 
 /**
@@ -429,10 +430,4 @@ function quote(word: string): string {
 function tryRun([file = "", ...args]: readonly string[], options: SpawnSyncOptions = {}) {
   const { status, stderr, error } = spawnSync(file, args, options);
   return status === 0 ? undefined : (error?.message ?? `${stderr}`.trim());
-}
-
-export function run(command: readonly string[]): void {
-  const reason = tryRun(command);
-  if (reason === undefined) return;
-  throw new OperationError("FAILED", `${command.join(" ")} failed: ${reason}`);
 }
