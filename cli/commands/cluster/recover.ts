@@ -74,12 +74,8 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   }
   if (flags.repairMap === true) return await repairMap(sources, flags);
   if (flags.disk !== undefined) return await recoverJoinedHost(sources, flags);
-  if (
-    flags.address ||
-    flags.port !== undefined ||
-    flags.nfs === false ||
-    flags.systemd !== undefined
-  ) {
+  const { address, port, nfs, systemd } = flags;
+  if (address || port !== undefined || nfs === false || systemd !== undefined) {
     throw usageError("--address, --port, --no-nfs and --systemd need --disk");
   }
   if (out === undefined ? sources.length > 0 : sources.length === 0) {
@@ -114,14 +110,8 @@ async function recoverJoinedHost(others: readonly string[], flags: RecoverFlags)
       await print(flags, recovered.report, (report) => formatRecovery(report, next));
       return recovered;
     };
-    return await recoverHost({
-      ...flags,
-      disk,
-      directory,
-      keyring,
-      notify,
-      rebuild: rebuildAndReport,
-    });
+    const options = { ...flags, disk, directory, keyring, notify };
+    return await recoverHost({ ...options, rebuild: rebuildAndReport });
   };
   await startHost(flags, setUp, { isRejoin: true }).catch((error: unknown) => {
     throw toUsageError(error);

@@ -51,24 +51,21 @@ export function notify(text: string): void {
   process.stderr.write(`kelp: ${text}\n`);
 }
 
-interface HostDisks {
-  readonly disk?: readonly string[] | undefined;
+interface DiskFlags<Disk> {
+  readonly disk?: Disk | undefined;
   readonly metadataDisk?: string | undefined;
 }
 
 export function hasDevices({
   disk = [],
   metadataDisk = "",
-}: {
-  disk?: string | readonly string[] | undefined;
-  metadataDisk?: string | undefined;
-}) {
+}: DiskFlags<string | readonly string[]>) {
   return [disk, metadataDisk].flat().some(isDevicePath);
 }
 
 /** Returns the disks of a setup, with mount points in place of devices. */
 export async function mountHostDisks(
-  { disk, metadataDisk }: HostDisks,
+  { disk, metadataDisk }: DiskFlags<readonly string[]>,
   options: Omit<DeviceOptions, "notify">,
 ) {
   const locate = await prepareDevices([...(disk ?? []), metadataDisk], { ...options, notify });
@@ -90,10 +87,7 @@ export function findLocalHost(flags: ControllerFlags) {
   return { name, directory, layout, isAdmin, access };
 }
 
-export interface NewDisks {
-  readonly disk: string | undefined;
-  readonly metadataDisk: string | undefined;
-}
+export type NewDisks = DiskFlags<string>;
 
 /** Like `mountHostDisks`, for a running host. `host` is the host that the command has named. */
 export async function mountNewDisks(
@@ -137,11 +131,8 @@ export function registerDeviceCommands(group: Command): void {
     .action(async (file, flags) => {
       const copy = await readKeyCopy(file, flags);
       await withContext(flags, (context) => runOperation(context, enableDiskEncryption, {}, copy));
-      await printLine(
-        flags,
-        {},
-        "New devices will be encrypted. kelp doctor lists the disks that are not.",
-      );
+      const text = "New devices will be encrypted. kelp doctor lists the disks that are not.";
+      await printLine(flags, {}, text);
     });
   addConfirmOption(
     addQueryOptions(subcommand(group, "erase", "erase a removed or replaced device")),
@@ -202,10 +193,8 @@ export async function mountOsdDisks(
   paths: readonly string[],
   keyring?: Keyring,
 ): Promise<string[]> {
-  const locate = await prepareDevices(paths, {
-    notify,
-    keys: keyring?.hasClusterKey ? keySourceOf(keyring) : undefined,
-  });
+  const keys = keyring?.hasClusterKey ? keySourceOf(keyring) : undefined;
+  const locate = await prepareDevices(paths, { notify, keys });
   const isMetadata = (path: string) =>
     isDevicePath(path) && holdsOnlyMetadata(readdirSync(locate(path)));
   const disks = paths.filter((path) => !isMetadata(path)).map(locate);

@@ -175,12 +175,10 @@ async function mountReplacement(
   // Repeating a finished replacement must not take the new disk out of service.
   if (isDone) await printLine(flags, { osd }, `${disks.disk} is already the disk of osd.${osd}`);
   else if (isAdmin) return mounted;
-  else
-    await printRemainingStep(
-      flags,
-      `replace ${osd}${mounted.disk ? ` --disk ${mounted.disk}` : ""}`,
-      mounted.metadataDisk,
-    );
+  else {
+    const option = mounted.disk ? ` --disk ${mounted.disk}` : "";
+    await printRemainingStep(flags, `replace ${osd}${option}`, mounted.metadataDisk);
+  }
   return undefined;
 }
 
