@@ -69,7 +69,8 @@ export function findUuid({ signatures }: BlockDevice, label = LABEL): string | u
 }
 
 export function whyNotBlank(device: BlockDevice): string | undefined {
-  const [[signature], [child] = []] = [device.signatures, device.children];
+  const signature = device.signatures[0];
+  const child = device.children?.[0];
   // A BIOS boot partition, for example, has no signature.
   if (device.type === "part") return "it is a partition";
   if (child !== undefined) return `it holds ${child.path}`;

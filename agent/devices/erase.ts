@@ -72,11 +72,8 @@ export async function eraseDisk(disk: ManagedDisk): Promise<string> {
     if (device && disk.sealedTo) openLuks(disk.uuid, device.path).eraseSlots();
     if (device) runTool(["wipefs", "--all", device.path]);
   } catch (error) {
-    throw errorWithHint(
-      "FAILED",
-      messageOf(error),
-      "If the drive has failed, detach it and repeat this command.",
-    );
+    const hint = "If the drive has failed, detach it and repeat this command.";
+    throw errorWithHint("FAILED", messageOf(error), hint);
   }
   await forgetDisk(disk);
   if (disk.sealedTo && device)

@@ -70,7 +70,8 @@ export class LuksDevice {
     if (current === undefined) throw this.#failure(`${this.#files.key} does not open it`);
     if (!recipients.includes(current.recipient))
       throw this.#failure("it belongs to another cluster, or to a newer cluster key");
-    const [recipient = "", host] = [recipients.at(-1), newHost ?? current.host];
+    const recipient = recipients.at(-1) ?? "";
+    const host = newHost ?? current.host;
     const spare = current.slot === SLOTS[0] ? SLOTS[1] : SLOTS[0];
     this.#removeSlot(spare);
     if (current.recipient !== recipient || current.host !== host) {

@@ -174,11 +174,8 @@ async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | 
       .find((each) => each && luks.findSeal(each));
     const hint =
       "Pass the cluster key with --key-file. kelp join needs an unused token for that host.";
-    if (!key)
-      throw refusalError(
-        sanitize(`cannot unlock ${device.path}, a disk of ${seals[0]?.host}`),
-        hint,
-      );
+    const problem = `cannot unlock ${device.path}, a disk of ${seals[0]?.host}`;
+    if (!key) throw refusalError(sanitize(problem), hint);
     recovered.set(device, key);
   }
   return recovered;

@@ -63,10 +63,8 @@ export async function handleJoin(
     const token = await checkToken(context, request, source);
     if (typeof token === "string") return { type: "refused", message: token };
     if (request.replacement?.isCheck) {
-      const problem = await checkReadmission(context, request, {
-        hostId: token.hostId,
-        token: request.token,
-      });
+      const permit = { hostId: token.hostId, token: request.token };
+      const problem = await checkReadmission(context, request, permit);
       return { type: problem ? "refused" : "checked", message: problem ?? "the host may rejoin" };
     }
     const result = await admitHost(context, request, request.token, token.hostId);

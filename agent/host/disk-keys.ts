@@ -96,7 +96,8 @@ export async function resealDisks(directory: string): Promise<void> {
 /** The agent's report for `kelp doctor`. It needs no root, and reads no data disk. */
 export async function listExposures(layout: JoinedLayout, keyring: Keyring) {
   const recipient = listRecipients(keyring.newest).at(-1);
-  const [inUse, exposures]: [string[], DiskExposure[]] = [listDisks(layout), []];
+  const inUse = listDisks(layout);
+  const exposures: DiskExposure[] = [];
   for (const path of new Set([...inUse, ...listMountPoints()])) {
     const sealedTo = findManagedDisk(path)?.sealedTo;
     if (!inUse.includes(path)) exposures.push({ path, kind: "unused" });

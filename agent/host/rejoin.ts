@@ -56,7 +56,7 @@ import {
 } from "../layout/data-directory.ts";
 import { findEntry, type JoinedLayout, keyPath } from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
-import { checkDisk, requireLocalAddress } from "../layout/preflight.ts";
+import { checkDisk, isLocalAddress, requireLocalAddress } from "../layout/preflight.ts";
 import { grantHost } from "./admission.ts";
 import { findMetadataDisk } from "./disk-adoption.ts";
 import { requireOwnFileSystem } from "./disk-replacement.ts";
@@ -81,17 +81,15 @@ import { mustUseSystemd } from "./systemd.ts";
 export async function rejoinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const host = assertDefined(token.host, "the token's host");
   const { directory } = options;
-  const [receipt, tokenId] = [join(directory, "rejoin.token-id"), tokenIdOf(token.secret)];
+  const receipt = join(directory, "rejoin.token-id");
+  const tokenId = tokenIdOf(token.secret);
   const current = existsSync(markerPath(directory)) ? undefined : readJoinedLayout(directory);
   // An earlier run has spent the token, and may have been interrupted before it started the daemons.
   if (current && existsSync(receipt) && `${readConfinedFile(receipt)}` === tokenId)
     return await requireSameHost(current, options);
   const address =
     options.address ??
-    (await requireLocalAddress(host.address).then(
-      () => host.address,
-      () => findOwnAddress(token),
-    ));
+    ((await isLocalAddress(host.address)) ? host.address : await findOwnAddress(token));
   const found = await inspectHost(options);
   const applicant = await describeApplicant({ ...host, address }, token.roles, found, options);
   if (found.isRunning) {

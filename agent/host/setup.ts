@@ -214,12 +214,10 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
     serverLines,
   });
   const hasKey = existsSync(keyPath(directory));
+  const tls = hostTlsSettings(externalTls);
   const keyring = hasKey
-    ? await Keyring.open(keyPath(directory), hostTlsSettings(externalTls))
-    : new Keyring(
-        options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE),
-        hostTlsSettings(externalTls),
-      );
+    ? await Keyring.open(keyPath(directory), tls)
+    : new Keyring(options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE), tls);
   await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   if (externalTls && !hasKey) {
     await options.withSession({ coordinator, keyring }, (client) =>
@@ -297,8 +295,8 @@ export async function checkNewHost(
     return (await planSetup("bootstrap.pending", HOST_ROLES, options)).applicant.name;
   }
   const address = await findOwnAddress(options.token, options.address);
-  return (await planSetup("join.pending", options.token.roles, { ...options, address })).applicant
-    .name;
+  const plan = await planSetup("join.pending", options.token.roles, { ...options, address });
+  return plan.applicant.name;
 }
 
 /** Validates the options and the host, except for devices. Changes nothing. */
