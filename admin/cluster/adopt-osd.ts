@@ -60,7 +60,8 @@ async function requireNoRival(
   agent: AgentEndpoint,
   { osd, info, path }: { osd: OsdId; info: OsdInfo; path: string },
 ): Promise<void> {
-  const [map, disk] = [await context.map(), cleanDiskText(path)];
+  const map = await context.map();
+  const disk = cleanDiskText(path);
   const own = selectOwnDisks(map, agent.uuid, (await queryDisks(agent)) ?? []);
   const occupant = own.find((each) => each.path === disk)?.osd;
   if (occupant === osd) return;
@@ -72,9 +73,11 @@ async function requireNoRival(
     throw refusalError(`${copy}, which is running on ${info.host}`, hint);
   }
   const location = (await readAgents(context.session.client)).get(info.host);
-  const former = location && { ...agent, ...location };
+  if (location === undefined) return;
+  const former = { ...agent, ...location };
   // A probe has a long timeout, so it is sent only to an agent that responds.
-  const [old] = (former && (await queryDisks(former)) && (await queryDisks(former, osd))) ?? [];
+  if ((await queryDisks(former)) === undefined) return;
+  const [old] = (await queryDisks(former, osd)) ?? [];
   if (old?.uuid !== info.uuid) return;
   throw refusalError(`${copy}, whose disk is at ${info.host}:${old.path}`, "Unmount one of them.");
 }

@@ -424,11 +424,8 @@ export async function previewDrain(
     const coded =
       map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
     const replace = `If another machine takes its place, run kelp host replace ${name}.`;
-    throw errorWithHint(
-      "REJECTED",
-      problem,
-      `${replace} Otherwise, add a host first. ${REDUCTION_HINT}${coded}`,
-    );
+    const hint = `${replace} Otherwise, add a host first. ${REDUCTION_HINT}${coded}`;
+    throw errorWithHint("REJECTED", problem, hint);
   }
   const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
   requireRoom(map, impact, `host ${name}`);

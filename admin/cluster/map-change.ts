@@ -25,11 +25,8 @@ export async function withReplaceLock<T extends object | string>(
   client: Session["client"],
   work: () => Promise<T>,
 ) {
-  const result = await tryWithLock(
-    client,
-    { directory: REPLACE_LOCK_PATH, id: randomUUID() },
-    work,
-  );
+  const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
+  const result = await tryWithLock(client, lock, work);
   if (result !== undefined) return result;
   throw new OperationError("BUSY", "another change of the cluster is in progress; try again");
 }

@@ -37,6 +37,7 @@
  *   /kelp/security/<source>.<day>    security log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/saved-key           the ID of the last cluster key whose copy was checked
+ *   /kelp/disk-encryption     exists if new devices are encrypted
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
  *   /kelp/moves               the latest change of each host's address
@@ -55,7 +56,7 @@
  *   /kelp/losses              the losses that are neither restored nor accepted
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
- *   /kelp/replace/...         lock of `kelp disk replace` and of the admin API's map changes
+ *   /kelp/replace/...         lock of disk replacements and moves, and of the admin API's map changes
  *   /kelp/mutes               muted health checks
  *   /kelp/incidents           the causes of the current health checks
  *   /kelp/usage-history       daily samples for the capacity forecast
