@@ -69,7 +69,7 @@ class Guide {
       const command = line
         .replace("10.0.0.1", this.net.host(1).address)
         .replace("10.0.0.0", this.net.host(1).address.replace(/\d+$/, "0"))
-        .replace("/mnt/disk*", "/mnt/disk1")
+        .replace(/(?: \/dev\/sd\w)+/, " /mnt/disk1")
         .replace("TOKEN", this.#token);
       const text = (await Promise.all(hosts.map((host) => host.run(command)))).join("");
       this.#token = /kelp1_\S+/.exec(text)?.[0] ?? this.#token;
