@@ -7781,6 +7781,8 @@ paths:
                   maxLength: 1024
                   description: The mount point of an SSD of the host for the journal and metadata.
                     OSDs can share it.
+                confirm:
+                  type: boolean
       x-operation: osd.add
       x-audience: admin
       responses:
@@ -10298,6 +10300,8 @@ paths:
                   maxLength: 1024
                   description: The mount point of an SSD of the host for the journal and metadata.
                     OSDs can share it.
+                confirm:
+                  type: boolean
       x-audience: admin
       responses:
         "200":
