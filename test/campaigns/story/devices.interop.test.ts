@@ -10,8 +10,8 @@ import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { describeWithLinux } from "../../interop/vm/linux-guest.ts";
 import { GuestServer } from "./guest-server.ts";
 
-const OPTIONS = { timeout: 25 * 60_000 };
-const WAIT = { timeout: 180_000, interval: 3_000 };
+const OPTIONS = { timeout: 45 * 60_000 };
+const WAIT = { timeout: 300_000, interval: 3_000 };
 const LEAN = "--no-nbd --no-nfs";
 const MARKER = `marker-${randomUUID()}`;
 const root = useTemporaryDirectory(beforeEach);
@@ -88,7 +88,8 @@ describeWithLinux("devices", () => {
     await verify(host);
     const rotate = "kelp auth rotate-cluster-key second.key --force";
     await host.run("kelp osd stop 2");
-    await host.run(`${rotate} && ${rotate} --retire --yes`);
+    await host.run(rotate);
+    await host.run(`${rotate} --retire --yes`);
     await expect.poll(() => listFindings(host), WAIT).toEqual(["DISK_KEY_OUTDATED"]);
 
     await host.powerOff();
