@@ -209,7 +209,8 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
 function isValidMembership(member: HostMembership) {
   const { id, name, hasClusterKey, coordinator, externalTls = "off", serverLines = [] } = member;
   const hasTexts = [name, coordinator, externalTls].every(isText) && serverLines.every(isText);
-  return hasTexts && isCount(id) && typeof hasClusterKey === "boolean";
+  // Root puts the name into paths and unit files (invariant S18).
+  return hasTexts && /^[a-z0-9-]+$/.test(name) && isCount(id) && typeof hasClusterKey === "boolean";
 }
 
 function isValidMove({ hosts, floating, isOffline }: PendingMove) {
