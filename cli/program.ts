@@ -179,15 +179,18 @@ export async function runProgram(
 ): Promise<void> {
   const args = resolveAlias(commandLine);
   const program = await createProgram(version, {}, args);
-  try {
-    await program.parseAsync(args, { from: "user" });
-  } catch (error) {
-    if (ask === undefined || !isOperationError(error, "UNCONFIRMED")) throw error;
-    if (!(await ask(error.message))) {
-      throw errorWithHint("REJECTED", "cancelled", "Nothing was changed.", error);
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      await program.parseAsync(args, { from: "user" });
+      return;
+    } catch (error) {
+      if (ask === undefined || !isOperationError(error, "UNCONFIRMED")) throw error;
+      const hint = isFirst ? "Nothing was changed." : "Any steps reported above are not undone.";
+      if (!(await ask(error.message))) throw errorWithHint("REJECTED", "cancelled", hint, error);
+      program.hook("preAction", (_, command) => {
+        command.setOptionValue("yes", true).setOptionValue("confirmed", error.message);
+      });
     }
-    program.hook("preAction", (_, command) => void command.setOptionValue("yes", true));
-    await program.parseAsync(args, { from: "user" });
   }
 }
 

@@ -58,9 +58,18 @@ export const addConfirmOption = optionGroup((command) => {
   return command.option("-y, --yes", "do not ask for confirmation");
 });
 
-export type ConfirmFlags = FlagsOf<typeof addConfirmOption>;
+export type ConfirmFlags = FlagsOf<typeof addConfirmOption> & {
+  /** The consequence that the user has accepted, if `yes` comes from a prompt. */
+  confirmed?: string;
+};
 
 /** Call this before changing anything: once the user has confirmed, the command runs again. */
 export function requireConfirmation({ yes }: ConfirmFlags, consequence: string): void {
   if (!yes) throw new OperationError("UNCONFIRMED", consequence);
+}
+
+/** An answer at the prompt covers only the text that was shown, and no later step of the command. */
+export function requireExactConfirmation(flags: ConfirmFlags, consequence: string): void {
+  if (flags.confirmed !== undefined) delete flags.yes;
+  if (flags.confirmed !== consequence) requireConfirmation(flags, consequence);
 }

@@ -40,7 +40,7 @@ import { shellQuote } from "../../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
 import { encryptsDisks } from "../../../cluster/coordination/disk-encryption.ts";
 import { requireNoRotation } from "../../../cluster/coordination/key-rotation.ts";
-import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, requireExactConfirmation, subcommand } from "../../args/subcommand.ts";
 import { type ControllerFlags, withContext } from "../../connect/controller.ts";
 import { addQueryOptions, KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
 import { printLine } from "../../output/output.ts";
@@ -110,7 +110,7 @@ export async function mountNewDisks(
     const encryptFor = (await encryptsDisks(session.client)) ? name : undefined;
     return { keys: keySourceOf(session.keyring), encryptFor };
   });
-  const confirm = (consequence: string) => requireConfirmation(flags, consequence);
+  const confirm = (consequence: string) => requireExactConfirmation(flags, consequence);
   const locate = await prepareDevices([disk, metadataDisk], { ...options, confirm, notify });
   await installResealUnits(directory, name);
   return { disk: disk && locate(disk), metadataDisk: metadataDisk && locate(metadataDisk) };
@@ -168,7 +168,7 @@ async function erase(name: string, flags: ControllerFlags): Promise<string> {
     throw refusalError(`cannot erase ${path}: ${reason}`, hint);
   }
   const description = device ? describeDevice(device) : `the former ${disk.description}`;
-  requireConfirmation(flags, `this permanently erases ${description}`);
+  requireExactConfirmation(flags, `this permanently erases ${description}`);
   return await eraseDisk({ ...disk, description });
 }
 

@@ -14,7 +14,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isRotatedKey } from "../../../cluster/auth/secrets.ts";
 import { toUsageError, usageError } from "../../../cluster/base/operation-error.ts";
 import type { JoinToken } from "../../../cluster/coordination/join-tokens.ts";
-import { type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
+import { type ConfirmFlags, requireExactConfirmation } from "../../args/subcommand.ts";
 import { hasDevices, mountHostDisks } from "./devices.ts";
 
 type BootstrapOptions = FirstHostOptions & ConfirmFlags & { readonly encrypt?: string };
@@ -25,7 +25,7 @@ export async function mountFirstDisks(options: BootstrapOptions) {
     return await mountHostDisks(options, {});
   const host = await checkNewHost(options);
   const disks = await mountHostDisks(options, {
-    confirm: (text) => requireConfirmation(options, text),
+    confirm: (text) => requireExactConfirmation(options, text),
     // The random key of a cluster without --encrypt opens no existing disk.
     keys: keyring ? keySourceOf(keyring) : { recipients: [], recover: async () => [] },
     encryptFor: keyring && host,
@@ -63,7 +63,7 @@ export async function mountJoiningDisks(token: JoinToken, options: SetupOptions 
   const confirm = (text: string) => {
     if (isSpent)
       throw usageError("the token is used up; get a new one with kelp host add or replace");
-    requireConfirmation(options, text);
+    requireExactConfirmation(options, text);
   };
   return await mountHostDisks(options, {
     confirm,

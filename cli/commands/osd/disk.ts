@@ -148,7 +148,7 @@ async function addDevice(flags: ControllerFlags, input: Shape<typeof addOsd.inpu
   if (disk === undefined) throw usageError("a metadata disk needs a data disk");
   if (local.isAdmin) await performDryRun(flags, addOsd, { host });
   const mounted = await mountNewDisks(flags, host, { disk, metadataDisk });
-  if (local.isAdmin) return await runAdd(flags, { ...input, host, ...mounted });
+  if (local.isAdmin) return await runAdd(flags, { host, ...mounted, confirm: flags.yes });
   await printRemainingStep(flags, `add ${host}:${mounted.disk}`, mounted.metadataDisk);
 }
 
