@@ -8,6 +8,8 @@ import { OperationError, usageError } from "../../cluster/base/operation-error.t
 /** The label of a device that Kelp has finished formatting. */
 export const LABEL = "kelp-managed";
 const MIN_DEVICE_BYTES = 256 << 20;
+/** Covers ext4's first backup superblock, also behind a LUKS header. */
+const DATA_SAMPLE = { position: 128 << 20, length: 20 << 20 };
 
 export interface BlockDevice {
   readonly path: string;
@@ -21,6 +23,8 @@ export interface BlockDevice {
   readonly children?: readonly { readonly path: string }[];
   readonly signatures: readonly { type: string; label: string | null; uuid: string | null }[];
   readonly isBusy: boolean;
+  /** Distinguishes a new drive from one whose signature was wiped or damaged. */
+  readonly hasData: boolean;
 }
 
 export const isDevicePath = (path: string): boolean => /^\/dev\/(?!shm(?:\/|$))/.test(path);
@@ -43,18 +47,20 @@ export function inspectDevice(given: string): BlockDevice {
   const { blockdevices } = JSON.parse(runTool(["lsblk", "--json", "--bytes", "-o", columns, path]));
   // Without --all, wipefs only lists. Unlike lsblk, it reads the device instead of udev's cache.
   const { signatures = [] } = JSON.parse(runTool(["wipefs", "--json", path]) || "{}");
-  return { ...blockdevices[0], path, signatures, isBusy: isBusy(path) };
+  return { ...blockdevices[0], path, signatures, ...probeDevice(path) };
 }
 
 /** Detects mounts in every namespace. Throws for an unreadable device, which would look blank. */
-function isBusy(path: string): boolean {
+function probeDevice(path: string) {
   let descriptor: number | undefined;
   try {
     descriptor = openSync(path, constants.O_RDONLY | constants.O_EXCL);
     readSync(descriptor, Buffer.alloc(1 << 20));
-    return false;
+    const sample = Buffer.alloc(DATA_SAMPLE.length);
+    readSync(descriptor, sample, DATA_SAMPLE);
+    return { isBusy: false, hasData: !sample.equals(Buffer.alloc(sample.length)) };
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EBUSY") return true;
+    if ((error as NodeJS.ErrnoException).code === "EBUSY") return { isBusy: true, hasData: true };
     throw usageError(`cannot read ${path}: ${messageOf(error)}`);
   } finally {
     if (descriptor !== undefined) closeSync(descriptor);

@@ -7,9 +7,9 @@ import { classifyPgState, isInState, type PgState } from "../../cluster/map/pg-s
 import { findDiskOwner, LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
-import { type BlockDevice, findUuid, inspectDevice, runTool } from "./block-device.ts";
+import { runTool } from "./block-device.ts";
 import { forgetDisk, type ManagedDisk, openLuks, unmountDisk } from "./mounts.ts";
-import { listDevicesWith } from "./prepare.ts";
+import { findDevice } from "./prepare.ts";
 
 interface DiskContents {
   readonly isEmpty: boolean;
@@ -50,16 +50,6 @@ export function whyNeeded(path: string, contents: DiskContents | undefined, clus
   const isClean = (state: PgState) =>
     classifyPgState(state) === "clean" && !isInState(state, "inconsistent");
   return cluster.pgStates.every(isClean) ? undefined : "some PGs are not clean";
-}
-
-/** Returns undefined if the device is missing or unreadable. */
-export function findDevice({ uuid }: ManagedDisk): BlockDevice | undefined {
-  const paths = listDevicesWith(uuid);
-  try {
-    return paths.map(inspectDevice).find((device) => findUuid(device) === uuid);
-  } catch {
-    return undefined;
-  }
 }
 
 /** Returns what has been erased, and what remains readable. */

@@ -26,6 +26,8 @@ import {
 import { type LuksDevice, type SealTarget, UNFINISHED_LABEL } from "./luks.ts";
 import {
   findManagedDisk,
+  listMountPoints,
+  type ManagedDisk,
   mappingOf,
   mountDisk,
   mountPointOf,
@@ -34,6 +36,9 @@ import {
   statePathOf,
   withDeviceLock,
 } from "./mounts.ts";
+
+const REPAIR_HINT =
+  "To repair a header, see docs/how-to/encrypt-disks.md#restore-a-damaged-header.";
 
 export interface KeySource {
   /** The cluster's public keys, oldest first. */
@@ -53,6 +58,8 @@ export interface DeviceOptions {
   readonly encryptFor?: string | undefined;
   /** Throws unless the user agrees. Without it, blank devices are refused. */
   readonly confirm?: ((consequence: string) => void) | undefined;
+  /** The mount points of the disks that the command gives up. Their drives may be reused. */
+  readonly replaces?: readonly string[];
   readonly notify: (text: string) => void;
 }
 
@@ -74,10 +81,14 @@ export async function prepareDevices(
     const devices = names.map(inspectDevice);
     const blank = selectBlank(devices, options.confirm !== undefined);
     for (const device of devices) requireOnlyCopy(device);
+    for (const device of blank) refuseDamagedDisk(device, listMissingDisks(), options.replaces);
     const target = blank.length > 0 ? chooseSealTarget(options) : undefined;
     const recovered = await recoverKeys(devices, options.keys);
     if (blank.length > 0) {
-      const lines = blank.map((device) => `\n  ${describeDevice(device)}`);
+      const warning = "\n    It is not empty. If it is a damaged disk, its data will be lost.";
+      const lines = blank.map(
+        (each) => `\n  ${describeDevice(each)}${each.hasData ? warning : ""}`,
+      );
       options.confirm?.(
         `this formats these devices ${target ? "with" : "without"} encryption:${lines.join("")}`,
       );
@@ -116,14 +127,46 @@ export function selectBlank(devices: readonly BlockDevice[], mayFormat: boolean)
     if (reason === undefined) continue;
     const hint = mayFormat
       ? "Choose a blank drive from lsblk --fs, or pass a mounted directory."
-      : "Omit it, or mount it and pass the directory. For a new disk, use kelp disk add.";
+      : `Omit it, or mount it and pass the directory. For a new disk, use kelp disk add. ${REPAIR_HINT}`;
     throw refusalError(`cannot use ${describeDevice(device)}: ${reason}`, hint);
   }
   return blank;
 }
 
+/** A disk whose header is damaged looks blank, but has the model, serial and size in its record. */
+export function refuseDamagedDisk(
+  device: BlockDevice,
+  missing: readonly ManagedDisk[],
+  replaces: readonly string[] = [],
+): void {
+  const details = describeDevice({ ...device, path: "" });
+  const matches = missing.filter(({ description }) => description.endsWith(details));
+  const paths = matches.map(({ uuid }) => mountPointOf(uuid));
+  if (!device.hasData || paths.length === 0 || paths.some((path) => replaces.includes(path)))
+    return;
+  throw refusalError(
+    `${device.path} may be the disk of ${paths.join(" or ")}, with a damaged header`,
+    `${REPAIR_HINT} To give it up, use kelp disk replace, or kelp disk erase if no OSD uses it.`,
+  );
+}
+
+function listMissingDisks(): ManagedDisk[] {
+  const disks = listMountPoints().flatMap((path) => findManagedDisk(path) ?? []);
+  return disks.filter((disk) => findDevice(disk) === undefined);
+}
+
+/** Returns undefined if the device is missing or unreadable. */
+export function findDevice({ uuid }: ManagedDisk): BlockDevice | undefined {
+  const paths = listDevicesWith(uuid);
+  try {
+    return paths.map(inspectDevice).find((device) => findUuid(device) === uuid);
+  } catch {
+    return undefined;
+  }
+}
+
 /** Returns the attached devices that have the UUID. */
-export function listDevicesWith(uuid: string): string[] {
+function listDevicesWith(uuid: string): string[] {
   const lines = runTool(["lsblk", "--raw", "--paths", "-o", "KNAME,UUID"]).split("\n");
   return [...new Set(lines)].flatMap((line) =>
     line.endsWith(` ${uuid}`) ? line.split(" ", 1) : [],
@@ -172,8 +215,7 @@ async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | 
     const key = seals
       .map((seal) => keys?.[all.indexOf(seal)])
       .find((each) => each && luks.findSeal(each));
-    const hint =
-      "Pass the cluster key with --key-file. kelp join needs an unused token for that host.";
+    const hint = `Pass the cluster key with --key-file. kelp join needs an unused token for that host. ${REPAIR_HINT}`;
     const problem = `cannot unlock ${device.path}, a disk of ${seals[0]?.host}`;
     if (!key) throw refusalError(sanitize(problem), hint);
     recovered.set(device, key);

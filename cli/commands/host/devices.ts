@@ -14,7 +14,6 @@ import {
 import {
   type ClusterUse,
   eraseDisk,
-  findDevice,
   readContents,
   whyNeeded,
 } from "../../../agent/devices/erase.ts";
@@ -26,6 +25,7 @@ import {
 } from "../../../agent/devices/mounts.ts";
 import {
   type DeviceOptions,
+  findDevice,
   keySourceOf,
   prepareDevices,
   requireLocalRoot,
@@ -94,6 +94,7 @@ export async function mountNewDisks(
   flags: ControllerFlags,
   host: string | undefined,
   { disk, metadataDisk }: NewDisks,
+  replaces: readonly string[] = [],
 ): Promise<NewDisks> {
   const { name, directory, layout, access } = findLocalHost(flags);
   if (host !== name) throw usageError(`to use a device, run this command as root on ${host}`);
@@ -108,7 +109,7 @@ export async function mountNewDisks(
       throw usageError(`${directory} belongs to another cluster`);
     await requireNoRotation(session, "add a device");
     const encryptFor = (await encryptsDisks(session.client)) ? name : undefined;
-    return { keys: keySourceOf(session.keyring), encryptFor };
+    return { keys: keySourceOf(session.keyring), encryptFor, replaces };
   });
   const confirm = (consequence: string) => requireExactConfirmation(flags, consequence);
   const locate = await prepareDevices([disk, metadataDisk], { ...options, confirm, notify });

@@ -10,7 +10,7 @@ import { runOperation } from "../../../admin/core/operation.ts";
 import type { Shape } from "../../../admin/view/json-schema.ts";
 import type { DiskView } from "../../../admin/view/schemas.ts";
 import { isDevicePath } from "../../../agent/devices/block-device.ts";
-import { findEntry, osdsOf } from "../../../agent/layout/layout.ts";
+import { findEntry, listDisks as listDiskPaths, osdsOf } from "../../../agent/layout/layout.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
@@ -169,7 +169,10 @@ async function mountReplacement(
       : osdsOf(layout).find(({ disk }) => disk === posix.resolve("/", old.path))?.id;
   if (host === name && osd === undefined)
     throw usageError(`no OSD of ${name} uses that disk; see kelp disk ls`);
-  const mounted = await mountNewDisks(flags, host, disks);
+  const daemons = osdsOf(layout).filter(({ id }) => id === osd);
+  // The device may be the OSD's own disk, so check invariant O14 before it is formatted.
+  if (isAdmin && osd !== undefined) await requireReplaceable(flags, osd);
+  const mounted = await mountNewDisks(flags, host, disks, listDiskPaths({ daemons }));
   const isDone =
     mounted.disk !== undefined && findEntry(layout, `osd.${osd}`)?.disk === mounted.disk;
   // Repeating a finished replacement must not take the new disk out of service.
@@ -180,6 +183,13 @@ async function mountReplacement(
     await printRemainingStep(flags, `replace ${osd}${option}`, mounted.metadataDisk);
   }
   return undefined;
+}
+
+function requireReplaceable(flags: ControllerFlags, id: number): Promise<void> {
+  return withContext(flags, async (context) => {
+    const { osd, info } = requireOsd(await context.map(), id);
+    if (!info.up) await context.preview({ commands: [{ type: "osdReplace", osd }] });
+  });
 }
 
 export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {

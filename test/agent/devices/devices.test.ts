@@ -1,9 +1,19 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { type BlockDevice, isDevicePath, LABEL } from "../../../agent/devices/block-device.ts";
+import {
+  type BlockDevice,
+  describeDevice,
+  isDevicePath,
+  LABEL,
+} from "../../../agent/devices/block-device.ts";
 import { whyNeeded } from "../../../agent/devices/erase.ts";
 import { UNFINISHED_LABEL } from "../../../agent/devices/luks.ts";
-import { selectBlank } from "../../../agent/devices/prepare.ts";
+import { refuseDamagedDisk, selectBlank } from "../../../agent/devices/prepare.ts";
+import {
+  type ConfirmFlags,
+  requireConfirmation,
+  requireExactConfirmation,
+} from "../../../cli/args/subcommand.ts";
 import { createDiskKey, listRecipients, recoverDiskKeys } from "../../../cluster/auth/disk-keys.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
@@ -19,6 +29,7 @@ describe("S30: formatting", () => {
     ro: false,
     signatures: [],
     isBusy: false,
+    hasData: false,
   };
   const signed = (type: string, label: string | null, uuid: string = randomUUID()) => ({
     signatures: [{ type, label, uuid }],
@@ -56,6 +67,25 @@ describe("S30: formatting", () => {
       [finished, { ...finished, path: "/dev/sde" }],
     ])
       expect(() => selectBlank(devices, true)).toThrow(withCode("INVALID"));
+  });
+
+  test("formats a missing disk whose header is damaged only to replace it", () => {
+    const damaged = { ...blank, serial: "A1", hasData: true };
+    const description = describeDevice({ ...damaged, path: "/dev/sdx" });
+    const missing = [{ uuid: "5f0c2a9e-0000", description }];
+    for (const replaces of [[], ["/mnt/kelp/00000000"]])
+      expect(() => refuseDamagedDisk(damaged, missing, replaces)).toThrow(withCode("REJECTED"));
+    refuseDamagedDisk(damaged, missing, ["/mnt/kelp/5f0c2a9e"]);
+    refuseDamagedDisk({ ...damaged, serial: "B2" }, missing);
+    refuseDamagedDisk({ ...damaged, hasData: false }, missing);
+  });
+
+  test("an answer at the prompt confirms neither another device nor a later step", () => {
+    const answer = (): ConfirmFlags => ({ yes: true, confirmed: "serial A1" });
+    expect(() => requireExactConfirmation(answer(), "serial B2")).toThrow(withCode("UNCONFIRMED"));
+    const flags = answer();
+    requireExactConfirmation(flags, "serial A1");
+    expect(() => requireConfirmation(flags, "adoption")).toThrow(withCode("UNCONFIRMED"));
   });
 
   test("takes /dev/shm for a directory", () => {
