@@ -34,6 +34,8 @@ export interface ManagedDisk {
   readonly description: string;
   /** Set if the disk is encrypted. */
   readonly sealedTo?: SealTarget | undefined;
+  /** The recipient before the first reseal, which identifies the disk's cluster. */
+  readonly origin?: string | undefined;
 }
 
 const idOf = (uuid: string) => uuid.slice(0, 8);
@@ -47,10 +49,12 @@ const mountUnitOf = (uuid: string) => `mnt-kelp-${idOf(uuid)}.mount`;
 export function findManagedDisk(mountPoint: string): ManagedDisk | undefined {
   const path = join(STATE_DIRECTORY, `${basename(mountPoint)}.json`);
   if (!isManagedPath(mountPoint) || !existsSync(path)) return undefined;
-  const { uuid, description, sealedTo } = parseObject(readFileSync(path, "utf8"));
+  const { uuid, description, sealedTo, origin }: Partial<ManagedDisk> = parseObject(
+    readFileSync(path, "utf8"),
+  );
   if (typeof uuid !== "string" || mountPointOf(uuid) !== mountPoint)
     throw usageError(`${path} is damaged; delete it, and run kelp disk add with its device`);
-  return { uuid, description: String(description), sealedTo: sealedTo as ManagedDisk["sealedTo"] };
+  return { uuid, description: String(description), sealedTo, origin };
 }
 
 export function listMountPoints(): string[] {

@@ -83,7 +83,12 @@ export async function resealDisks(directory: string): Promise<void> {
     if (disk?.sealedTo === undefined || !existsSync(deviceLinkOf(disk.uuid))) return;
     // A disk from another host keeps that host's name until the cluster has adopted it.
     const host = inUse.includes(path) ? goal.host : undefined;
-    await saveRecord({ ...disk, sealedTo: await openLuks(disk.uuid).reseal(recipients, host) });
+    // After a forged key file, the real one must be able to take the disk back.
+    const origin = disk.origin ?? disk.sealedTo.recipient;
+    const known = recipients.includes(origin)
+      ? [disk.sealedTo.recipient, ...recipients]
+      : recipients;
+    await saveRecord({ ...disk, origin, sealedTo: await openLuks(disk.uuid).reseal(known, host) });
   };
   const problems: string[] = [];
   for (const path of listMountPoints())
