@@ -474,7 +474,7 @@ export async function completeSetup(
     if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
       plan.notify(`osd.${osd} has no disk. Add its own with kelp disk add, or an empty one:`);
-      plan.notify(`  kelp disk replace ${osd} --disk DIR`);
+      plan.notify(`  kelp disk replace ${osd} --disk /dev/NAME`);
     }
     return layout;
   } finally {

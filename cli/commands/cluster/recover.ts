@@ -94,7 +94,7 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
 async function recoverJoinedHost(others: readonly string[], flags: RecoverFlags): Promise<void> {
   const next = [
     "Rejoin each other host: run kelp host replace NAME here, and there:",
-    `  kelp join TOKEN --disk DIR...${flags.systemd ? " --systemd" : ""}`,
+    `  kelp join TOKEN --disk /dev/NAME...${flags.systemd ? " --systemd" : ""}`,
   ];
   const setUp = async (directory: string) => {
     const keyFile = flags.keyFile ?? (process.env[KEY_FILE_VARIABLE] || keyPath(directory));

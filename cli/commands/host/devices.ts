@@ -3,8 +3,9 @@
 import { existsSync, readdirSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
+import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
-import { enableDiskEncryption } from "../../../admin/doctor/disk-encryption.ts";
+import { enableDiskEncryption, surveyExposures } from "../../../admin/doctor/disk-encryption.ts";
 import {
   describeDevice,
   findUuid,
@@ -36,8 +37,9 @@ import { findLayout } from "../../../agent/layout/data-directory.ts";
 import { credentialPath, listDisks } from "../../../agent/layout/layout.ts";
 import { holdsOnlyMetadata } from "../../../agent/layout/preflight.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
-import { shellQuote } from "../../../cluster/base/format.ts";
+import { sanitize, shellQuote } from "../../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
+import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
 import { encryptsDisks } from "../../../cluster/coordination/disk-encryption.ts";
 import { requireNoRotation } from "../../../cluster/coordination/key-rotation.ts";
 import { addConfirmOption, requireExactConfirmation, subcommand } from "../../args/subcommand.ts";
@@ -108,13 +110,23 @@ export async function mountNewDisks(
     if (session.cluster.id !== layout.cluster)
       throw usageError(`${directory} belongs to another cluster`);
     await requireNoRotation(session, "add a device");
-    const encryptFor = (await encryptsDisks(session.client)) ? name : undefined;
+    // A restored snapshot may be older than the choice to encrypt.
+    const hasSealed = listDisks(layout).some((path) => findManagedDisk(path)?.sealedTo);
+    const encryptFor = hasSealed || (await encryptsDisks(session.client)) ? name : undefined;
     return { keys: keySourceOf(session.keyring), encryptFor, replaces };
   });
   const confirm = (consequence: string) => requireExactConfirmation(flags, consequence);
   const locate = await prepareDevices([disk, metadataDisk], { ...options, confirm, notify });
   await installResealUnits(directory, name);
   return { disk: disk && locate(disk), metadataDisk: metadataDisk && locate(metadataDisk) };
+}
+
+/** Directories, moved disks and existing metadata disks are used as they are. */
+export async function warnOfPlainDisks(context: OperationContext, name = ""): Promise<void> {
+  const agent = (await readAgents(context.session.client)).get(name);
+  const [report] = await surveyExposures(context, agent ? [{ ...agent, name }] : []);
+  for (const { path, kind } of report?.disks ?? [])
+    if (kind === "unencrypted") notify(sanitize(`warning: ${name}:${path} is not encrypted`));
 }
 
 /** A storage-only host can prepare its devices, but cannot create an OSD. */

@@ -94,7 +94,7 @@ function formatJoinSteps(
       ? `Install Kelp on the machine that becomes ${rejoiningHost}. It may have another address.\n` +
         "Attach the surviving disks without formatting them, and a blank disk for each\nlost one. Then run this there, with all of their devices or mount points:\n"
       : "Install Kelp on the new host, and run this there. DIR may be a blank device:\n",
-    `  kelp join ${token}${roles.includes("osd") ? " --disk DIR..." : ""}\n\n`,
+    `  kelp join ${token}${roles.includes("osd") ? " --disk /dev/NAME..." : ""}\n\n`,
     `The token works for ${hosts}, until ${formatTime(expiresAtMs)} UTC.\n`,
     `Keep it secret: it grants the roles ${roles.join(", ")}.\n`,
     roles.includes("monitor") ? "The monitor role includes the cluster key.\n" : "",

@@ -37,6 +37,7 @@ import {
   type NewDisks,
   printRemainingStep,
   registerDeviceCommands,
+  warnOfPlainDisks,
 } from "../host/devices.ts";
 
 const REMOVAL_TIMEOUT_MS = 120_000;
@@ -195,6 +196,7 @@ function requireReplaceable(flags: ControllerFlags, id: number): Promise<void> {
 export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
   if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, addOsd, input));
   await print(flags, await perform(flags, addOsd, input), ({ text }) => [`${text}\n`]);
+  if (input.disk) await withContext(flags, (context) => warnOfPlainDisks(context, input.host));
 }
 
 export async function runRemove(flags: ControllerFlags, input: Shape<typeof removeOsd.input>) {
@@ -221,12 +223,15 @@ function registerReplace(group: Command): void {
       if (flags.dryRun)
         return await printDryRun(flags, await performDryRun(flags, replaceOsd, input));
       const result = await withInterrupt(flags, async (context) => {
+        const host = (await context.map()).osds.get(id)?.host;
         for (;;) {
           const result = await runOperation(context, replaceOsd, input);
+          if (result.step === "done") await warnOfPlainDisks(context, host);
           if (result.step === "done" || result.step === "swap") return result;
           context.caller.progress.printLine(result.text);
           if (result.step === "copying") {
             const text = `osd.${result.successor} has replaced osd.${id}.\n${await waitForRemoval(context, id)}`;
+            await warnOfPlainDisks(context, host);
             return { ...result, step: "done", text };
           }
           await waitUntilDrained(context, [id], `osd.${id}`);
