@@ -42,7 +42,8 @@ const MAGIC = utf8("KELPSNAP");
 const KEY_SIZE = 32;
 const KEY_ID_SIZE = 8;
 
-const MAX_HEADER_BYTES = 64 << 10;
+/** Fits MAX_KEYS wrapped cluster keys, which grow with each rotation to about 16 KiB. */
+const MAX_HEADER_BYTES = 8 << 20;
 const MAX_KEYS = 256;
 /** A frame is closed at this size or record count, which keeps each encryption step short. */
 const FRAME_BYTES = 256 << 10;

@@ -1,5 +1,7 @@
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
+import { generateNextKey, MAX_KEY_GENERATIONS, wrapKey } from "../../../cluster/auth/secrets.ts";
+import { MAX_ADMINS } from "../../../cluster/coordination/credential-store.ts";
 import { READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { decodeSnapshot, encodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
 import { contentOf, withSession } from "../tree/tree-fixture.ts";
@@ -46,6 +48,14 @@ test("preserves data, ACLs and stats, and reveals none of them", async () => {
 test("can be read with any of its keys, and with no other", async () => {
   const foreign = await snapshotFileOf(treeWith(1), { keyring: OTHER_KEY });
   expect(await failureOf(foreign)).toMatch(/encrypted with a different key/);
+});
+
+test("stays readable with the longest cluster key and the most admin credentials", async () => {
+  let key = KEY.clusterKey;
+  for (let count = 0; count < MAX_KEY_GENERATIONS; count++) key = generateNextKey(key);
+  const wrapped = wrapKey(KEY.clusterKey, key);
+  const adminKeys = Array.from({ length: MAX_ADMINS }, (_, id) => ({ id: `${id}`, wrapped }));
+  expect(await failureOf(await snapshotFileOf(treeWith(1), { adminKeys }))).toBe("accepted");
 });
 
 test("rejects every truncation and every changed byte", async () => {
