@@ -71,5 +71,5 @@ export async function eraseDisk(disk: ManagedDisk): Promise<string> {
   if (disk.sealedTo)
     return `Deleted this host's key and header copy, but could not reach ${disk.description}. If its header survives, the cluster key still opens it, also after a rotation.`;
   const outcome = device ? "Erased the signature of" : "Could not reach";
-  return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until you overwrite or destroy it.`;
+  return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until it is overwritten.${device ? "" : " The drive may be in use again, so check kelp disk ls before you wipe it."}`;
 }

@@ -182,7 +182,9 @@ export function requireOnlyCopy(device: BlockDevice): void {
   const known = findManagedDisk(mountPointOf(uuid));
   if (known && known.uuid !== uuid)
     throw refusalError(`another disk uses ${mountPointOf(uuid)}`, "Use this one in another host.");
-  if (!known && device.isBusy) throw refusalError(`${device.path} is in use`, "Unmount it first.");
+  // The units keep mounting a disk whose record was lost.
+  if (device.isBusy && !existsSync(mountPointOf(uuid)))
+    throw refusalError(`${device.path} is in use`, "Unmount it first.");
 }
 
 const isLuks = ({ signatures }: BlockDevice) => signatures[0]?.type === "crypto_LUKS";

@@ -181,7 +181,10 @@ async function erase(name: string, flags: ControllerFlags): Promise<string> {
     throw refusalError(`cannot erase ${path}: ${reason}`, hint);
   }
   const description = device ? describeDevice(device) : `the former ${disk.description}`;
-  requireExactConfirmation(flags, `this permanently erases ${description}`);
+  // A metadata disk does not name its cluster.
+  const isChecked = !device || contents?.isEmpty || contents?.cluster !== undefined;
+  const doubt = isChecked ? "" : "; Kelp cannot tell whether another cluster needs it";
+  requireExactConfirmation(flags, `this permanently erases ${description}${doubt}`);
   return await eraseDisk({ ...disk, description });
 }
 

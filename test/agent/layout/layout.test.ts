@@ -131,6 +131,11 @@ describe("parseLayout", () => {
     }
   });
 
+  test("rejects a host name that would escape a path or a unit setting", () => {
+    for (const name of ["a\nMakeDirectory=yes", "a\n", "a/../../etc"])
+      expect(parse({ ...joined, member: { ...joined.member, name } })).toBeTypeOf("string");
+  });
+
   test("rejects other text, a newer format and invalid daemons", () => {
     const names = ["mon.2", "mds.1", "nfs.../key", "osd.7"];
     const extended = names.map((name) => ({ ...joined, daemons: [...joined.daemons, { name }] }));

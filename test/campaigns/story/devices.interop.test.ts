@@ -4,6 +4,9 @@ import { randomUUID } from "node:crypto";
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { listRecipients } from "../../../cluster/auth/disk-keys.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { buildCurrentDeb } from "../../deploy/debs.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -102,6 +105,44 @@ describeWithLinux("devices", () => {
     await expect.poll(() => listFindings(host), WAIT).toEqual([]);
     await host.powerOff();
     expect(["a", "b", "c"].filter(hasMarker)).toEqual([]);
+  });
+
+  test("the only disk outlives a forged key file and a damaged header", OPTIONS, async () => {
+    const host = new GuestServer(createSite("a", "b"), 1, root);
+    await install(host, "a", "b");
+    await host.run("kelp auth create-key real.key");
+    await host.run(
+      `kelp bootstrap --address ${host.address} ${LEAN} --encrypt real.key --disk /dev/ubdb --yes`,
+    );
+    await store(host);
+
+    const resealTo = (file: string) =>
+      host.run(
+        `cat ${file} >/var/lib/kelp/key && systemctl restart kelp-disk-keys && grep -o 'recipient[^,]*' /var/lib/kelp-disks/*.json`,
+      );
+    const { clusterKey } = await Keyring.open(join(root, "real.key"));
+    const forged = new Keyring(generateNextKey(clusterKey));
+    writeFileSync(join(root, "forged.key"), forged.exportClusterKeys());
+    const [real, other] = listRecipients(forged);
+    await host.run("systemctl stop kelp kelp-disk-keys.path");
+    expect(await resealTo("forged.key")).toContain(other);
+    expect(await resealTo("real.key")).toContain(real);
+
+    await host.run("systemctl stop 'kelp-unlock-*' && shred -n0 -zs1M /dev/ubdb");
+    await host.run("systemctl start kelp");
+    await waitForOsds(host, 0);
+    for (const command of ["add", "replace 0 --disk"])
+      await host.run(`! kelp disk ${command} /dev/ubdb --yes`);
+    await host.run(
+      "cryptsetup -q luksHeaderRestore /dev/ubdb --header-backup-file /var/lib/kelp-disks/*.header",
+    );
+    await host.run("rm /var/lib/kelp-disks/* && kelp disk add /dev/ubdb");
+    await verify(host);
+
+    await host.run("install -do kelp /mnt/plain");
+    expect(await host.run("kelp disk add host1:/mnt/plain")).toContain("not encrypted");
+    await host.run("kelp znode delete /kelp/disk-encryption");
+    await host.run("kelp disk add /dev/ubdc --yes && cryptsetup isLuks /dev/ubdc");
   });
 
   test("a plain cluster is converted, and gains a storage-only host", OPTIONS, async () => {

@@ -45,7 +45,10 @@ async function waitForAdvice(site: Site, command: string): Promise<void> {
 
 async function obtainJoinCommand(site: Site): Promise<string> {
   const output = await site.servers[0].run("kelp host replace host3");
-  return assertDefined(/kelp join.*/.exec(output)?.[0], output).replace("DIR...", "/mnt/disk*");
+  return assertDefined(/kelp join.*/.exec(output)?.[0], output).replace(
+    "/dev/NAME...",
+    "/mnt/disk*",
+  );
 }
 
 async function settle(site: Site, event: string): Promise<void> {
