@@ -7,9 +7,9 @@ import { classifyPgState, isInState, type PgState } from "../../cluster/map/pg-s
 import { findDiskOwner, LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
-import { type BlockDevice, findUuid, inspectDevice, runTool } from "./block-device.ts";
+import { runTool } from "./block-device.ts";
 import { forgetDisk, type ManagedDisk, openLuks, unmountDisk } from "./mounts.ts";
-import { listDevicesWith } from "./prepare.ts";
+import { findDevice } from "./prepare.ts";
 
 interface DiskContents {
   readonly isEmpty: boolean;
@@ -52,16 +52,6 @@ export function whyNeeded(path: string, contents: DiskContents | undefined, clus
   return cluster.pgStates.every(isClean) ? undefined : "some PGs are not clean";
 }
 
-/** Returns undefined if the device is missing or unreadable. */
-export function findDevice({ uuid }: ManagedDisk): BlockDevice | undefined {
-  const paths = listDevicesWith(uuid);
-  try {
-    return paths.map(inspectDevice).find((device) => findUuid(device) === uuid);
-  } catch {
-    return undefined;
-  }
-}
-
 /** Returns what has been erased, and what remains readable. */
 export async function eraseDisk(disk: ManagedDisk): Promise<string> {
   unmountDisk(disk);
@@ -81,5 +71,5 @@ export async function eraseDisk(disk: ManagedDisk): Promise<string> {
   if (disk.sealedTo)
     return `Deleted this host's key and header copy, but could not reach ${disk.description}. If its header survives, the cluster key still opens it, also after a rotation.`;
   const outcome = device ? "Erased the signature of" : "Could not reach";
-  return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until you overwrite or destroy it.`;
+  return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until it is overwritten.${device ? "" : " The drive may be in use again, so check kelp disk ls before you wipe it."}`;
 }

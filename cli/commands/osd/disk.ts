@@ -10,7 +10,7 @@ import { runOperation } from "../../../admin/core/operation.ts";
 import type { Shape } from "../../../admin/view/json-schema.ts";
 import type { DiskView } from "../../../admin/view/schemas.ts";
 import { isDevicePath } from "../../../agent/devices/block-device.ts";
-import { findEntry, osdsOf } from "../../../agent/layout/layout.ts";
+import { findEntry, listDisks as listDiskPaths, osdsOf } from "../../../agent/layout/layout.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
@@ -37,6 +37,7 @@ import {
   type NewDisks,
   printRemainingStep,
   registerDeviceCommands,
+  warnOfPlainDisks,
 } from "../host/devices.ts";
 
 const REMOVAL_TIMEOUT_MS = 120_000;
@@ -148,7 +149,7 @@ async function addDevice(flags: ControllerFlags, input: Shape<typeof addOsd.inpu
   if (disk === undefined) throw usageError("a metadata disk needs a data disk");
   if (local.isAdmin) await performDryRun(flags, addOsd, { host });
   const mounted = await mountNewDisks(flags, host, { disk, metadataDisk });
-  if (local.isAdmin) return await runAdd(flags, { ...input, host, ...mounted });
+  if (local.isAdmin) return await runAdd(flags, { host, ...mounted, confirm: flags.yes });
   await printRemainingStep(flags, `add ${host}:${mounted.disk}`, mounted.metadataDisk);
 }
 
@@ -169,7 +170,10 @@ async function mountReplacement(
       : osdsOf(layout).find(({ disk }) => disk === posix.resolve("/", old.path))?.id;
   if (host === name && osd === undefined)
     throw usageError(`no OSD of ${name} uses that disk; see kelp disk ls`);
-  const mounted = await mountNewDisks(flags, host, disks);
+  const daemons = osdsOf(layout).filter(({ id }) => id === osd);
+  // The device may be the OSD's own disk, so check invariant O14 before it is formatted.
+  if (isAdmin && osd !== undefined) await requireReplaceable(flags, osd);
+  const mounted = await mountNewDisks(flags, host, disks, listDiskPaths({ daemons }));
   const isDone =
     mounted.disk !== undefined && findEntry(layout, `osd.${osd}`)?.disk === mounted.disk;
   // Repeating a finished replacement must not take the new disk out of service.
@@ -182,9 +186,17 @@ async function mountReplacement(
   return undefined;
 }
 
+function requireReplaceable(flags: ControllerFlags, id: number): Promise<void> {
+  return withContext(flags, async (context) => {
+    const { osd, info } = requireOsd(await context.map(), id);
+    if (!info.up) await context.preview({ commands: [{ type: "osdReplace", osd }] });
+  });
+}
+
 export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
   if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, addOsd, input));
   await print(flags, await perform(flags, addOsd, input), ({ text }) => [`${text}\n`]);
+  if (input.disk) await withContext(flags, (context) => warnOfPlainDisks(context, input.host));
 }
 
 export async function runRemove(flags: ControllerFlags, input: Shape<typeof removeOsd.input>) {
@@ -211,12 +223,15 @@ function registerReplace(group: Command): void {
       if (flags.dryRun)
         return await printDryRun(flags, await performDryRun(flags, replaceOsd, input));
       const result = await withInterrupt(flags, async (context) => {
+        const host = (await context.map()).osds.get(id)?.host;
         for (;;) {
           const result = await runOperation(context, replaceOsd, input);
+          if (result.step === "done") await warnOfPlainDisks(context, host);
           if (result.step === "done" || result.step === "swap") return result;
           context.caller.progress.printLine(result.text);
           if (result.step === "copying") {
             const text = `osd.${result.successor} has replaced osd.${id}.\n${await waitForRemoval(context, id)}`;
+            await warnOfPlainDisks(context, host);
             return { ...result, step: "done", text };
           }
           await waitUntilDrained(context, [id], `osd.${id}`);
