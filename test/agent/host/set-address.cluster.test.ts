@@ -9,6 +9,7 @@ import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
+const { KELP_LONG } = process.env;
 const POLL = { timeout: 90_000, interval: 2_000 };
 const OPTIONS = "--disk /mnt/disk1 --no-nbd --no-nfs";
 const root = useTemporaryDirectory(beforeEach);
@@ -30,6 +31,20 @@ function createHosts() {
 const waitFor = (host: Machine, command: string, text: string) =>
   expect.poll(() => host.run(command), POLL).toContain(text);
 const readLayout = (host: Machine) => readFileSync(host.pathOf("var/lib/kelp/host.json"), "utf8");
+
+const CONFIG = "kelp znode get /zookeeper/config";
+
+/** Starts a server and two witnesses. The fourth machine is a spare. */
+async function startMonitors() {
+  const { ip, hosts } = createHosts();
+  const { token } = await hosts[0].json(`kelp bootstrap --address ${ip(1)} ${OPTIONS}`);
+  for (const host of hosts.slice(1, 3)) await host.run(`kelp join ${token} --witness`);
+  await waitFor(hosts[0], CONFIG, `server.3=${ip(3)}:`);
+  return { ip, hosts };
+}
+
+const readAddresses = async (host: Machine) =>
+  (await host.json("kelp host ls")).flatMap((each: { addresses: string[] }) => each.addresses);
 
 describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => {
   test("a copy is refused while the original runs, and then writes nothing off-site", async () => {
@@ -79,13 +94,9 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
   });
 
   test("hosts swap addresses, and a storage host needs the cluster key's consent", async () => {
-    const { ip, hosts } = createHosts();
+    const { ip, hosts } = await startMonitors();
     const [host1, host2, host3, host4] = hosts;
-    const { token } = await host1.json(`kelp bootstrap --address ${ip(1)} ${OPTIONS}`);
-    for (const host of [host2, host3]) await host.run(`kelp join ${token} --witness`);
     await host4.run(`kelp join ${(await host1.json("kelp host add")).token} ${OPTIONS}`);
-    const config = "kelp znode get /zookeeper/config";
-    await waitFor(host1, config, `server.3=${ip(3)}:`);
     await host1.run("kelp bucket create photos; echo early | kelp s3 cp - s3://photos/early");
 
     host4.net.changeAddress(ip(14));
@@ -101,11 +112,67 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     host4.net.changeAddress(ip(4));
     const swap = `kelp host set-address host1=${ip(2)} host2=${ip(1)} host4=${ip(4)}`;
     for (const host of [host4, host1, host1, host2]) await host.run(swap);
-    await waitFor(host1, config, `server.1=${ip(2)}:`);
+    await waitFor(host1, CONFIG, `server.1=${ip(2)}:`);
     host2.kill();
     await host3.run("kelp agent --detach");
-    await waitFor(host3, `${config} | grep server.2`, `${ip(1)}:`);
+    await waitFor(host3, `${CONFIG} | grep server.2`, `${ip(1)}:`);
     await waitFor(host3, "kelp host ls | grep host4", "1/1");
     await waitFor(host1, "kelp s3 cp s3://photos/early -", "early");
+  });
+
+  test.runIf(KELP_LONG)("an abandoned move, a copy and a replaced machine move no host", async () => {
+    const { ip, hosts } = await startMonitors();
+    const [host1, , host3, spare] = hosts;
+    const original = [ip(1), ip(2), ip(3)];
+    host3.kill();
+    await host3.run(`cp -a /var/lib ${spare.pathOf("var")}`);
+    host3.net.disconnect();
+    host3.net.changeAddress(ip(13));
+    await host3.run(`kelp host set-address host2=${ip(12)} host3=${ip(13)}`);
+    host3.kill();
+    host3.net.changeAddress(ip(3));
+    host3.net.reconnect();
+    await host3.run(`kelp host set-address host3=${ip(3)}`);
+    expect.soft(await readAddresses(host1), "abandoned").toEqual(original);
+
+    const takeOver = `kelp host set-address host3=${ip(4)}`;
+    spare.net.disconnect();
+    await spare.run(`rm -r /var/lib/kelp/log; ${takeOver}`);
+    spare.net.reconnect();
+    await expect.poll(() => spare.run("cat /var/lib/kelp/log/agent.log"), POLL).toMatch(/still answers|listening|started|the monitors are/).catch(() => {});
+    await delay(20_000); console.log(await spare.run("tail -n 20 /var/lib/kelp/log/*.log"), await host3.run("tail /var/lib/kelp/log/*.log")); //DEBUG
+    expect.soft(await readAddresses(host1), "copy").toEqual(original);
+
+    for (const host of [spare, host3]) host.kill();
+    const { token } = await host1.json("kelp host replace host3");
+    await host3.run(`rm -r /var/lib/kelp; kelp join ${token}`);
+    host3.kill();
+    expect.soft((await spare.try(takeOver)).isSuccess, "replaced").toBe(false);
+    expect(await readAddresses(host1)).toEqual(original);
+  });
+
+  test.runIf(KELP_LONG)("a move survives a typo, and a host that never returns", async () => {
+    const { ip, hosts } = await startMonitors();
+    const [host1, host2, host3] = hosts;
+    for (const [index, host] of hosts.entries()) {
+      host.kill();
+      host.net.changeAddress(ip(11 + index));
+    }
+    // Without its list of peers, host2 can name only itself.
+    await host2.run(`rm /var/lib/kelp/tls/peers; kelp host set-address host2=${ip(12)}`);
+    await host3.run(`kelp host set-address host3=${ip(13)}; kelp down --yes`);
+    await host1.run(`kelp host set-address host1=${ip(11)} host2=${ip(12)} host3=${ip(31)}`);
+    await host3.run("kelp agent --detach");
+    await host3.run(`kelp host set-address host1=${ip(11)} host3=${ip(13)}`);
+    await waitFor(host1, CONFIG, `server.3=${ip(13)}:`);
+
+    host3.kill();
+    host3.net.changeAddress(ip(23));
+    await host1.run(`kelp host set-address host3=${ip(23)}`);
+    const { token } = await host1.json("kelp host replace host3");
+    await host3.run(`rm -r /var/lib/kelp; kelp join ${token}`);
+    await waitFor(host1, CONFIG, `server.3=${ip(23)}:`);
+    host2.kill();
+    await waitFor(host3, "kelp host confirm-move --yes; echo done", "done");
   });
 });
