@@ -36,7 +36,13 @@ const TOKEN = formatToken({
   host: { cluster: "id", name: "host2", address: HOST },
 });
 const APPLICANT = { name: "host2", address: HOST, roles: HOST_ROLES, disks: 2, hostSecret: SECRET };
-const REQUEST = frameMessage(joinRequest, { token: SECRET, ...APPLICANT, stores: ["a-1", "b-2"] });
+const REJOIN = { token: SECRET, ...APPLICANT, stores: ["a-1", "b-2"] };
+const EMPTY_DISK = { uuid: "b-2", bytes: 2 ** 40, deviceClass: "ssd" } as const;
+const REQUEST = frameMessage(joinRequest, REJOIN);
+const REPLACEMENT = frameMessage(joinRequest, {
+  ...REJOIN,
+  replacement: { emptyDisks: [EMPTY_DISK], force: true, isCheck: true },
+});
 const CREDENTIALS = new Map((["agent", ...SERVICE_ROLES] as const).map((kind) => [kind, "pem"]));
 const GRANT = Buffer.from(
   encode(joinResponse, {
@@ -62,6 +68,7 @@ export async function startJoinTarget(onFailure: (reason: string) => void): Prom
     roles,
     disks,
     stores = [],
+    replacement,
   }: JoinRequest): Promise<JoinResult> => {
     const hasValidRoles =
       roles.length <= HOST_ROLES.length && roles.every((role) => HOST_ROLES.includes(role));
@@ -69,7 +76,7 @@ export async function startJoinTarget(onFailure: (reason: string) => void): Prom
       !hasValidRoles ||
       !isHostName(name) ||
       !isHostAddress(address) ||
-      Math.max(disks, stores.length) > MAX_DISKS_PER_JOIN
+      Math.max(disks, stores.length, replacement?.emptyDisks.length ?? 0) > MAX_DISKS_PER_JOIN
     ) {
       onFailure(`the join port accepted ${JSON.stringify({ name, address, roles, disks })}`);
     }
@@ -104,7 +111,8 @@ export async function startJoinTarget(onFailure: (reason: string) => void): Prom
           yield { operation: "JoinToken", bytes: Buffer.from(text), send };
           continue;
         }
-        const bytes = isIntact ? REQUEST : mutateBinary(prng, REQUEST);
+        const request = randomChance(prng, 0.5) ? REQUEST : REPLACEMENT;
+        const bytes = isIntact ? request : mutateBinary(prng, request);
         // Varying the source keeps most connections below the rate limit.
         const route = { host: HOST, port, localAddress: `127.80.0.${1 + randomInt(prng, 250)}` };
         const usesTls = isIntact || randomChance(prng, 0.8);
