@@ -1,5 +1,6 @@
 /** Tells the operator that this host has lost its address, or has not finished changing it. */
 import type { Incident } from "../../admin/view/incidents.ts";
+import { sanitize, shellQuote } from "../../cluster/base/format.ts";
 import { isInLocalSubnet, listLocalAddresses } from "../../cluster/net/floating-ip.ts";
 import type { JoinedLayout } from "../layout/layout.ts";
 import { isLocalAddress } from "../layout/preflight.ts";
@@ -33,7 +34,8 @@ export async function findAddressIncident(
   wanted.set(member.name, hasAddress ? address : "IP");
   const words = [...wanted].map(([name, ip]) => `${name}=${ip}`).sort();
   if (move?.floating.length) words.push("--floating", ...move.floating);
-  const command = `kelp host set-address ${words.join(" ")}`;
+  // Root pastes this command, whose words come from files of the service user (invariant S18).
+  const command = `kelp host set-address ${words.map(sanitize).map(shellQuote).join(" ")}`;
   const where = member.hasClusterKey ? "each of them" : "each of them and on a monitor's host";
   const advice = `Name every host that has moved, with its new IP, and run this on ${where}.`;
   if (hasAddress) {

@@ -85,6 +85,6 @@ async function requireOwnership(directory: string, { disk, metadataDisk }: OsdDi
   if (!uid || owner.uid === uid) return;
   const paths = [disk, metadataDisk ?? []].flat().map((path) => shellQuote(join(path, "/")));
   const command = `chown -R ${hasUnit(directory) ? `${USER}:` : uid} ${paths.join(" ")}`;
-  const hint = `Run this as root on the disk's new host, and repeat the command:\n    ${command}`;
+  const hint = `If it is empty or holds an OSD, run this as root on its host, and try again:\n    ${command}`;
   throw refusalError(`the files on ${disk} belong to user ID ${owner.uid}`, hint);
 }
