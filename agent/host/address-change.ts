@@ -8,12 +8,12 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { isAgentAt } from "../../cluster/coordination/agent-requests.ts";
 import { type HostMove, requireDistinctAddresses } from "../../cluster/coordination/host-moves.ts";
-import { AGENT_PORT } from "../../cluster/coordination/host-store.ts";
+import { AGENT_PORT, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { readPeerCache } from "../doctor/peer-cache.ts";
 import { portOf } from "../layout/daemons.ts";
-import type { JoinedLayout, PendingMove } from "../layout/layout.ts";
+import type { HostMembership, JoinedLayout, PendingMove } from "../layout/layout.ts";
 import { isLocalAddress } from "../layout/preflight.ts";
 
 /** IP addresses by host name. */
@@ -51,16 +51,36 @@ export function planMoves(recorded: Addresses, wanted: Addresses, floating: read
   return moves;
 }
 
-/** Throws if a host's agent still authenticates at its old address on another machine (invariant S27). */
-export async function requireVacated(keyring: Keyring, moves: readonly HostMove[]): Promise<void> {
-  const checks = moves.map(async ({ name, from }) => {
-    const agent = { uuid: name, address: formatAddress(from, AGENT_PORT) };
+/** Throws if the record is another machine's. A replacement at the same address keeps the ID (invariant S14). */
+export function requireOwnRecord(hosts: Hosts, { name, id, secretHash }: HostMembership) {
+  const record = hosts.get(name);
+  if (record?.id === id && (secretHash ?? record.secretHash) === record.secretHash) return record;
+  const hint = `Stop this machine with kelp down, or rejoin it with kelp host replace ${name}.`;
+  throw refusalError(`${name} was removed or replaced`, hint);
+}
+
+/** Whether a successor is recorded at another address. A record from before a rejoin does not count. */
+export function isReplaced(record: HostRecord | undefined, { address, member }: JoinedLayout) {
+  if (record?.id !== member.id) return record?.replacedIds?.includes(member.id) === true;
+  const { secretHash = record.secretHash } = member;
+  return record.address !== address && record.secretHash !== secretHash;
+}
+
+/** Returns the moves whose agent still authenticates at the old address on another machine (invariant S27). */
+export async function selectOccupied(keyring: Keyring, moves: readonly HostMove[]) {
+  const checks = moves.map(async (move) => {
+    const agent = { uuid: move.name, address: formatAddress(move.from, AGENT_PORT) };
     const isThere =
-      !(await isLocalAddress(from)) &&
+      !(await isLocalAddress(move.from)) &&
       (await isAgentAt({ ...agent, keyring, machine: DEFAULT_MACHINE }));
-    return isThere ? [`${name} still answers at ${from}`] : [];
+    return isThere ? [move] : [];
   });
-  const problems = (await Promise.all(checks)).flat();
+  return (await Promise.all(checks)).flat();
+}
+
+export async function requireVacated(keyring: Keyring, moves: readonly HostMove[]): Promise<void> {
+  const occupied = await selectOccupied(keyring, moves);
+  const problems = occupied.map(({ name, from }) => `${name} still answers at ${from}`);
   if (problems.length === 0) return;
   const hint =
     "If this machine is a copy, keep it off that network. While the old addresses work, " +
@@ -84,6 +104,8 @@ export function withAddresses(
   const servers = new Set([...replaceAll(member.coordinator).split(","), ...seeds]);
   const coordinator = member.externalTls ? member.coordinator : [...servers].join();
   const unnamed = layout.move?.hosts.filter(({ name }) => !wanted.has(name)) ?? [];
+  // A later command could not tell two monitors at one address apart.
+  requireDistinctAddresses(new Map(), [...unnamed, ...move.hosts], []);
   return {
     ...layout,
     address: replace(layout.address),
@@ -93,4 +115,10 @@ export function withAddresses(
     member: { ...member, coordinator, serverLines: member.serverLines?.map(replaceAll) },
     move: { ...move, hosts: [...unnamed, ...move.hosts] },
   };
+}
+
+/** Returns the layout at the addresses that it had before its pending move. */
+export function withoutMove(layout: JoinedLayout, move: PendingMove): JoinedLayout {
+  const saved = new Map(move.hosts.map(({ name, from }) => [name, from]));
+  return { ...withAddresses(layout, { saved, wanted: saved, seeds: [] }, move), move: undefined };
 }

@@ -28,16 +28,25 @@ import { openKeyring } from "../layout/keyring.ts";
 import { credentialPath, type JoinedLayout, type PendingMove } from "../layout/layout.ts";
 import { isLocalAddress } from "../layout/preflight.ts";
 import type { DaemonAgentOptions } from "../supervisor/daemon-agent.ts";
-import { selectListening } from "./address-change.ts";
+import {
+  readSavedAddresses,
+  requireOwnRecord,
+  selectListening,
+  selectOccupied,
+  withoutMove,
+} from "./address-change.ts";
 import { findAddressIncident } from "./address-incident.ts";
 import { kelpProgram } from "./service.ts";
 
 const RETRY_MS = 1_000;
 const STATUS_INTERVAL_MS = 5_000;
 
+/** "copy" means that the original of this machine still runs. Undefined means that the move must wait. */
+type MoveOutcome = "recorded" | "copy" | undefined;
+
 type StartupOptions = { readonly log: Log } & Pick<
   DaemonAgentOptions<JoinedLayout>,
-  "directory" | "layout" | "keyring" | "supervisor"
+  "directory" | "layout" | "keyring" | "supervisor" | "shutdown"
 >;
 
 /** Keeps the status line of `systemctl status kelp` current. Never resolves. */
@@ -58,6 +67,11 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   const { move, ...settled } = layout;
   while (!(await isLocalAddress(layout.address))) await delay(RETRY_MS);
   if (move === undefined) return layout;
+  const { revocations } = await readSavedAddresses(directory, layout);
+  keyring.revocations = () => revocations;
+  const own = move.hosts.filter(({ name }) => name === layout.member.name);
+  if (move.isOffline && (await selectOccupied(keyring, own)).length > 0)
+    return await cancelMove(options, move);
   await writeConfigFiles(directory, layout);
   const daemons = listDaemons(layout, directory);
   for (const daemon of daemons) if (daemon.layer === LAYER.monitor) supervisor.run(daemon);
@@ -65,12 +79,16 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   const client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
   const access = { client, keyring };
   let lastProblem = "";
-  const warn = (error: unknown): void => {
+  const warn = (error: unknown): undefined => {
     if (!isExpected(error)) throw error;
     if (error.message !== lastProblem) log.warn("the change of address is incomplete", { error });
     lastProblem = error.message;
   };
-  while (!(await recordMove(access, layout, move).catch(warn))) await delay(RETRY_MS);
+  for (; ; await delay(RETRY_MS)) {
+    const outcome = await recordMove(access, layout, move).catch(warn);
+    if (outcome === "recorded") break;
+    if (outcome === "copy") return await cancelMove(options, move);
+  }
   // Neither failure may keep the data offline. Health reports both, and the agent retries renewals.
   await moveFloatingAddresses(access, options, move.floating).catch(warn);
   for (const { name } of daemons.filter(({ layer }) => layer === LAYER.server)) {
@@ -88,24 +106,42 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   return settled;
 }
 
-/** Returns whether the cluster has this host's address. Only the cluster key records it (invariant S26). */
+/** Stops the host. A copy that kept its pending move would take over as soon as the original restarts. */
+async function cancelMove(options: StartupOptions, move: PendingMove): Promise<never> {
+  const layout = withoutMove(options.layout, move);
+  await writeLayout(options.directory, layout);
+  options.log.warn(`cancelled the move, because another machine runs as ${layout.member.name}`);
+  options.shutdown();
+  return await new Promise(() => {});
+}
+
+/** Only the cluster key records a move (invariant S26). Any other host waits for the record. */
 export async function recordMove(
   access: ControllerAccess,
   { address, member }: JoinedLayout,
   move: PendingMove,
-): Promise<boolean> {
+): Promise<MoveOutcome> {
   const { client, keyring } = access;
   if (!keyring.hasClusterKey) {
     const hasMoved = move.hosts.some(({ from, to }) => from !== to);
-    return (await readMoves(client)).get(member.name)?.to === address || !hasMoved;
+    const isRecorded = (await readMoves(client)).get(member.name)?.to === address;
+    return isRecorded || !hasMoved ? "recorded" : undefined;
   }
-  const readRecord = async () => (await readJoinedHosts(client)).get(member.name);
-  if ((await readRecord())?.id !== member.id)
-    throw usageError(`${member.name} was removed from the cluster; stop it with kelp down`);
-  const text = describeMoves(await commitMoves(access, move.hosts, move));
+  const hosts = await readJoinedHosts(client);
+  // This host knows its own address best, even if another host has recorded a mistyped one.
+  const own = { name: member.name, from: requireOwnRecord(hosts, member).address, to: address };
+  const due = [own, ...move.hosts.filter(({ name }) => name !== own.name)].filter(
+    ({ name, from, to }) => from !== to && hosts.get(name)?.address === from,
+  );
+  // The command may have run long ago, or while the network was down.
+  const occupied = await selectOccupied(keyring, due);
+  if (occupied.includes(own)) return "copy";
+  const vacated = due.filter((each) => !occupied.includes(each));
+  const text = describeMoves(await commitMoves(access, vacated, move));
   const entry = { type: "audit", author: `agent.${member.name}`, text } as const;
   if (text) await withControllerClient(access, (controller) => controller.request(entry));
-  return (await readRecord())?.address === address;
+  const record = requireOwnRecord(await readJoinedHosts(client), member);
+  return record.address === address ? "recorded" : undefined;
 }
 
 /** Replaces only addresses of a subnet that this host has left, so a late host undoes no change. */

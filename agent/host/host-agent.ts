@@ -84,7 +84,7 @@ import {
   refuse,
   stillRunning,
 } from "../supervisor/daemon-agent.ts";
-import { selectListening } from "./address-change.ts";
+import { isReplaced, selectListening } from "./address-change.ts";
 import { renewForAddress } from "./address-startup.ts";
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
@@ -466,7 +466,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     let isRegistered = false;
     const onHosts = (members: Members): void => {
       this.#hosts = decodeHosts(members);
-      if (this.#hosts.get(name)?.replacedIds?.includes(member.id) && !this.#isClosing) {
+      if (isReplaced(this.#hosts.get(name), this.layout) && !this.#isClosing) {
         log.warn(`another machine has replaced ${name}; stopping. Erase this one's system disk`);
         this.#isClosing = true;
         this.options.shutdown();

@@ -27,7 +27,7 @@ import {
   MAX_DISKS_PER_JOIN,
 } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { type JoinToken, SECRET_SIZE } from "../../cluster/coordination/join-tokens.ts";
+import { hashSecret, type JoinToken, SECRET_SIZE } from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { HOSTS_PATH, PATHS, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
@@ -402,12 +402,13 @@ export async function readMarker(
 
 /** Returns the host's layout, without OSDs. */
 export function withMembership(
-  { draft, applicant: { name, roles } }: SetupPlan,
+  { draft, applicant: { name, roles, hostSecret } }: SetupPlan,
   grant: Pick<Grant, "cluster"> & Omit<HostMembership, "name" | "hasClusterKey">,
 ): JoinedLayout {
   const { cluster, id, coordinator, externalTls, serverLines } = grant;
   const hasClusterKey = roles.includes("monitor");
-  const member = { id, name, hasClusterKey, coordinator, externalTls, serverLines };
+  const secretHash = toHex(hashSecret(hostSecret));
+  const member = { id, name, hasClusterKey, secretHash, coordinator, externalTls, serverLines };
   return { ...draft, cluster, member, daemons: [...coordinatorDaemons(member), ...draft.daemons] };
 }
 

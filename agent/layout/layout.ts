@@ -45,6 +45,8 @@ export interface HostMembership {
   readonly id: number;
   readonly name: string;
   readonly hasClusterKey: boolean;
+  /** Equals that of the host's record until another machine replaces this one. Release 0.2 wrote none. */
+  readonly secretHash?: string | undefined;
   /** The connect string. The agent updates it whenever the monitors change. */
   readonly coordinator: string;
   /** Set if the coordinator is not Kelp's monitors: "off", or the PEM CAs of its servers. */

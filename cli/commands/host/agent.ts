@@ -103,7 +103,7 @@ async function runAgent(directory: string, saved: JoinedLayout, version: string)
     const { shutdown, restartAgent: restart } = supervisor;
     const notify = (text: string): void => log.info(text);
     reportAddress(directory, () => layout, log).catch(fail);
-    layout = await settleAddress({ directory, layout, keyring, supervisor, log });
+    layout = await settleAddress({ directory, layout, keyring, supervisor, shutdown, log });
     const context = { directory, layout, keyring, version, log, notify, fail };
     const agent = new HostAgent({ ...context, supervisor, shutdown, restart });
     foreground.shutdown.register({ name, phase: "drain", close: () => agent.close() });

@@ -11,6 +11,7 @@ import {
   monitorAddressOf,
   planMoves,
   readSavedAddresses,
+  requireOwnRecord,
   requireVacated,
   selectListening,
   withAddresses,
@@ -82,26 +83,31 @@ export async function setAddresses(assignments: readonly string[], flags: Flags)
   const listening = externalTls ? known : await selectListening([...known, ...named]);
   const { value: cluster, error } = await readClusterState(listening.join(), keyring);
   if (externalTls && !cluster) throw refusalError(`${error}`, "Restore access to ZooKeeper first.");
-  if (cluster?.hosts && cluster.hosts.get(name)?.id !== layout.member.id)
-    throw refusalError(`${name} was removed or replaced`, "Stop this machine with kelp down.");
+  if (cluster?.hosts) requireOwnRecord(cluster.hosts, layout.member);
   // A host without the cluster key knows no other host, and tries each address as a monitor's.
   const own = hasClusterKey ? wanted : new Map([[name, address]]);
   const reserved = [...floating, ...(cluster?.floating ?? [])];
   const hosts = planMoves(cluster?.addresses ?? saved, own, reserved);
   const moves = hosts.filter(({ from, to }) => from !== to);
   if (moves.length > 0 && cluster?.canMove === false)
-    throw refusalError("cannot change an address during an upgrade", "Finish the upgrade first.");
+    throw refusalError(
+      "cannot change an address during an upgrade",
+      "Restore the old address, and finish the upgrade first.",
+    );
   await requireVacated(keyring, moves);
 
   const isConnected = cluster !== undefined && listening.some((each) => known.includes(each));
   if (!isConnected || address !== layout.address || layout.move) {
     const seeds = (hasClusterKey ? listening : named).filter((each) => !known.includes(each));
     const move = { hosts, floating, isOffline: cluster === undefined };
+    const edit = (old: JoinedLayout) => withAddresses(old, { saved, wanted, seeds }, move);
+    edit(layout); // Throws while the daemons still run.
     notify(`restarting the daemons of ${name} at ${address}`);
-    await stopAndEdit(directory, (old) => withAddresses(old, { saved, wanted, seeds }, move));
-  } else if (hasClusterKey) await perform({ dir: directory }, recordAddresses, { moves });
-  if (mustUseSystemd(directory)) startUnit();
-  else if ((await findServicePid(directory)) === undefined) await startService(directory);
+    await stopAndEdit(directory, edit).finally(() => startDaemons(directory));
+  } else {
+    if (hasClusterKey) await perform({ dir: directory }, recordAddresses, { moves });
+    await startDaemons(directory);
+  }
   await waitForMove(directory, keyring, cluster !== undefined);
   await report(directory, floating, flags);
 }
@@ -148,6 +154,11 @@ function readClusterState(coordinator: string, keyring: Keyring) {
   return attempt(state, START_TIMEOUT_MS);
 }
 
+async function startDaemons(directory: string): Promise<void> {
+  if (mustUseSystemd(directory)) startUnit();
+  else if ((await findServicePid(directory)) === undefined) await startService(directory);
+}
+
 /** The agent also writes the layout, so it is read again once the agent has stopped. */
 async function stopAndEdit(directory: string, edit: (layout: JoinedLayout) => JoinedLayout) {
   if (mustUseSystemd(directory)) stopUnit();
@@ -162,7 +173,7 @@ async function stopAndEdit(directory: string, edit: (layout: JoinedLayout) => Jo
 /** Returns early if the move needs the command to run on another host. */
 async function waitForMove(directory: string, keyring: Keyring, hadQuorum: boolean): Promise<void> {
   const { coordinator } = requireLayout(directory).member;
-  const hint = `The daemons keep trying. Their logs are in ${join(directory, "log")}.`;
+  const hint = `Repeat the command with the address of every host. The logs are in ${join(directory, "log")}.`;
   const wait = { timeoutMs: START_TIMEOUT_MS, hint, progress: new DelayedProgress() };
   const whyNot = async () => requireLayout(directory).move && "the move is not recorded yet";
   try {

@@ -1,6 +1,12 @@
 import { expect, test } from "vitest";
 import { createOldAddressFilter } from "../../../admin/doctor/old-addresses.ts";
-import { withAddresses } from "../../../agent/host/address-change.ts";
+import {
+  isReplaced,
+  requireOwnRecord,
+  withAddresses,
+  withoutMove,
+} from "../../../agent/host/address-change.ts";
+import { findAddressIncident } from "../../../agent/host/address-incident.ts";
 import { recordMove } from "../../../agent/host/address-startup.ts";
 import { serverLineOf } from "../../../agent/layout/daemons.ts";
 import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
@@ -74,9 +80,9 @@ test("a host without the cluster key waits until its address is recorded", async
   const keyring = { hasClusterKey: false } as Keyring;
   const mayStart = () => fixture.until(recordMove({ client, keyring }, layoutAt(C, B), move));
   await commit(SWAP);
-  expect(await mayStart()).toBe(false);
+  expect(await mayStart()).toBeUndefined();
   await commit([{ name: "a", from: B, to: C }]);
-  expect(await mayStart()).toBe(true);
+  expect(await mayStart()).toBe("recorded");
 });
 
 test("an offline move pauses backups, unless it is already recorded", async () => {
@@ -104,6 +110,35 @@ test.each([
   const swap = (layout: JoinedLayout) => withAddresses(layout, { saved, wanted, seeds: [] }, move);
   expect(swap(layoutAt(a, b))).toEqual({ ...layoutAt(b, a), move });
   expect(swap(swap(layoutAt(a, b)))).toEqual({ ...layoutAt(b, a), move });
+  expect(withoutMove(swap(layoutAt(a, b)), move)).toEqual(layoutAt(a, b));
+});
+
+test("a second command cannot reuse an address of the pending move", () => {
+  const moveToC = (layout: JoinedLayout, name: string, from: string) =>
+    withAddresses(
+      layout,
+      { saved: new Map([[name, from]]), wanted: new Map([[name, C]]), seeds: [] },
+      { hosts: [{ name, from, to: C }], floating: [], isOffline: true },
+    );
+  const pending = moveToC(layoutAt(A, B), "b", B);
+  expect(() => moveToC(pending, "a", A)).toThrow(expect.objectContaining({ code: "INVALID" }));
+});
+
+test("a machine knows its successor although they share an ID", () => {
+  const legacy = layoutAt(A, B);
+  const old = { ...legacy, member: { ...legacy.member, secretHash: "old" } };
+  const record = { id: 1, address: C, roles: [], secretHash: "new", stores: [], isLeaving: false };
+  const hosts = new Map([["a", record]]);
+  expect(() => requireOwnRecord(hosts, old.member)).toThrow();
+  expect(requireOwnRecord(hosts, legacy.member)).toBe(record);
+  const records = [record, { ...record, address: A }, { ...record, secretHash: "old" }];
+  expect(records.map((each) => isReplaced(each, old))).toEqual([true, false, false]);
+});
+
+test("a forged layout cannot add to the command that root is told to run", async () => {
+  const move = { hosts: [], floating: ["; reboot\r"], isOffline: true };
+  const incident = await findAddressIncident("/nonexistent", { ...layoutAt(A, B), move });
+  expect(incident?.command).toMatch(/--floating '; reboot\?'$/);
 });
 
 test("a monitor dials the configured address until the member moves again", () => {

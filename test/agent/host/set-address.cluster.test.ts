@@ -120,7 +120,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     await waitFor(host1, "kelp s3 cp s3://photos/early -", "early");
   });
 
-  test.runIf(KELP_LONG)("an abandoned move, a copy and a replaced machine move no host", async () => {
+  test.runIf(KELP_LONG)("abandoned moves, copies and old machines move no host", async () => {
     const { ip, hosts } = await startMonitors();
     const [host1, , host3, spare] = hosts;
     const original = [ip(1), ip(2), ip(3)];
@@ -133,21 +133,21 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     host3.net.changeAddress(ip(3));
     host3.net.reconnect();
     await host3.run(`kelp host set-address host3=${ip(3)}`);
-    expect.soft(await readAddresses(host1), "abandoned").toEqual(original);
+    expect(await readAddresses(host1), "abandoned").toEqual(original);
 
     const takeOver = `kelp host set-address host3=${ip(4)}`;
     spare.net.disconnect();
-    await spare.run(`rm -r /var/lib/kelp/log; ${takeOver}`);
+    await spare.run(takeOver);
     spare.net.reconnect();
-    await expect.poll(() => spare.run("cat /var/lib/kelp/log/agent.log"), POLL).toMatch(/still answers|listening|started|the monitors are/).catch(() => {});
-    await delay(20_000); console.log(await spare.run("tail -n 20 /var/lib/kelp/log/*.log"), await host3.run("tail /var/lib/kelp/log/*.log")); //DEBUG
-    expect.soft(await readAddresses(host1), "copy").toEqual(original);
+    await expect.poll(() => spare.listPids(), POLL).toEqual([]);
+    expect(JSON.parse(readLayout(spare))).not.toHaveProperty("move");
+    expect(await readAddresses(host1), "copy").toEqual(original);
 
     for (const host of [spare, host3]) host.kill();
     const { token } = await host1.json("kelp host replace host3");
     await host3.run(`rm -r /var/lib/kelp; kelp join ${token}`);
     host3.kill();
-    expect.soft((await spare.try(takeOver)).isSuccess, "replaced").toBe(false);
+    expect((await spare.try(takeOver)).isSuccess, "replaced").toBe(false);
     expect(await readAddresses(host1)).toEqual(original);
   });
 
@@ -162,8 +162,8 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     await host2.run(`rm /var/lib/kelp/tls/peers; kelp host set-address host2=${ip(12)}`);
     await host3.run(`kelp host set-address host3=${ip(13)}; kelp down --yes`);
     await host1.run(`kelp host set-address host1=${ip(11)} host2=${ip(12)} host3=${ip(31)}`);
+    await waitFor(host1, "kelp host ls --json", ip(31));
     await host3.run("kelp agent --detach");
-    await host3.run(`kelp host set-address host1=${ip(11)} host3=${ip(13)}`);
     await waitFor(host1, CONFIG, `server.3=${ip(13)}:`);
 
     host3.kill();

@@ -36,4 +36,12 @@ export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
     replace: "mayBeCopy = isOffline &&",
     killedBy: { test: TEST, title: "pauses backups" },
   },
+  {
+    name: "host-moves/replaced-machine",
+    invariant: "S14: a replaced machine cannot move its successor's record.",
+    file: "agent/host/address-change.ts",
+    find: " && (secretHash ?? record.secretHash) === record.secretHash",
+    replace: "",
+    killedBy: { test: TEST, title: "knows its successor" },
+  },
 ];
