@@ -77,6 +77,10 @@ stage_story() {
   run_tests test:interop "$@"
 }
 
+stage_devices() {
+  stage_story "$@"
+}
+
 stage_upgrade() {
   stage_story "$@"
 }

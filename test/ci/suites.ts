@@ -82,9 +82,10 @@ const FILE_STAGES: readonly FileStage[] = [
     setupSeconds: 60,
   },
   {
-    name: "story",
+    name: "devices",
     files: /\/story\/devices\./,
-    parts: { recovery: "encrypted disks outlive" },
+    parts: { recovery: "encrypted disks outlive", damage: "the only disk outlives" },
+    isOnRequest: true,
     setupSeconds: 60,
   },
   { name: "story", files: /\/story\/.*\.interop\./, setupSeconds: 60 },
