@@ -77,7 +77,7 @@ const FILE_STAGES: readonly FileStage[] = [
   { name: "long", files: /\.long\./, workers: 3, setupSeconds: 15 },
   {
     name: "story",
-    files: /\/story\/.*\.interop\./,
+    files: /\/story\/story\.interop\./,
     parts: { growth: "one server grows" },
     setupSeconds: 60,
   },
