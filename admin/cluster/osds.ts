@@ -161,7 +161,7 @@ export async function guardNewDisks(
   requireDone(response, agent);
 }
 
-async function findAgentForNewOsd(
+export async function findAgentForNewOsd(
   context: OperationContext,
   { host, disk, metadataDisk }: Shape<typeof newOsd>,
 ) {

@@ -3,7 +3,7 @@ import { posix } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { listDisks } from "../../../admin/cluster/disks.ts";
 import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
-import { addOsd, removeOsd, requireOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
+import { addOsd, findAgentForNewOsd, removeOsd, requireOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
 import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
@@ -147,7 +147,7 @@ async function addDevice(flags: ControllerFlags, input: Shape<typeof addOsd.inpu
   const local = findLocalHost(flags);
   const { host = local.name, disk, metadataDisk } = input;
   if (disk === undefined) throw usageError("a metadata disk needs a data disk");
-  if (local.isAdmin) await performDryRun(flags, addOsd, { host });
+  if (local.isAdmin) await withContext(flags, (context) => findAgentForNewOsd(context, { host }));
   const mounted = await mountNewDisks(flags, host, { disk, metadataDisk });
   if (local.isAdmin) return await runAdd(flags, { host, ...mounted, confirm: flags.yes });
   await printRemainingStep(flags, `add ${host}:${mounted.disk}`, mounted.metadataDisk);

@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { listRecipients } from "../../../cluster/auth/disk-keys.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
@@ -132,7 +133,7 @@ describeWithLinux("devices", () => {
     await host.run("systemctl start kelp");
     await waitForOsds(host, 0);
     for (const command of ["add", "replace 0 --disk"])
-      await host.run(`! kelp disk ${command} /dev/ubdb --yes`);
+      await host.run(`kelp disk ${command} /dev/ubdb --yes; test $? = ${EXIT_CODE.rejected}`);
     await host.run(
       "cryptsetup -q luksHeaderRestore /dev/ubdb --header-backup-file /var/lib/kelp-disks/*.header",
     );
