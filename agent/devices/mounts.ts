@@ -16,6 +16,7 @@ import { ignoreMissing, syncDirectory } from "../../cluster/kv/durable-directory
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { isManagedPath, MANAGED_MOUNTS } from "../../cluster/message/disk.ts";
 import { parseObject } from "../../osd/daemon/data-directory.ts";
+import { withDirectoryErrors } from "../layout/data-directory.ts";
 import { lockDirectory } from "../layout/lock.ts";
 import { runTool } from "./block-device.ts";
 import { LuksDevice, type SealTarget } from "./luks.ts";
@@ -87,7 +88,7 @@ export async function withDeviceLock<T>(work: () => Promise<T>): Promise<T> {
       throw new OperationError("BUSY", "another command is changing this host's devices");
     await delay(1_000);
   }
-  return await work().finally(() => lock.abort());
+  return await withDirectoryErrors(STATE_DIRECTORY, work).finally(() => lock.abort());
 }
 
 export function saveRecord(disk: ManagedDisk): Promise<void> {

@@ -8,6 +8,7 @@ import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { listRecipients } from "../../../cluster/auth/disk-keys.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
+import { loginOf } from "../../../cluster/coordination/identity.ts";
 import { buildCurrentDeb } from "../../deploy/debs.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -138,12 +139,17 @@ describeWithLinux("devices", () => {
     await host.run(
       "cryptsetup -q luksHeaderRestore /dev/ubdb --header-backup-file /var/lib/kelp-disks/*.header",
     );
-    await host.run("rm /var/lib/kelp-disks/* && kelp disk add /dev/ubdb");
+    await host.run("rm -f /var/lib/kelp-disks/* && kelp disk add /dev/ubdb");
     await verify(host);
 
     await host.run("install -do kelp /mnt/plain");
     expect(await host.run("kelp disk add host1:/mnt/plain")).toContain("not encrypted");
-    await host.run("kelp znode delete /kelp/disk-encryption");
+    const login = loginOf(new Keyring(clusterKey), "owner");
+    await host.run(`kelp znode delete /kelp/disk-encryption --auth digest:${login}`);
+    const state = "/var/lib/kelp-disks";
+    await host.run(
+      `unshare -m sh -c 'mount -o bind,ro ${state} ${state} && kelp disk add /dev/ubdc --yes'; test $? = 1`,
+    );
     await host.run("kelp disk add /dev/ubdc --yes && cryptsetup isLuks /dev/ubdc");
   });
 

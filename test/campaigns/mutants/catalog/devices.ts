@@ -10,6 +10,14 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/agent/devices/devices.test.ts", title: "refuses a device with" },
   },
   {
+    name: "devices/answer-covers-later-steps",
+    invariant: "S30: an answer confirms only the devices that the prompt showed.",
+    file: "cli/args/subcommand.ts",
+    find: "if (flags.confirmed !== undefined) delete flags.yes;",
+    replace: "",
+    killedBy: { test: "test/agent/devices/devices.test.ts", title: "an answer at the prompt" },
+  },
+  {
     name: "devices/rotation-drops-secrets",
     invariant: "S31: the current key opens a disk that missed rotations.",
     file: "cluster/auth/secrets.ts",
