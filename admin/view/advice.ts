@@ -14,7 +14,7 @@ const replaceDisk = (nextStep: string) => ({ nextStep, command: "kelp disk repla
 export const ADVICE = {
   diskFailed: replaceDisk("Replace the disk. This command guides you through it."),
   diskUnmounted: replaceDisk(
-    'Mount the disk, with "kelp disk add /dev/NAME" if Kelp formatted it. If it has moved, run "kelp disk add HOST:PATH" with its new place. If you have mounted a new one, run this.',
+    'Mount the disk. If it has moved or stays locked, run "kelp disk add HOST:PATH" with its device or new place. If you have mounted a new one, run this.',
   ),
   diskFailing: replaceDisk("Replace the disk while it still works."),
   diskSlow: replaceDisk("Check the disk's cables. If it stays slow, replace it."),

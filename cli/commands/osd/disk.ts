@@ -3,7 +3,13 @@ import { posix } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { listDisks } from "../../../admin/cluster/disks.ts";
 import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
-import { addOsd, findAgentForNewOsd, removeOsd, requireOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
+import {
+  addOsd,
+  findAgentForNewOsd,
+  removeOsd,
+  requireOsd,
+  waitUntilDrained,
+} from "../../../admin/cluster/osds.ts";
 import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
