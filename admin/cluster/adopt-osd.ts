@@ -98,7 +98,7 @@ export async function adoptOsd(
   if (former !== host && !isConfirmed)
     throw new OperationError(
       "UNCONFIRMED",
-      `this moves osd.${osd} from ${former} to ${host}, which reports its disk at ${disks.disk}`,
+      `this moves osd.${osd} from ${former} to ${host}, which reports its disk at ${disks.disk}; an outdated copy of that disk can make data unavailable`,
     );
   await withReplaceLock(session.client, async () => {
     const current = (await context.map()).osds.get(osd);

@@ -55,8 +55,12 @@ export function planMoves(recorded: Addresses, wanted: Addresses, floating: read
 export function requireOwnRecord(hosts: Hosts, { name, id, secretHash }: HostMembership) {
   const record = hosts.get(name);
   if (record?.id === id && (secretHash ?? record.secretHash) === record.secretHash) return record;
+  throw replacedError(name);
+}
+
+export function replacedError(name: string): Error {
   const hint = `Stop this machine with kelp down, or rejoin it with kelp host replace ${name}.`;
-  throw refusalError(`${name} was removed or replaced`, hint);
+  return refusalError(`${name} was removed or replaced`, hint);
 }
 
 /** Whether a successor is recorded at another address. A record from before a rejoin does not count. */
@@ -85,7 +89,7 @@ export async function requireVacated(keyring: Keyring, moves: readonly HostMove[
   const hint =
     "If this machine is a copy, keep it off that network. While the old addresses work, " +
     "name one host at a time, and run the command on that host first.";
-  throw refusalError(`${problems.join(", ")}; nothing was changed`, hint);
+  throw refusalError(problems.join(", "), hint);
 }
 
 /** Returns the layout at the wanted addresses. `seeds` are further monitors for the connect string. */

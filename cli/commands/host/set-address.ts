@@ -11,6 +11,7 @@ import {
   monitorAddressOf,
   planMoves,
   readSavedAddresses,
+  replacedError,
   requireOwnRecord,
   requireVacated,
   selectListening,
@@ -61,6 +62,8 @@ import { notify, parseHostAddress } from "./setup.ts";
 const QUORUM_TIMEOUT_MS = 10_000;
 const START_TIMEOUT_MS = 120_000;
 const COLUMNS = 80;
+const ROTATION_WARNING =
+  "warning: TLS clients reject a host's new address until kelp auth rotate-cluster-key --retire has finished";
 
 interface Flags extends OutputFlags {
   readonly dir?: string;
@@ -83,6 +86,7 @@ export async function setAddresses(assignments: readonly string[], flags: Flags)
   const listening = externalTls ? known : await selectListening([...known, ...named]);
   const { value: cluster, error } = await readClusterState(listening.join(), keyring);
   if (externalTls && !cluster) throw refusalError(`${error}`, "Restore access to ZooKeeper first.");
+  if (!hasClusterKey && error?.includes("was revoked")) throw replacedError(name);
   if (cluster?.hosts) requireOwnRecord(cluster.hosts, layout.member);
   // A host without the cluster key knows no other host, and tries each address as a monitor's.
   const own = hasClusterKey ? wanted : new Map([[name, address]]);
@@ -103,13 +107,15 @@ export async function setAddresses(assignments: readonly string[], flags: Flags)
     const edit = (old: JoinedLayout) => withAddresses(old, { saved, wanted, seeds }, move);
     edit(layout); // Throws while the daemons still run.
     notify(`restarting the daemons of ${name} at ${address}`);
-    await stopAndEdit(directory, edit).finally(() => startDaemons(directory));
-  } else {
-    if (hasClusterKey) await perform({ dir: directory }, recordAddresses, { moves });
-    await startDaemons(directory);
-  }
+    await stopAndEdit(directory, edit).catch(async (cause: unknown) => {
+      await attempt(startDaemons(directory));
+      throw cause;
+    });
+  } else if (hasClusterKey) await perform({ dir: directory }, recordAddresses, { moves });
+  await startDaemons(directory);
   await waitForMove(directory, keyring, cluster !== undefined);
   await report(directory, floating, flags);
+  if (keyring.isRotating) notify(ROTATION_WARNING);
 }
 
 function requireLayout(directory: string): JoinedLayout {

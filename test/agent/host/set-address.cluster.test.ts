@@ -118,6 +118,10 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     await waitFor(host3, `${CONFIG} | grep server.2`, `${ip(1)}:`);
     await waitFor(host3, "kelp host ls | grep host4", "1/1");
     await waitFor(host1, "kelp s3 cp s3://photos/early -", "early");
+
+    await host1.run("kelp auth revoke agent.host4");
+    host4.net.changeAddress(ip(14));
+    expect((await host4.try(command)).err).toMatch(/replace\s+host4/);
   });
 
   test.runIf(KELP_LONG)("abandoned moves, copies and old machines move no host", async () => {
