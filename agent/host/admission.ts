@@ -63,10 +63,8 @@ export async function handleJoin(
     const token = await checkToken(context, request, source);
     if (typeof token === "string") return { type: "refused", message: token };
     if (request.replacement?.isCheck) {
-      const problem = await checkReadmission(context, request, {
-        hostId: token.hostId,
-        token: request.token,
-      });
+      const permit = { hostId: token.hostId, token: request.token };
+      const problem = await checkReadmission(context, request, permit);
       return { type: problem ? "refused" : "checked", message: problem ?? "the host may rejoin" };
     }
     const result = await admitHost(context, request, request.token, token.hostId);
@@ -95,14 +93,14 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
   );
 }
 
-/** Returns the token's record, or the reason that it does not permit the request (invariant S5). */
-async function checkToken(
+/** Returns the token's record, or the reason that it is not valid now. */
+export async function findValidToken(
   { client, keyring }: ControllerAccess,
-  request: JoinRequest,
-  source: string,
+  secret: Uint8Array,
+  verb = "add or replace",
 ) {
-  const token = await findToken({ client, keyring }, request.token);
-  const advice = `get a new one with kelp host ${request.stores ? `replace ${request.name}` : "add"}`;
+  const token = await findToken({ client, keyring }, secret);
+  const advice = `get a new one with kelp host ${verb}`;
   if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
   if (token.expiresAtMs <= client.clock.wallMs()) {
     return `the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`;
@@ -110,6 +108,18 @@ async function checkToken(
   // A thief of the old key can forge tokens until the new key is the current one (invariant S9).
   if (keyring.next || (keyring.previous && token.hostId === undefined))
     return "the cluster key is being rotated; join afterwards";
+  return token;
+}
+
+/** Returns the token's record, or the reason that it does not permit the request (invariant S5). */
+async function checkToken(
+  { client, keyring }: ControllerAccess,
+  request: JoinRequest,
+  source: string,
+) {
+  const verb = request.stores ? `replace ${request.name}` : "add";
+  const token = await findValidToken({ client, keyring }, request.token, verb);
+  if (typeof token === "string") return token;
   const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;

@@ -15,6 +15,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
+import { recordDiskEncryption } from "../../cluster/coordination/disk-encryption.ts";
 import { commitMoves } from "../../cluster/coordination/host-moves.ts";
 import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
 import {
@@ -44,6 +45,8 @@ import { restoreStore } from "../../monitor/daemon/store-backup.ts";
 import { findDiskOwner, readIdentity } from "../../osd/daemon/data-directory.ts";
 import { detectDeviceClass } from "../../osd/store/device-class.ts";
 import { DiskSpace } from "../../osd/store/disk-space.ts";
+import { runTool } from "../devices/block-device.ts";
+import { findManagedDisk } from "../devices/mounts.ts";
 import { addressOf, portOf, serverLineOf } from "../layout/daemons.ts";
 import {
   findHostOwner,
@@ -53,7 +56,7 @@ import {
 } from "../layout/data-directory.ts";
 import { findEntry, type JoinedLayout, keyPath } from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
-import { checkDisk, requireLocalAddress } from "../layout/preflight.ts";
+import { checkDisk, isLocalAddress, requireLocalAddress } from "../layout/preflight.ts";
 import { grantHost } from "./admission.ts";
 import { findMetadataDisk } from "./disk-adoption.ts";
 import { requireOwnFileSystem } from "./disk-replacement.ts";
@@ -73,22 +76,20 @@ import {
   toJoinError,
   withMembership,
 } from "./setup.ts";
-import { mustUseSystemd, run } from "./systemd.ts";
+import { mustUseSystemd } from "./systemd.ts";
 
 export async function rejoinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const host = assertDefined(token.host, "the token's host");
   const { directory } = options;
-  const [receipt, tokenId] = [join(directory, "rejoin.token-id"), tokenIdOf(token.secret)];
+  const receipt = join(directory, "rejoin.token-id");
+  const tokenId = tokenIdOf(token.secret);
   const current = existsSync(markerPath(directory)) ? undefined : readJoinedLayout(directory);
   // An earlier run has spent the token, and may have been interrupted before it started the daemons.
   if (current && existsSync(receipt) && `${readConfinedFile(receipt)}` === tokenId)
     return await requireSameHost(current, options);
   const address =
     options.address ??
-    (await requireLocalAddress(host.address).then(
-      () => host.address,
-      () => findOwnAddress(token),
-    ));
+    ((await isLocalAddress(host.address)) ? host.address : await findOwnAddress(token));
   const found = await inspectHost(options);
   const applicant = await describeApplicant({ ...host, address }, token.roles, found, options);
   if (found.isRunning) {
@@ -113,7 +114,7 @@ export async function rejoinHost(token: JoinToken, options: SetupOptions): Promi
   } catch (error) {
     // Without a marker, the old credentials are still valid.
     if (found.isRunning && !existsSync(found.marker))
-      run([...kelpProgram(), "agent", "--detach", "--dir", directory]);
+      runTool([...kelpProgram(), "agent", "--detach", "--dir", directory]);
     throw error;
   }
 }
@@ -122,8 +123,8 @@ const markerPath = (directory: string): string => join(directory, "join.pending"
 
 /** `kelp down` gives up root, so it runs in another process. systemd also holds the dashboard's port. */
 function stopDaemons(directory: string): void {
-  if (mustUseSystemd(directory)) run(["systemctl", "stop", "kelp.*"]);
-  else run([...kelpProgram(), "down", "--yes", "--dir", directory]);
+  if (mustUseSystemd(directory)) runTool(["systemctl", "stop", "kelp.*"]);
+  else runTool([...kelpProgram(), "down", "--yes", "--dir", directory]);
 }
 
 export interface RecoveryOptions extends SetupOptions {
@@ -148,6 +149,9 @@ export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayou
   const { file } = await options.rebuild(async (access) => {
     await requireCurrentKey(directory, access.keyring);
     admitted = await readmitSelf(access, found, options);
+    // The snapshot may be missing, or older than the choice to encrypt.
+    if (found.disks.some(({ disk }) => findManagedDisk(disk)?.sealedTo))
+      await recordDiskEncryption(access.client);
   });
   const { plan, grant } = assertDefined(admitted, "the recovered host");
   const tree = restoreTree(await decodeSnapshot(file(), keyring));

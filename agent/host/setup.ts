@@ -41,6 +41,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { findDiskOwner } from "../../osd/daemon/data-directory.ts";
+import { isDevicePath } from "../devices/block-device.ts";
 import {
   addressOf,
   connectStringOf,
@@ -124,6 +125,8 @@ export interface SetupOptions {
 
 export interface FirstHostOptions extends SetupOptions {
   readonly address: string;
+  /** A key that the owner has already saved. By default, a new one is created. */
+  readonly clusterKey?: Uint8Array | undefined;
   readonly erasure?: ErasureProfile | undefined;
   readonly coordinator?: string | undefined;
   /** "off", or the path of the external coordinator's CA certificate. */
@@ -211,9 +214,10 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
     serverLines,
   });
   const hasKey = existsSync(keyPath(directory));
+  const tls = hostTlsSettings(externalTls);
   const keyring = hasKey
-    ? await Keyring.open(keyPath(directory), hostTlsSettings(externalTls))
-    : new Keyring(randomBytes(CLUSTER_KEY_SIZE), hostTlsSettings(externalTls));
+    ? await Keyring.open(keyPath(directory), tls)
+    : new Keyring(options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE), tls);
   await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   if (externalTls && !hasKey) {
     await options.withSession({ coordinator, keyring }, (client) =>
@@ -281,7 +285,21 @@ async function admitFirstHost(
   }
 }
 
-/** Validates the options and the host. Changes nothing. */
+/** Validates a bootstrap, or a join with `token`, before its devices are formatted. Returns the host's name. */
+export async function checkNewHost(
+  options: FirstHostOptions | (SetupOptions & { token: JoinToken }),
+): Promise<string> {
+  if (options.address !== undefined) await requireLocalAddress(options.address);
+  if (!("token" in options)) {
+    await readExternalTls(options);
+    return (await planSetup("bootstrap.pending", HOST_ROLES, options)).applicant.name;
+  }
+  const address = await findOwnAddress(options.token, options.address);
+  const plan = await planSetup("join.pending", options.token.roles, { ...options, address });
+  return plan.applicant.name;
+}
+
+/** Validates the options and the host, except for devices. Changes nothing. */
 async function planSetup(
   markerName: (typeof MARKERS)[number],
   offered: readonly HostRole[],
@@ -313,13 +331,15 @@ async function planSetup(
   const owners = paths.map(findDiskOwner);
   const disks: string[] = [];
   for (const [index, uuid] of deriveStores(applicant).entries()) {
+    if (isDevicePath(paths[index] ?? "")) continue;
     const context = { directory, others: disks, uuid, isNewHost: true };
     const check = () => checkDisk(resolve(paths[index] ?? ""), context);
     disks.push(await asUser(owners[index], check));
   }
   let { metadataDisk } = options;
-  if (metadataDisk !== undefined) {
-    if (disks.length === 0) throw usageError("--metadata-disk needs --disk");
+  if (metadataDisk !== undefined && paths.length === 0)
+    throw usageError("--metadata-disk needs --disk");
+  if (metadataDisk !== undefined && !isDevicePath(metadataDisk)) {
     const uid = findDiskOwner(metadataDisk)?.uid;
     if (owners.some((owner) => owner?.uid !== uid))
       throw usageError(
@@ -455,7 +475,7 @@ export async function completeSetup(
     if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
       plan.notify(`osd.${osd} has no disk. Add its own with kelp disk add, or an empty one:`);
-      plan.notify(`  kelp disk replace ${osd} --disk DIR`);
+      plan.notify(`  kelp disk replace ${osd} --disk /dev/NAME`);
     }
     return layout;
   } finally {

@@ -116,6 +116,14 @@ export function osdsOf(layout: Layout) {
   }));
 }
 
+export function listDisks(layout: Pick<Layout, "daemons">): string[] {
+  return [...listDataDisks(layout), ...listMetadataDisks(layout)];
+}
+
+export function listDataDisks({ daemons }: Pick<Layout, "daemons">): string[] {
+  return daemons.flatMap(({ disk }) => disk ?? []);
+}
+
 export function listMetadataDisks({ daemons }: Pick<Layout, "daemons">): string[] {
   return [...new Set(daemons.flatMap(({ metadata }) => (metadata ? dirname(metadata) : [])))];
 }
@@ -203,7 +211,8 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
 function isValidMembership(member: HostMembership) {
   const { id, name, hasClusterKey, coordinator, externalTls = "off", serverLines = [] } = member;
   const hasTexts = [name, coordinator, externalTls].every(isText) && serverLines.every(isText);
-  return hasTexts && isCount(id) && typeof hasClusterKey === "boolean";
+  // Root puts the name into paths and unit files (invariant S18).
+  return hasTexts && /^[a-z0-9-]+$/.test(name) && isCount(id) && typeof hasClusterKey === "boolean";
 }
 
 function isValidMove({ hosts, floating, isOffline }: PendingMove) {

@@ -81,6 +81,13 @@ const FILE_STAGES: readonly FileStage[] = [
     parts: { growth: "one server grows" },
     setupSeconds: 60,
   },
+  {
+    name: "devices",
+    files: /\/story\/devices\./,
+    parts: { recovery: "encrypted disks outlive", damage: "the only disk outlives" },
+    isOnRequest: true,
+    setupSeconds: 60,
+  },
   { name: "story", files: /\/story\/.*\.interop\./, setupSeconds: 60 },
   {
     name: "upgrade",

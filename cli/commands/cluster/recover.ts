@@ -48,7 +48,8 @@ import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
-import { notify, startHost } from "../host/setup.ts";
+import { mountOsdDisks, notify } from "../host/devices.ts";
+import { startHost } from "../host/setup.ts";
 import { formatZxid, readSnapshotFile } from "../monitor/backup.ts";
 
 export interface RecoverFlags extends MapFlags {
@@ -72,13 +73,9 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
     throw usageError(`--chroot must be a path such as /storage, got "${chroot}"`);
   }
   if (flags.repairMap === true) return await repairMap(sources, flags);
-  if (flags.disk !== undefined) return await recoverJoinedHost([...flags.disk, ...sources], flags);
-  if (
-    flags.address ||
-    flags.port !== undefined ||
-    flags.nfs === false ||
-    flags.systemd !== undefined
-  ) {
+  if (flags.disk !== undefined) return await recoverJoinedHost(sources, flags);
+  const { address, port, nfs, systemd } = flags;
+  if (address || port !== undefined || nfs === false || systemd !== undefined) {
     throw usageError("--address, --port, --no-nfs and --systemd need --disk");
   }
   if (out === undefined ? sources.length > 0 : sources.length === 0) {
@@ -94,10 +91,10 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   }
 }
 
-async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags): Promise<void> {
+async function recoverJoinedHost(others: readonly string[], flags: RecoverFlags): Promise<void> {
   const next = [
     "Rejoin each other host: run kelp host replace NAME here, and there:",
-    `  kelp join TOKEN --disk DIR...${flags.systemd ? " --systemd" : ""}`,
+    `  kelp join TOKEN --disk /dev/NAME...${flags.systemd ? " --systemd" : ""}`,
   ];
   const setUp = async (directory: string) => {
     const keyFile = flags.keyFile ?? (process.env[KEY_FILE_VARIABLE] || keyPath(directory));
@@ -106,12 +103,15 @@ async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags
     }
     // During a rotation, hosts can rejoin only under the new key (invariant S9).
     const keyring = (await openKeyring(keyFile)).withNextKey();
+    const disk = await mountOsdDisks(flags.disk ?? [], keyring);
+    const sources = [...disk, ...(await mountOsdDisks(others, keyring))];
     const rebuildAndReport = async (edit: TreeEdit) => {
       const recovered = await withExtracts(sources, (all) => rebuild(all, keyring, flags, edit));
       await print(flags, recovered.report, (report) => formatRecovery(report, next));
       return recovered;
     };
-    return await recoverHost({ ...flags, directory, keyring, notify, rebuild: rebuildAndReport });
+    const options = { ...flags, disk, directory, keyring, notify };
+    return await recoverHost({ ...options, rebuild: rebuildAndReport });
   };
   await startHost(flags, setUp, { isRejoin: true }).catch((error: unknown) => {
     throw toUsageError(error);
@@ -128,7 +128,7 @@ async function recoverToFile(
     throw usageError(`no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`);
   }
   const keyring = await openKeyring(keyFile);
-  const { report, file } = await withExtracts(sources, (extracts) =>
+  const { report, file } = await withExtracts(await mountOsdDisks(sources, keyring), (extracts) =>
     rebuild(extracts, keyring, flags),
   );
   if (flags.keyOut !== undefined) await saveClusterKey(flags.keyOut, keyring.exportClusterKeys());

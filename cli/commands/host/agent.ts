@@ -35,6 +35,9 @@ export function registerAgent(program: Command): void {
   declareAgent(program).action((flags) => run(flags, program.version() ?? ""));
 }
 
+/** Loaded on demand, to keep it out of the supervisor. */
+const loadDiskKeys = () => import("../../../agent/host/disk-keys.ts");
+
 type Flags = FlagsOf<typeof declareAgent>;
 
 function declareAgent(program: Command) {
@@ -50,6 +53,7 @@ function declareAgent(program: Command) {
     .addOption(new Option("--refresh-units", "update the units after an upgrade").hideHelp())
     .addOption(new Option("--disk-helper <user>", "serve one request as root").hideHelp())
     .addOption(new Option("--address-keeper <dir>", "run keepalived for the agent").hideHelp())
+    .addOption(new Option("--reseal-disks", "update the keys of encrypted disks").hideHelp())
     .addOption(new Option("--runner", "run one server for --isolate-servers").hideHelp())
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
@@ -69,6 +73,10 @@ async function run(flags: Flags, version: string): Promise<void> {
     const hint = `Set up a new host with kelp bootstrap or kelp join. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
     throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
   }
+  if (flags.resealDisks) {
+    const { resealDisks } = await loadDiskKeys();
+    return await resealDisks(directory);
+  }
   if (flags.supervised) return await runAgent(directory, layout, version);
   const { refuseOutdatedOsds } = await import("../../../osd/daemon/baseline.ts");
   const owner = findHostOwner(directory);
@@ -76,6 +84,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   if (flags.systemd) {
     requireSystemd();
     await installUnit(directory, layout);
+    await (await loadDiskKeys()).installResealUnits(directory, layout.member.name);
   } else if (!flags.isolateServers && mustUseSystemd(directory)) startUnit();
   else if (!flags.detach) {
     becomeUser(owner);

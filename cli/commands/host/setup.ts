@@ -7,7 +7,10 @@ import { listReminders } from "../../../admin/doctor/reminders.ts";
 import { readDefaultHistory } from "../../../admin/s3/default-period.ts";
 import { createJoinToken } from "../../../admin/security/credentials.ts";
 import { listPools } from "../../../admin/view/pools.ts";
+import { isDevicePath } from "../../../agent/devices/block-device.ts";
+import { findManagedDisk } from "../../../agent/devices/mounts.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
+import { installResealUnits } from "../../../agent/host/disk-keys.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import {
   bootstrapHost,
@@ -29,12 +32,19 @@ import {
   resolveDirectory,
   withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
-import { type JoinedLayout, keyPath, osdsOf } from "../../../agent/layout/layout.ts";
+import {
+  type JoinedLayout,
+  keyPath,
+  listDataDisks,
+  listDisks,
+  osdsOf,
+} from "../../../agent/layout/layout.ts";
 import { listSystemDiskWarnings } from "../../../agent/layout/preflight.ts";
 import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { createConnectionInfo } from "../../../agent/local/local-cluster.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { recordDiskEncryption } from "../../../cluster/coordination/disk-encryption.ts";
 import { DEFAULT_TOKEN_ROLES } from "../../../cluster/coordination/host-store.ts";
 import {
   isHostAddress,
@@ -42,17 +52,21 @@ import {
   parseToken,
 } from "../../../cluster/coordination/join-tokens.ts";
 import { type ErasureProfile, formatProfile } from "../../../cluster/erasure/profile.ts";
+import { isRoot } from "../../../cluster/kv/path-owner.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
+import { isManagedPath } from "../../../cluster/message/disk.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser, parseErasure } from "../../args/parsers.ts";
-import { type FlagsOf, optionGroup } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, optionGroup } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
 import { withSession } from "../../connect/coordinator.ts";
 import { startService } from "../../connect/detached.ts";
 import { print, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 import { DelayedProgress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
+import { hasDevices, notify } from "./devices.ts";
+import { mountFirstDisks, mountJoiningDisks } from "./setup-devices.ts";
 
 const START_TIMEOUT_MS = 120_000;
 const TOKEN_VARIABLE = "KELP_TOKEN";
@@ -60,11 +74,11 @@ const TOKEN_VARIABLE = "KELP_TOKEN";
 type SetupFlags = FlagsOf<typeof addSetupOptions>;
 
 const addSetupOptions = optionGroup((command) =>
-  command
-    .option("--disk <path...>", "empty directories, one for each disk and OSD")
+  addConfirmOption(command)
+    .option("--disk <path...>", "blank devices or empty directories, one for each OSD")
     .option(
       "--metadata-disk <path>",
-      "empty directory on an SSD for the journals and metadata of these OSDs",
+      "blank SSD, or empty directory on one, for the journals and metadata of these OSDs",
     )
     .option("--name <name>", "name of this host (default: its short host name)")
     .option("--port <port>", `S3 port (default: ${S3_PORT})`, integerParser(65_535))
@@ -86,10 +100,6 @@ export function parseHostAddress(text: string): string {
   return text.includes(":") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : text;
 }
 
-export function notify(text: string): void {
-  process.stderr.write(`kelp: ${text}\n`);
-}
-
 export function registerBootstrap(program: Command): void {
   addSetupOptions(program.command("bootstrap"))
     .summary("create a cluster with this machine as its first host")
@@ -108,12 +118,17 @@ export function registerBootstrap(program: Command): void {
       "erasure-code S3 data; needs K+M disks once all hosts have joined",
       parseErasure,
     )
+    .option(
+      "--encrypt <key-file>",
+      "encrypt all devices; the cluster key is this saved file from kelp auth create-key",
+    )
     .option("--coordinator <list>", "use an existing ZooKeeper: host:port,host:port/path")
     .option("--coordinator-tls <file>", 'CA certificate of that ZooKeeper, or "off" for plaintext')
     .action(async (flags) => {
-      const host = await startHost(flags, (directory) =>
-        bootstrapHost({ ...flags, directory, notify, withSession }),
-      );
+      const host = await startHost(flags, async (directory) => {
+        const options = { ...flags, directory, notify, withSession };
+        return await bootstrapHost({ ...options, ...(await mountFirstDisks(options)) });
+      });
       await printSummary(host.directory, host.layout, flags);
     });
 }
@@ -148,7 +163,13 @@ export function registerJoin(program: Command): void {
         : joinHost;
       const { layout } = await startHost(
         flags,
-        (directory) => setUp(token, { ...flags, directory, notify }),
+        async (directory) => {
+          const options = { ...flags, directory, notify };
+          const disks = await mountJoiningDisks(token, options);
+          // The daemons inherit the environment. A confirmation above runs this action again.
+          delete process.env[TOKEN_VARIABLE];
+          return await setUp(token, { ...options, ...disks });
+        },
         { isRejoin: token.host !== undefined },
       );
       const { address, member, daemons } = layout;
@@ -170,7 +191,6 @@ export function registerJoin(program: Command): void {
 
 async function readToken(argument: string | undefined, tokenFile?: string): Promise<JoinToken> {
   const fromEnvironment = process.env[TOKEN_VARIABLE];
-  delete process.env[TOKEN_VARIABLE]; // The daemons inherit the environment.
   if (argument !== undefined && tokenFile !== undefined) {
     throw usageError("give either a token or --token-file");
   }
@@ -196,13 +216,15 @@ export async function startHost(
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) {
-    await requirePersistent([directory, ...(flags.disk ?? []), flags.metadataDisk]);
+    const disks = [...(flags.disk ?? []), flags.metadataDisk];
+    await requirePersistent([directory, ...disks.filter((path) => !isDevicePath(path ?? ""))]);
     requireSystemd();
   } else if (mustUseSystemd(directory))
     throw usageError("this host runs as kelp.service; omit --no-systemd");
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
-  const disks = layout.daemons.flatMap(({ disk }) => disk ?? []);
-  for (const warning of await listSystemDiskWarnings(disks)) notify(warning);
+  for (const warning of await listSystemDiskWarnings(listDataDisks(layout))) notify(warning);
+  if (isRoot() && listDisks(layout).some(isManagedPath))
+    await installResealUnits(directory, layout.member.name);
   notify(`starting the daemons of ${layout.member.name}`);
   if (flags.systemd) await installUnit(directory, layout);
   else if ((await findServicePid(directory)) === undefined) await startService(directory);
@@ -244,6 +266,9 @@ async function printSummary(
     const { client, keyring } = session;
     if (flags.erasure) requireProfile(await context.map(), flags.erasure);
     const key = await bootstrapCluster(client, { id: layout.cluster, keyring });
+    // An interrupted bootstrap may be repeated without --encrypt.
+    if (listDisks(layout).some((path) => findManagedDisk(path)?.sealedTo))
+      await recordDiskEncryption(client);
     const { token } = await runOperation(context, createJoinToken, {
       roles: ["monitor", ...DEFAULT_TOKEN_ROLES],
       uses: 2,
@@ -274,7 +299,7 @@ async function printSummary(
     ...(flags.erasure ? describeRequirements(flags.erasure) : []),
     "To survive the loss of a host, run this on two more. Keep the token secret:",
     "it yields the cluster key. It works for two hosts, within 24 hours.",
-    `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,
+    `  ${paint("strong", `kelp join ${token} --disk ${hasDevices(flags) ? "/dev/NAME" : "DIR"}${flags.systemd ? " --systemd" : ""}`)}`,
     "",
     ...summary.reminders.map(({ text, command }) => `${text}: ${paint("strong", command)}`),
     "To give clients one name and address for all hosts, use kelp endpoint set.",

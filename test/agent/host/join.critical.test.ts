@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { createToken } from "../../../admin/security/credentials.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
+import { handleDiskKeys, requestDiskKeys } from "../../../agent/host/disk-key-exchange.ts";
 import { planMonitors } from "../../../agent/host/growth.ts";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
@@ -16,6 +17,7 @@ import { rejoinHost, requireStoppedMonitors } from "../../../agent/host/rejoin.t
 import { joinHost } from "../../../agent/host/setup.ts";
 import { osdsOf } from "../../../agent/layout/layout.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
+import { createDiskKey, listRecipients } from "../../../cluster/auth/disk-keys.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { checkRevocation } from "../../../cluster/auth/revocations.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -132,6 +134,7 @@ beforeAll(async () => {
   await admitHost(context(), newApplicant({ name: "first", address: FIRST, roles: HOST_ROLES }));
   server = new JoinServer({
     keyring: cluster.owner.keyring,
+    findDiskKeys: (request) => handleDiskKeys(context(), request),
     admit: async (request, source) => intercept(await handleJoin(context(), request, source)),
     fail,
   });
@@ -230,7 +233,10 @@ describe("the token is not sent", () => {
       requests.push(request);
       return { type: "refused", message: "thank you" };
     };
-    const [impostor, address] = [new JoinServer({ keyring, admit, fail }), newAddress()];
+    const [impostor, address] = [
+      new JoinServer({ keyring, admit, findDiskKeys: fail, fail }),
+      newAddress(),
+    ];
     await impostor.listen(address, JOIN_PORT);
     onTestFinished(() => impostor.close());
     const token = await newToken();
@@ -383,6 +389,24 @@ describe("a rejoin", () => {
     expect((await requestJoin(token, applicant)).type).toBe("refused");
     expect(await readState()).toEqual(before);
   }
+
+  test("S31: only an unused token for a host yields the keys of its disks", async () => {
+    const [own, other] = [await addHost(), await addHost()];
+    const [recipient = ""] = listRecipients(
+      Keyring.parse("agent", own.grant.credentials.get("agent") ?? ""),
+    );
+    const { key, seal } = createDiskKey(recipient, own.original.name);
+    const seals = [{ generation: 0, ephemeral: Buffer.from(seal.ephemeral, "hex") }];
+    const yieldsKey = async (token: JoinToken) =>
+      Buffer.from((await requestDiskKeys(token, seals)).keys[0] ?? []).equals(key);
+    expect(await yieldsKey(own.token)).toBe(true);
+    await grantOf(own.token, own.returning);
+    for (const token of [own.token, other.token, await newToken()])
+      expect(await yieldsKey(token)).toBe(false);
+    await expect(yieldsKey({ ...own.token, secret: randomBytes(16) })).rejects.toMatchObject({
+      code: "REJECTED",
+    });
+  });
 
   async function countValid({ credentials, osds }: Grant): Promise<number> {
     await loadRevocations(cluster.owner);
@@ -543,7 +567,7 @@ test("an expired credential is not renewed once it is revoked", async () => {
 
 test("the join port limits the connections of each address", async () => {
   const [limited, address] = [
-    new JoinServer({ keyring: cluster.owner.keyring, admit: fail, fail }),
+    new JoinServer({ keyring: cluster.owner.keyring, admit: fail, findDiskKeys: fail, fail }),
     newAddress(),
   ];
   await limited.listen(address, JOIN_PORT);

@@ -17,6 +17,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { COPY_MUTANTS } from "./catalog/copies.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { CSI_MUTANTS } from "./catalog/csi.ts";
+import { DEVICE_MUTANTS } from "./catalog/devices.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { DISK_REPLACEMENT_MUTANTS } from "./catalog/disk-replacement.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
@@ -88,6 +89,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HOST_MOVE_MUTANTS,
   ...ADMIN_MUTANTS,
   ...BACKUP_OBJECT_MUTANTS,
+  ...DEVICE_MUTANTS,
   ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,

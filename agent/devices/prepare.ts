@@ -1,0 +1,254 @@
+/**
+ * Turns the devices on a command line into mounted directories, which are all that the rest of Kelp
+ * sees. Only the CLI calls this, as root (invariant S30).
+ *
+ * A blank device is formatted. One that has Kelp's label is only mounted, so a command can be
+ * repeated, and a disk can move to another host.
+ */
+import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
+import { type DiskSeal, listRecipients, recoverDiskKeys } from "../../cluster/auth/disk-keys.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { sanitize } from "../../cluster/base/format.ts";
+import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { isRoot } from "../../cluster/kv/path-owner.ts";
+import {
+  type BlockDevice,
+  describeDevice,
+  findUuid,
+  inspectDevice,
+  isDevicePath,
+  LABEL,
+  runTool,
+  whyNotBlank,
+} from "./block-device.ts";
+import { type LuksDevice, type SealTarget, UNFINISHED_LABEL } from "./luks.ts";
+import {
+  findManagedDisk,
+  listMountPoints,
+  type ManagedDisk,
+  mappingOf,
+  mountDisk,
+  mountPointOf,
+  openLuks,
+  shredKeyFiles,
+  statePathOf,
+  withDeviceLock,
+} from "./mounts.ts";
+
+const REPAIR_HINT =
+  "To repair a header, see docs/how-to/encrypt-disks.md#restore-a-damaged-header.";
+
+export interface KeySource {
+  /** The cluster's public keys, oldest first. */
+  readonly recipients: readonly string[];
+  recover(seals: readonly DiskSeal[]): Promise<readonly (Uint8Array | undefined)[]>;
+}
+
+export const keySourceOf = ({ newest }: Keyring): KeySource => ({
+  recipients: listRecipients(newest),
+  recover: async (seals) => (newest.hasClusterKey ? recoverDiskKeys(newest.clusterKey, seals) : []),
+});
+
+export interface DeviceOptions {
+  /** Without it, an encrypted device needs its key file on this host. */
+  readonly keys?: KeySource | undefined;
+  /** This host's name, if the cluster encrypts its disks. */
+  readonly encryptFor?: string | undefined;
+  /** Throws unless the user agrees. Without it, blank devices are refused. */
+  readonly confirm?: ((consequence: string) => void) | undefined;
+  /** The mount points of the disks that the command gives up. Their drives may be reused. */
+  readonly replaces?: readonly string[];
+  readonly notify: (text: string) => void;
+}
+
+export function requireLocalRoot(): void {
+  if (!isRoot()) throw usageError("only root can use a device; run this command with sudo");
+  if (!existsSync("/run/systemd/system") || !existsSync("/run/udev/control"))
+    throw usageError("a device needs systemd and udev; mount it yourself, and pass the directory");
+}
+
+/** Checks all devices before it changes one. Returns a function that replaces each with its mount point. */
+export async function prepareDevices(
+  paths: readonly (string | undefined)[],
+  options: DeviceOptions,
+): Promise<(path: string) => string> {
+  const names = paths.filter((path) => path !== undefined).filter(isDevicePath);
+  if (names.length === 0) return (path) => path;
+  requireLocalRoot();
+  return await withDeviceLock(async () => {
+    const devices = names.map(inspectDevice);
+    const blank = selectBlank(devices, options.confirm !== undefined);
+    for (const device of devices) requireOnlyCopy(device);
+    for (const device of blank) refuseDamagedDisk(device, listMissingDisks(), options.replaces);
+    const target = blank.length > 0 ? chooseSealTarget(options) : undefined;
+    const recovered = await recoverKeys(devices, options.keys);
+    if (blank.length > 0) {
+      const warning = "\n    It is not empty. If it is a damaged disk, its data will be lost.";
+      const lines = blank.map(
+        (each) => `\n  ${describeDevice(each)}${each.hasData ? warning : ""}`,
+      );
+      options.confirm?.(
+        `this formats these devices ${target ? "with" : "without"} encryption:${lines.join("")}`,
+      );
+    }
+    const mountPoints: string[] = [];
+    for (const device of devices) {
+      const description = describeDevice(device);
+      const uuid = findUuid(device) ?? randomUUID();
+      if (blank.includes(device)) {
+        options.notify(`formatting ${description}`);
+        await formatDevice(device, uuid, target);
+      }
+      const isEncrypted = blank.includes(device) ? target !== undefined : isLuks(device);
+      const sealedTo = isEncrypted
+        ? await saveKeyFiles(openLuks(uuid, device.path), recovered.get(device))
+        : undefined;
+      if (options.encryptFor && !isEncrypted)
+        options.notify(`warning: ${device.path} was formatted earlier, without encryption`);
+      await mountDisk({ uuid, description, sealedTo }, device.path);
+      mountPoints.push(mountPointOf(uuid));
+      options.notify(`${device.path} is mounted at ${mountPointOf(uuid)}`);
+    }
+    return (path) => mountPoints[names.indexOf(path)] ?? path;
+  });
+}
+
+/** Returns the devices to format. Throws unless Kelp has prepared all of the others. */
+export function selectBlank(devices: readonly BlockDevice[], mayFormat: boolean): BlockDevice[] {
+  const identities = devices.map((device) => findUuid(device) ?? device.path);
+  const repeated = devices[identities.findIndex((each, at) => identities.indexOf(each) !== at)];
+  if (repeated) throw usageError(`${repeated.path} is given twice, or with a copy of itself`);
+  const blank = devices.filter((device) => findUuid(device) === undefined);
+  for (const device of blank) {
+    if (mayFormat && isLuks(device) && findUuid(device, UNFINISHED_LABEL)) continue;
+    const reason = mayFormat ? whyNotBlank(device) : "Kelp has not formatted it";
+    if (reason === undefined) continue;
+    const hint = mayFormat
+      ? "Choose a blank drive from lsblk --fs, or pass a mounted directory."
+      : `Omit it, or mount it and pass the directory. For a new disk, use kelp disk add. ${REPAIR_HINT}`;
+    throw refusalError(`cannot use ${describeDevice(device)}: ${reason}`, hint);
+  }
+  return blank;
+}
+
+/** A disk whose header is damaged looks blank, but has the model, serial and size in its record. */
+export function refuseDamagedDisk(
+  device: BlockDevice,
+  missing: readonly ManagedDisk[],
+  replaces: readonly string[] = [],
+): void {
+  const details = describeDevice({ ...device, path: "" });
+  const matches = missing.filter(({ description }) => description.endsWith(details));
+  const paths = matches.map(({ uuid }) => mountPointOf(uuid));
+  if (!device.hasData || paths.length === 0 || paths.some((path) => replaces.includes(path)))
+    return;
+  throw refusalError(
+    `${device.path} may be the disk of ${paths.join(" or ")}, with a damaged header`,
+    `${REPAIR_HINT} To give it up, use kelp disk replace, or kelp disk erase if no OSD uses it.`,
+  );
+}
+
+function listMissingDisks(): ManagedDisk[] {
+  const disks = listMountPoints().flatMap((path) => findManagedDisk(path) ?? []);
+  return disks.filter((disk) => findDevice(disk) === undefined);
+}
+
+/** Returns undefined if the device is missing or unreadable. */
+export function findDevice({ uuid }: ManagedDisk): BlockDevice | undefined {
+  const paths = listDevicesWith(uuid);
+  try {
+    return paths.map(inspectDevice).find((device) => findUuid(device) === uuid);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the attached devices that have the UUID. */
+function listDevicesWith(uuid: string): string[] {
+  const lines = runTool(["lsblk", "--raw", "--paths", "-o", "KNAME,UUID"]).split("\n");
+  return [...new Set(lines)].flatMap((line) =>
+    line.endsWith(` ${uuid}`) ? line.split(" ", 1) : [],
+  );
+}
+
+/** Mounts go by UUID, so with a clone attached, either device could be used. */
+export function requireOnlyCopy(device: BlockDevice): void {
+  const uuid = findUuid(device);
+  if (uuid === undefined) return;
+  const copy = listDevicesWith(uuid).find((path) => path !== device.path);
+  if (copy) throw refusalError(`${device.path} and ${copy} are copies of one disk`, "Detach one.");
+  const known = findManagedDisk(mountPointOf(uuid));
+  if (known && known.uuid !== uuid)
+    throw refusalError(`another disk uses ${mountPointOf(uuid)}`, "Use this one in another host.");
+  // The units keep mounting a disk whose record was lost.
+  if (device.isBusy && !existsSync(mountPointOf(uuid)))
+    throw refusalError(`${device.path} is in use`, "Unmount it first.");
+}
+
+const isLuks = ({ signatures }: BlockDevice) => signatures[0]?.type === "crypto_LUKS";
+
+function chooseSealTarget({ keys, encryptFor: host }: DeviceOptions): SealTarget | undefined {
+  if (host === undefined) return undefined;
+  runTool(["cryptsetup", "--version"]);
+  const recipient = keys?.recipients.at(-1);
+  if (recipient !== undefined) return { recipient, host };
+  const hint = `Rejoin it once, with a token from kelp host replace ${host}.`;
+  throw refusalError("this host's credential predates disk encryption", hint);
+}
+
+/** Returns the keys that this host lacks. Refuses a disk that the cluster key could not recover. */
+async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | undefined) {
+  const isKnown = ({ recipient }: DiskSeal) => source?.recipients.includes(recipient) ?? true;
+  const locked = devices.flatMap((device) => {
+    const uuid = findUuid(device);
+    if (uuid === undefined || !isLuks(device)) return [];
+    const luks = openLuks(uuid, device.path);
+    const seals = luks.listSeals().filter(isKnown);
+    if (seals.length > 0) return luks.findSeal() ? [] : { device, luks, seals };
+    const hint = "Use the newest key file of the cluster that it belongs to.";
+    throw refusalError(`${device.path} is encrypted for another cluster key`, hint);
+  });
+  const all = locked.flatMap(({ seals }) => seals);
+  const keys = all.length > 0 ? await source?.recover(all) : [];
+  const recovered = new Map<BlockDevice, Uint8Array>();
+  for (const { device, luks, seals } of locked) {
+    const key = seals
+      .map((seal) => keys?.[all.indexOf(seal)])
+      .find((each) => each && luks.findSeal(each));
+    const hint = `Pass the cluster key with --key-file. kelp join needs an unused token for that host. ${REPAIR_HINT}`;
+    const problem = `cannot unlock ${device.path}, a disk of ${seals[0]?.host}`;
+    if (!key) throw refusalError(sanitize(problem), hint);
+    recovered.set(device, key);
+  }
+  return recovered;
+}
+
+async function saveKeyFiles(luks: LuksDevice, recovered?: Uint8Array): Promise<SealTarget> {
+  if (recovered) await luks.saveKey(recovered);
+  const { recipient, host } = assertDefined(luks.findSeal(), "the seal of a tested key");
+  await luks.backUpHeader();
+  return { recipient, host };
+}
+
+async function formatDevice(device: BlockDevice, uuid: string, target: SealTarget | undefined) {
+  const unfinished = findUuid(device, UNFINISHED_LABEL);
+  if (unfinished !== undefined) {
+    if (device.children) runTool(["cryptsetup", "close", mappingOf(unfinished)]);
+    if (!findManagedDisk(mountPointOf(unfinished))) shredKeyFiles(unfinished);
+    runTool(["wipefs", "--all", device.path]);
+  }
+  if (target === undefined) return createFileSystem(device.path, "-L", LABEL, "-U", uuid);
+  const luks = openLuks(uuid, device.path);
+  await luks.format(uuid, target);
+  luks.run("open", [mappingOf(uuid), `--key-file=${statePathOf(uuid, "key")}`]);
+  createFileSystem(`/dev/mapper/${mappingOf(uuid)}`);
+  runTool(["cryptsetup", "close", mappingOf(uuid)]);
+  luks.run("config", [`--label=${LABEL}`]);
+}
+
+/** mke2fs writes the primary superblock last, so an interrupted run leaves no signature. */
+function createFileSystem(path: string, ...options: string[]): void {
+  runTool(["mkfs.ext4", "-q", "-m", "0", ...options, path]);
+}
