@@ -164,7 +164,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     }
     // Without its list of peers, host2 can name only itself.
     await host2.run(`rm /var/lib/kelp/tls/peers; kelp host set-address host2=${ip(12)}`);
-    await host3.run(`kelp host set-address host3=${ip(13)}; kelp down --yes`);
+    await host3.run(`kelp host set-address host1=${ip(11)} host3=${ip(13)}; kelp down --yes`);
     await host1.run(`kelp host set-address host1=${ip(11)} host2=${ip(12)} host3=${ip(31)}`);
     await waitFor(host1, "kelp host ls --json", ip(31));
     await host3.run("kelp agent --detach");
