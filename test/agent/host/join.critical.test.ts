@@ -482,7 +482,9 @@ describe("a rejoin", () => {
     ).rejects.toMatchObject(invalid);
     await expect(rejoinHost(await tokenFor("first"), options)).rejects.toMatchObject(invalid);
     expect(await readState()).toEqual(before);
-    expect(await rejoinHost(token, options)).toEqual(original);
+    const secretHash = expect.not.stringContaining(`${original.member.secretHash}`);
+    const rebuilt = { ...original, member: { ...original.member, secretHash } };
+    expect(await rejoinHost(token, options)).toEqual(rebuilt);
 
     rmSync(options.directory, { recursive: true });
     const second = await tokenFor("reborn");
@@ -490,7 +492,7 @@ describe("a rejoin", () => {
     intercept = () => ({ type: "failed", message: "lost" });
     await expect(rejoin()).rejects.toMatchObject({ code: "TIMEOUT" });
     intercept = (result) => result;
-    expect(await rejoin()).toEqual(original);
+    expect(await rejoin()).toEqual(rebuilt);
   });
 
   test("at another address retires the old monitor and the old tokens", async () => {
