@@ -40,6 +40,9 @@ async function startMonitors() {
   const { token } = await hosts[0].json(`kelp bootstrap --address ${ip(1)} ${OPTIONS}`);
   for (const host of hosts.slice(1, 3)) await host.run(`kelp join ${token} --witness`);
   await waitFor(hosts[0], CONFIG, `server.3=${ip(3)}:`);
+  // An agent saves the members a moment later.
+  for (const host of hosts.slice(0, 3))
+    await expect.poll(() => readLayout(host), POLL).toContain("server.3=");
   return { ip, hosts };
 }
 
