@@ -40,6 +40,9 @@ async function startMonitors() {
   const { token } = await hosts[0].json(`kelp bootstrap --address ${ip(1)} ${OPTIONS}`);
   for (const host of hosts.slice(1, 3)) await host.run(`kelp join ${token} --witness`);
   await waitFor(hosts[0], CONFIG, `server.3=${ip(3)}:`);
+  // An agent saves the members a moment later.
+  for (const host of hosts.slice(0, 3))
+    await expect.poll(() => readLayout(host), POLL).toContain("server.3=");
   return { ip, hosts };
 }
 
@@ -118,6 +121,10 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     await waitFor(host3, `${CONFIG} | grep server.2`, `${ip(1)}:`);
     await waitFor(host3, "kelp host ls | grep host4", "1/1");
     await waitFor(host1, "kelp s3 cp s3://photos/early -", "early");
+
+    await host1.run("kelp auth revoke agent.host4");
+    host4.net.changeAddress(ip(14));
+    expect((await host4.try(command)).err).toMatch(/replace\s+host4/);
   });
 
   test.runIf(KELP_LONG)("abandoned moves, copies and old machines move no host", async () => {
@@ -160,7 +167,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     }
     // Without its list of peers, host2 can name only itself.
     await host2.run(`rm /var/lib/kelp/tls/peers; kelp host set-address host2=${ip(12)}`);
-    await host3.run(`kelp host set-address host3=${ip(13)}; kelp down --yes`);
+    await host3.run(`kelp host set-address host1=${ip(11)} host3=${ip(13)}; kelp down --yes`);
     await host1.run(`kelp host set-address host1=${ip(11)} host2=${ip(12)} host3=${ip(31)}`);
     await waitFor(host1, "kelp host ls --json", ip(31));
     await host3.run("kelp agent --detach");
