@@ -82,7 +82,7 @@ export type Applicant = Omit<JoinRequest, "token">;
 
 /** See disk-key-exchange.ts. Its first byte is no version of `joinRequest`, so older agents refuse it. */
 export const diskKeyRequest = versioned(
-  128,
+  64,
   record({
     token: secret,
     seals: list(record({ generation: u32, ephemeral: bytes }), { max: MAX_SEALS }),
