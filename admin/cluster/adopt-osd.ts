@@ -23,10 +23,17 @@ import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import { cleanDiskText } from "../../cluster/message/disk.ts";
 import type { OperationContext } from "../core/context.ts";
 import { requireCli } from "../core/safeguards.ts";
+import { json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { queryDisks, selectOwnDisks } from "./disks.ts";
 import { withReplaceLock } from "./map-change.ts";
 
 const BOOT_TIMEOUT_MS = 120_000;
+
+export const adoptionConsent = {
+  confirm: optionalFlag,
+  /** The question that the user has answered. The agent may have claimed another OSD since. */
+  confirmed: json.optional(json.string({ maxLength: 8_192 })),
+};
 
 type Disks = { readonly disk: string; readonly metadataDisk?: string | undefined };
 
@@ -87,7 +94,7 @@ export async function adoptOsd(
   context: OperationContext,
   agent: AgentEndpoint,
   disks: Disks,
-  isConfirmed = false,
+  { confirm, confirmed }: Shape<typeof adoptionConsent>,
 ) {
   const plan = await planAdoption(context, agent, disks);
   if (plan === undefined) return undefined;
@@ -98,11 +105,9 @@ export async function adoptOsd(
   const result = { osd, text: `osd.${osd} runs on ${host}:${disks.disk}, with its data` };
   if (info.up) return result;
   // Any agent can read the UUIDs in the map, so its claim does not prove that it has the disk.
-  if (former !== host && !isConfirmed)
-    throw new OperationError(
-      "UNCONFIRMED",
-      `this moves osd.${osd} from ${former} to ${host}, which reports its disk at ${disks.disk}; an outdated copy of that disk can make data unavailable`,
-    );
+  const consequence = `this moves osd.${osd} from ${former} to ${host}, which reports its disk at ${disks.disk}; an outdated copy of that disk can make data unavailable`;
+  const isConfirmed = confirm && (confirmed ?? consequence) === consequence;
+  if (former !== host && !isConfirmed) throw new OperationError("UNCONFIRMED", consequence);
   await withReplaceLock(session.client, async () => {
     const current = (await context.map()).osds.get(osd);
     if (current?.uuid !== uuid || current.up)

@@ -42,7 +42,7 @@ import { defineOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { OSD_ACTIONS, osdResultView } from "../view/schemas.ts";
-import { adoptOsd, planAdoption } from "./adopt-osd.ts";
+import { adoptionConsent, adoptOsd, planAdoption } from "./adopt-osd.ts";
 import { queryDisks } from "./disks.ts";
 import { applyMapChange } from "./map-change.ts";
 
@@ -73,12 +73,12 @@ export const addOsd = defineOperation({
   name: "osd.add",
   summary: "Add an OSD through an agent",
   allow: ["apiAdmin"],
-  input: { ...newOsd, confirm: optionalFlag },
+  input: { ...newOsd, ...adoptionConsent },
   output: osdResultView,
-  async run(context, { host, disk, metadataDisk, confirm }) {
+  async run(context, { host, disk, metadataDisk, ...consent }) {
     const agent = await findAgentForNewOsd(context, { host, disk, metadataDisk });
     if (disk !== undefined) await guardNewDisks(context, agent, { disk, metadataDisk });
-    const adopted = disk && (await adoptOsd(context, agent, { disk, metadataDisk }, confirm));
+    const adopted = disk && (await adoptOsd(context, agent, { disk, metadataDisk }, consent));
     if (adopted) return adopted;
     const { osd, text } =
       disk === undefined || host === undefined

@@ -7783,6 +7783,9 @@ paths:
                     OSDs can share it.
                 confirm:
                   type: boolean
+                confirmed:
+                  type: string
+                  maxLength: 8192
       x-operation: osd.add
       x-audience: admin
       responses:
@@ -10302,6 +10305,9 @@ paths:
                     OSDs can share it.
                 confirm:
                   type: boolean
+                confirmed:
+                  type: string
+                  maxLength: 8192
       x-audience: admin
       responses:
         "200":

@@ -82,7 +82,7 @@ export function registerDisk(program: Command): void {
     .argument("[disk]", "/dev/NAME or HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
     .option(...METADATA_DISK_OPTION)
     .action((disk, { metadataDisk, ...flags }) => {
-      const input = { host: disk?.host, disk: disk?.path, metadataDisk, confirm: flags.yes };
+      const input = { host: disk?.host, disk: disk?.path, metadataDisk };
       return (hasDevices(input) ? addDevice : runAdd)(flags, input);
     });
   registerReplace(group);
@@ -155,7 +155,7 @@ async function addDevice(flags: ControllerFlags, input: Shape<typeof addOsd.inpu
   if (disk === undefined) throw usageError("a metadata disk needs a data disk");
   if (local.isAdmin) await withContext(flags, (context) => findAgentForNewOsd(context, { host }));
   const mounted = await mountNewDisks(flags, host, { disk, metadataDisk });
-  if (local.isAdmin) return await runAdd(flags, { host, ...mounted, confirm: flags.yes });
+  if (local.isAdmin) return await runAdd(flags, { host, ...mounted });
   await printRemainingStep(flags, `add ${host}:${mounted.disk}`, mounted.metadataDisk);
 }
 
@@ -201,7 +201,10 @@ function requireReplaceable(flags: ControllerFlags, id: number): Promise<void> {
 
 export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
   if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, addOsd, input));
-  await print(flags, await perform(flags, addOsd, input), ({ text }) => [`${text}\n`]);
+  const consent = { confirm: flags.yes, confirmed: flags.confirmed };
+  await print(flags, await perform(flags, addOsd, { ...input, ...consent }), ({ text }) => [
+    `${text}\n`,
+  ]);
   if (input.disk) await withContext(flags, (context) => warnOfPlainDisks(context, input.host));
 }
 

@@ -226,7 +226,7 @@ function registerOsdAgent(osd: Command): void {
     .option("--disk <path>", "empty directory on that host; not for kelp up")
     .option(...METADATA_DISK_OPTION)
     .action(({ host, disk, metadataDisk, ...flags }) =>
-      runAdd(flags, { host, disk, metadataDisk, confirm: flags.yes }),
+      runAdd(flags, { host, disk, metadataDisk }),
     );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
     .argument("<osd>", OSD, parseOsd)

@@ -203,6 +203,10 @@ describe("S29: disk add on the disk of another host's OSD", () => {
     await expectRefusal(disk, "--yes");
     await kelp.out("osd", "down", "2");
     await expectRefusal(disk);
+    const input = { host: "h3", disk: diskOf(2), confirm: true, confirmed: "this moves osd.1" };
+    await expect(withContext({}, (context) => addOsd.run(context, input))).rejects.toMatchObject({
+      code: "UNCONFIRMED",
+    });
     for (const identity of [{ cluster: uuidOf(9) }, { uuid: uuidOf(9) }]) {
       await plugIn(identity);
       await expectRefusal(disk, "--yes");
