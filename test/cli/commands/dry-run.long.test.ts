@@ -18,7 +18,7 @@ const GROUPS = ["osd", "pool", "disk", "crush", "cluster flag", "cluster blockli
 const WITHOUT_DRY_RUN = {
   osd: "run mkfs fsck extract corrupt start tree ls info df ok-to-stop safe-to-destroy",
   pool: "ls info",
-  disk: "ls",
+  disk: "enable-encryption erase ls",
   crush: "ls get-map export compile decompile test tree diff",
   "crush rule": "ls info",
   "cluster flag": "ls",
