@@ -20,11 +20,13 @@ describe.each(BENCHES)("bench $name", (bench) => {
     const measurements = await bench.run("tiny", (step) => steps.push(step));
     expect(measurements).not.toEqual([]);
     expect(steps).not.toEqual([]);
-    for (const { what, value, unit, spread } of measurements) {
-      // Only a count of events can be zero. Linux counts CPU time in ticks of 10 ms.
+    for (const { what, value, unit, spread, atMost } of measurements) {
+      // Only a count of events, or a figure whose target is zero, can be zero. Linux counts CPU time
+      // in ticks of 10 ms.
       const isCount =
         /^(?:\/request|events|ms\/op)$|\/item$/.test(unit) || what.startsWith("idle CPU");
-      if (!isCount || value !== 0) expect(value, what).toBeGreaterThan(0);
+      const canBeZero = isCount || atMost === 0;
+      if (!canBeZero || value !== 0) expect(value, what).toBeGreaterThan(0);
       expect(value, what).toBeLessThan(Number.POSITIVE_INFINITY);
       expect(unit, what).not.toBe("");
       if (spread !== undefined) {
