@@ -6,6 +6,7 @@
  */
 import type { ServerResponse } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
+import type { FastifyReply } from "fastify";
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
@@ -138,7 +139,17 @@ class LiveFeed {
   }
 }
 
-function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): string {
+export function startEventStream(reply: FastifyReply): ServerResponse {
+  const response = reply.hijack().raw;
+  response.writeHead(200, {
+    "content-type": "text/event-stream",
+    "cache-control": "no-store",
+    "x-accel-buffering": "no",
+  });
+  return response.setTimeout(SEND_TIMEOUT_MS);
+}
+
+export function formatEvent(topic: string, value: unknown): string {
   return `event: ${topic}\ndata: ${JSON.stringify(value)}\n\n`;
 }
 
@@ -163,13 +174,7 @@ export function createEventsRoute(context: AdminContext) {
         const message = `User ${user.name} already has ${MAX_STREAMS_PER_USER} event streams open.`;
         throw new OperationError("OVERLOADED", message);
       }
-      const response = reply.hijack().raw;
-      response.writeHead(200, {
-        "content-type": "text/event-stream",
-        "cache-control": "no-store",
-        "x-accel-buffering": "no",
-      });
-      response.setTimeout(SEND_TIMEOUT_MS);
+      const response = startEventStream(reply);
       const stream = { holder, seesCluster: role !== "user", response, sent: new Map() };
       feed.add(stream);
       // Heartbeats have their own timer, because `authorize` can wait for a stalled coordinator.

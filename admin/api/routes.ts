@@ -14,6 +14,7 @@ import {
   VOLUME_QUERY_ROUTES,
 } from "./operation-routes.ts";
 import { SESSION_ROUTES } from "./session-routes.ts";
+import { createSpaceRoutes } from "./space-routes.ts";
 
 export type Routes = ReturnType<typeof createRoutes>;
 
@@ -26,6 +27,7 @@ export function createRoutes(context: AdminContext) {
     ...createFileSystemRoutes(context),
     ...createSnapshotRoutes(context),
     ...createHistoryRoutes(context),
+    ...createSpaceRoutes(),
     "GET /diagnosis": createDoctorRoute(context),
     ...createBucketRoutes(),
     ...S3_ROUTES,

@@ -15,25 +15,20 @@ import { checkKeySize } from "../../gateway/s3/protocol/names.ts";
 import { historyPolicyOf, readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import type { OperationContext } from "../core/context.ts";
-import { openIndex } from "../s3/gateway.ts";
-import { openUsers } from "../s3/users.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { PATH_HINT, type PastEntry } from "../view/history.ts";
 import { restoreBucket } from "./bucket-restore.ts";
 import { type HistoryEntry, type HistoryProvider, toProblem } from "./provider.ts";
-import { hasAny, VisibleBuckets } from "./visible-buckets.ts";
+import { hasAny, openVisibleBuckets } from "./visible-buckets.ts";
 
 const PAGE_ENTRIES = 100;
 /** A listing discards the rest of a page when it reaches a folder. */
 const SEEK_PAGE_SIZE = 16;
 
 export async function openBucketHistory(context: OperationContext): Promise<HistoryProvider> {
-  const { role, userId = "", author, signal } = context.caller;
-  const { client, index, buckets } = await openIndex(context);
-  await client.ready();
-  const store = { ...index, buckets };
-  const user = role === "apiUser" ? await openUsers(context).get(userId) : undefined;
-  const visible = new VisibleBuckets(store, user);
+  const { author, signal } = context.caller;
+  const visible = await openVisibleBuckets(context);
+  const { store } = visible;
   return {
     async *listSubjects(name) {
       for await (const bucket of visible.list(name))
@@ -48,7 +43,7 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       return await listFolder(source, target.path, atMs, after);
     },
     async setPeriod(name, periodMs, confirm) {
-      const bucket = { author, ...(await buckets.get(parseBucketName(name))) };
+      const bucket = { author, ...(await store.buckets.get(parseBucketName(name))) };
       const changed = await changeHistory(store, bucket, (current) => {
         if (periodMs < current.periodMs) confirm();
         return { periodMs };

@@ -4,6 +4,8 @@
  */
 import { DAY_MS } from "../../cluster/base/units.ts";
 import { historySizePath } from "../../cluster/coordination/paths.ts";
+import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
+import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { bool, encode, optional, record, tryDecode, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -11,6 +13,9 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { OperationContext } from "../core/context.ts";
+
+/** The application of the pools that hold each kind of storage. */
+export const APPLICATIONS = { bucket: GATEWAY_APPLICATION, volume: "block", fs: "fs" } as const;
 
 const usageFields = record({
   measured: optional(record({ bytes: u53, liveBytes: u53, atMs: u53 })),
@@ -53,18 +58,27 @@ export async function readSavedUsage(client: ZooKeeperClient, kind: string, id: 
 /** Returns the history of all volumes and file systems, without contacting an OSD. */
 export async function readTotalUsage(context: OperationContext) {
   const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
+  const volumes = await readServiceUsage(context, rows, "volume");
+  const files = await readServiceUsage(context, rows, "fs");
+  const bytes = volumes.historyBytes + files.historyBytes;
+  return { bytes, isComplete: volumes.isComplete && files.isComplete };
+}
+
+/** Returns the size of the pools of volumes or of file systems, and the history within it. */
+export async function readServiceUsage(
+  context: OperationContext,
+  rows: readonly PoolDfRow[],
+  kind: "volume" | "fs",
+) {
   const [{ poolSettings }, { client }] = [await context.map(), context.session];
-  const total = { bytes: 0, isComplete: true };
-  for (const [kind, application] of Object.entries({ volume: "block", fs: "fs" })) {
-    const pools = rows.filter(({ pool }) => poolSettings.get(pool)?.application === application);
-    const storedBytes = pools.reduce((sum, row) => sum + row.storedBytes, 0);
-    const node = await ignoreError("NOAUTH", readNode(client, historySizePath(kind)));
-    const saved = node && tryDecode(savedHistoryTotal, node.data);
-    // The live data of volumes counts whole objects, so it is no lower bound.
-    const liveBytes = saved && kind === "fs" ? saved.liveBytes : 0;
-    // A measurement can predate a purge, or include blocks that live files share (invariant F24).
-    if (saved) total.bytes += Math.min(saved.bytes, Math.max(0, storedBytes - liveBytes));
-    if (storedBytes > 0 && !saved?.isComplete) total.isComplete = false;
-  }
-  return total;
+  const application = APPLICATIONS[kind];
+  const pools = rows.filter(({ pool }) => poolSettings.get(pool)?.application === application);
+  const storedBytes = pools.reduce((sum, row) => sum + row.storedBytes, 0);
+  const node = await ignoreError("NOAUTH", readNode(client, historySizePath(kind)));
+  const saved = node && tryDecode(savedHistoryTotal, node.data);
+  // The live data of volumes counts whole objects, so it is no lower bound.
+  const liveBytes = saved && kind === "fs" ? saved.liveBytes : 0;
+  // A measurement can predate a purge, or include blocks that live files share (invariant F24).
+  const historyBytes = Math.min(saved?.bytes ?? 0, Math.max(0, storedBytes - liveBytes));
+  return { storedBytes, historyBytes, isComplete: storedBytes === 0 || saved?.isComplete === true };
 }

@@ -15,6 +15,9 @@ import { readHistory, readIndexTime } from "../../gateway/store/bucket-history.t
 import type { BucketName } from "../../gateway/store/bucket-record.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import type { User } from "../../gateway/users/user.ts";
+import type { OperationContext } from "../core/context.ts";
+import { openIndex } from "../s3/gateway.ts";
+import { openUsers } from "../s3/users.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { formatInstant } from "../view/history.ts";
 import type { HistoryTarget } from "./provider.ts";
@@ -24,6 +27,14 @@ export interface PastState {
   readonly atMs: number;
   readonly isEmpty?: boolean;
   readonly version?: PastVersion;
+}
+
+export async function openVisibleBuckets(context: OperationContext): Promise<VisibleBuckets> {
+  const { role, userId = "" } = context.caller;
+  const { client, index, buckets } = await openIndex(context);
+  await client.ready();
+  const user = role === "apiUser" ? await openUsers(context).get(userId) : undefined;
+  return new VisibleBuckets({ ...index, buckets }, user);
 }
 
 export class VisibleBuckets {

@@ -3,7 +3,6 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { TextSeal } from "../../cluster/auth/text-seal.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
 import { formatBytes, sanitize } from "../../cluster/base/format.ts";
 import {
   errorWithHint,
@@ -17,11 +16,8 @@ import { listCentralConfig } from "../../cluster/coordination/central-config.ts"
 import { GLOBAL } from "../../cluster/coordination/config-scopes.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
-import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
-import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { surveyReads } from "../../gateway/jobs/read-survey.ts";
-import { isServiceError } from "../../gateway/service-error.ts";
 import { BucketCatalog } from "../../gateway/store/bucket-catalog.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
 import {
@@ -76,7 +72,14 @@ export const openIndex = perSession(async (session) => {
   const features = () => client.map?.features;
   const readDefaultHistory = async () =>
     (await readGatewayConfig({ session })).values.defaultHistory;
-  const buckets = new Buckets({ ...index, newId, audit, features, readDefaultHistory });
+  const buckets = new Buckets({
+    ...index,
+    newId,
+    audit,
+    features,
+    readDefaultHistory,
+    lister: timed,
+  });
   const collector: CollectorOptions = { ...index, stripes: { client: timed, pool: pools.data } };
   return { client, pools, index, buckets, collector };
 });
@@ -303,24 +306,4 @@ export async function readGatewayConfig({ session }: Pick<OperationContext, "ses
   const config = loadConfig(gatewayConfig, {});
   config.updateCentral(Object.fromEntries(applicable.map(({ name, text }) => [name, text])));
   return config;
-}
-
-/** S3 data is summed from the indexes: pool statistics include garbage and metadata. */
-export async function measureStored(context: OperationContext, pools: readonly PoolDfRow[]) {
-  const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
-  try {
-    const { collector, buckets } = await openIndex(context);
-    const { bytes: storedBytes, historyBytes } = await buckets.totalUsage();
-    const garbageBytes = await measureGarbage(collector);
-    const { poolSettings } = await context.map();
-    const others = pools.filter(
-      ({ pool }) => poolSettings.get(pool)?.application !== GATEWAY_APPLICATION,
-    );
-    return { storedBytes: storedBytes + sum(others), historyBytes, pendingGcBytes: garbageBytes };
-  } catch (error) {
-    if (isOperationError(error, "NO_GATEWAY"))
-      return { storedBytes: sum(pools), pendingGcBytes: 0 };
-    if (!isClusterError(error) && !isServiceError(error, "DATA_DAMAGED")) throw error;
-    return { storedBytes: sum(pools), pendingGcBytes: undefined };
-  }
 }

@@ -56,6 +56,12 @@ interface StoredObject {
   readonly forks: Map<number, Viewer[]>;
 }
 
+/** Returns an upper bound of the reads that `measureUsage` sends. */
+export function estimateUsageReads({ objectSpan, snapshots }: VolumeRecord): number {
+  const sampled = snapshots.length > 0 ? Math.min(objectSpan, MAX_SAMPLED_OBJECTS) : 0;
+  return Math.ceil(objectSpan / PAGE_OBJECTS) + sampled;
+}
+
 export async function measureUsage(
   client: ObjectClient,
   volume: VolumeRecord,

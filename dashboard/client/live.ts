@@ -3,7 +3,7 @@ import { formatRequest } from "../../admin/api/requests.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
 import type { ClusterState } from "../../admin/view/recovery.ts";
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
-import { describeError, readSessionSecret, refreshSession, session } from "./api.ts";
+import { describeError, RequestError, readSessionSecret, refreshSession, session } from "./api.ts";
 import { Store, useStore } from "./store.ts";
 
 const RECONNECT_DELAY_MS = 1_000;
@@ -49,13 +49,17 @@ function reportProblem(reason: string | undefined): void {
 }
 
 /** Resolves when the stream ends. An EventSource could not send the session's secret. */
-async function readEvents(
+export async function readEvents<Topic extends string>(
+  url: string,
   signal: AbortSignal,
-  onEvent: (topic: keyof LiveTopics, data: string) => void,
+  onEvent: (topic: Topic, data: string) => void,
 ): Promise<void> {
-  const headers = { "x-session-secret": readSessionSecret() };
-  const { ok, body } = await fetch(formatRequest("GET /events", {}).url, { headers, signal });
-  if (!ok || body === null) return;
+  const response = await fetch(url, {
+    headers: { "x-session-secret": readSessionSecret() },
+    signal,
+  });
+  const { ok, body } = response;
+  if (!ok || body === null) throw new RequestError(await response.json());
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let incomplete = "";
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
@@ -63,7 +67,7 @@ async function readEvents(
     incomplete = events.pop() ?? "";
     for (const event of events) {
       const [, topic, data = ""] = /^event: (\w+)\ndata: (.*)$/s.exec(event) ?? [];
-      onEvent(topic as keyof LiveTopics, data);
+      onEvent(topic as Topic, data);
     }
   }
 }
@@ -99,7 +103,7 @@ export function followCluster(): () => void {
     source = new AbortController();
     const { signal } = source;
     const onEnd = () => signal.aborted || retry();
-    readEvents(signal, (topic, data) => {
+    readEvents(formatRequest("GET /events", {}).url, signal, (topic: keyof LiveTopics, data) => {
       if (topic !== "heartbeat") return live[topic]?.set(JSON.parse(data));
       const { problem }: LiveTopics["heartbeat"] = JSON.parse(data);
       reportProblem(problem && describeError(problem));

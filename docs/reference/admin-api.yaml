@@ -6171,6 +6171,287 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/space:
+    get:
+      summary: Get the parts of the disk usage, and the largest buckets, volumes and
+        file systems
+      x-operation: space.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - totalBytes
+                  - usedBytes
+                  - diskBytes
+                  - silentOsds
+                  - parts
+                  - subjects
+                  - storedBytes
+                  - historyBytes
+                  - isHistoryPartial
+                  - rawUsedBytes
+                  - pendingCompactionBytes
+                  - pools
+                properties:
+                  totalBytes:
+                    type: number
+                  usedBytes:
+                    type: number
+                  diskBytes:
+                    type: integer
+                    description: The disk usage of the OSDs, and the sum of `parts`.
+                  silentOsds:
+                    type: integer
+                    description: OSDs that `diskBytes` lacks, for want of a report.
+                  parts:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                      properties:
+                        name:
+                          enum:
+                            - buckets
+                            - volumes
+                            - fileSystems
+                            - history
+                            - uploads
+                            - garbage
+                            - indexes
+                            - otherPools
+                            - redundancy
+                            - compaction
+                            - journals
+                            - ballast
+                            - unattributed
+                        bytes:
+                          type: integer
+                          description: Omitted if it is unknown.
+                        isEstimate:
+                          type: boolean
+                  subjects:
+                    type: object
+                    required:
+                      - entries
+                      - total
+                      - isComplete
+                    properties:
+                      entries:
+                        type: array
+                        items:
+                          type: object
+                          required:
+                            - target
+                          properties:
+                            target:
+                              type: string
+                            isRemoved:
+                              type: boolean
+                            liveBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            versionBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            snapshotBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            historyBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            uploadBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            totalBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            isEstimate:
+                              type: boolean
+                        description: The largest entries, in descending order.
+                      total:
+                        type: object
+                        description: Without redundancy. A size is omitted if it is unknown.
+                        properties:
+                          liveBytes:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                          versionBytes:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                          snapshotBytes:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                          historyBytes:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                          uploadBytes:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                          totalBytes:
+                            type: integer
+                            minimum: 0
+                            maximum: 9007199254740991
+                          isEstimate:
+                            type: boolean
+                      isComplete:
+                        type: boolean
+                        description: False if even the total lacks some entries.
+                  storedBytes:
+                    type: integer
+                    description: Without history, garbage and redundancy.
+                  historyBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  isHistoryPartial:
+                    type: boolean
+                    description: Some history is part of `storedBytes`.
+                  rawUsedBytes:
+                    type: integer
+                    description: "`diskBytes` without the ballast."
+                  pendingGcBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  pendingCompactionBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  pools:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        name:
+                          type: string
+                        erasure:
+                          type: object
+                          properties:
+                            k:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                            m:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                          required:
+                            - k
+                            - m
+                          additionalProperties: false
+                        pgNum:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        objects:
+                          type: number
+                        storedBytes:
+                          type: number
+                        usedBytes:
+                          type: number
+                        maxAvailBytes:
+                          type: number
+                        usedRatio:
+                          type: number
+                        quotaBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        quotaObjects:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        quotaRatio:
+                          type: number
+                        degraded:
+                          type: number
+                        misplaced:
+                          type: number
+                        unfound:
+                          type: number
+                        advice:
+                          type: object
+                          properties:
+                            pgNum:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                            isFarOff:
+                              type: boolean
+                          required:
+                            - pgNum
+                            - isFarOff
+                          additionalProperties: false
+                      required:
+                        - pool
+                        - name
+                        - pgNum
+                        - objects
+                        - storedBytes
+                        - usedBytes
+                        - usedRatio
+                        - quotaBytes
+                        - quotaObjects
+                        - degraded
+                        - misplaced
+                        - unfound
+                      additionalProperties: false
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/space/scan:
+    get:
+      summary: Find what uses the space of a bucket, a file system, a folder or the
+        cluster
+      description: Sends `progress` events with a `fraction`, and then a `result` (as
+        `subjects` in /v1/space) or an `error`. Disconnect to cancel the scan.
+      parameters:
+        - schema:
+            type: string
+            maxLength: 16384
+          in: query
+          name: target
+          required: false
+          description: s3://BUCKET[/PREFIX] or fs:NAME[/PATH]
+      x-operation: space.scan
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            text/event-stream:
+              schema:
+                type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/diagnosis:
     get:
       summary: Check clocks, ports, limits, disks, certificates and backups

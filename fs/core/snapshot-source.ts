@@ -130,6 +130,24 @@ export class DirectSource implements SnapshotSource {
     return page;
   }
 
+  /**
+   * Presents the live files as a snapshot that contains every current item. It is not consistent:
+   * a read may or may not reflect later changes, so use it only for statistics.
+   */
+  async openLive(): Promise<{ source: SnapshotSource; snapshot: Snapshot }> {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const head = await readHead(this.client, this.#layout);
+      if (!(await this.#readJournal(head))) continue;
+      const { inodeCount, usedBytes } = head.counters;
+      const bounds = { id: END_KEY - 1, nextIno: END_KEY, inodeCount, usedBytes };
+      const snapshot = { name: "live", createdMs: 0, isDeleting: false, ...bounds };
+      const listSnapshots = async () => [snapshot];
+      const readPage = this.readPage.bind(this);
+      return { source: { client: this.client, listSnapshots, readPage }, snapshot };
+    }
+    throw journalDamage("lacks records");
+  }
+
   /** Returns the shards that can have items of the listed snapshots, in ascending order. */
   async listShards(): Promise<number[]> {
     const journaled = [...this.#journaled.keys()].map(shardOf);

@@ -27,12 +27,30 @@ const ROOMY_DISK_BYTES = 4 * 2 ** 30;
 const BALLAST_STEP_BYTES = 8 << 20;
 /** Bounds the tables that LevelDB maps into memory, and those that a start has to read. */
 export const MAX_PARTITION_BYTES = 64 << 20;
+/** Much larger than the data that is normally waiting to be applied. */
+export const JOURNAL_BYTES = 16 << 20;
 
 interface DiskUsage {
   readonly totalBytes: number;
   readonly usedBytes: number;
   readonly freeBytes: number;
   readonly reserveBytes: number;
+}
+
+function computeBallastBytes(
+  storeBytes: number,
+  { freeBytes, reserveBytes }: Pick<DiskUsage, "freeBytes" | "reserveBytes">,
+): number {
+  if (storeBytes < SMALL_STORE_BYTES && freeBytes >= ROOMY_DISK_BYTES) return 0;
+  return Math.min(BALLAST_BASE_BYTES + storeBytes * BALLAST_STORE_SHARE, reserveBytes / 2);
+}
+
+/** OSDs do not report their ballast. It grows gradually to this size, and keeps it after deletes. */
+export function estimateBallast(totalBytes: number, usedBytes: number, storeBytes: number): number {
+  const shareBytes = (totalBytes * MAX_RESERVE_SHARE) / (1 - MAX_RESERVE_SHARE);
+  const reserveBytes = Math.min(MAX_RESERVE_BYTES, shareBytes);
+  const freeBytes = totalBytes + reserveBytes - usedBytes;
+  return Math.floor(computeBallastBytes(storeBytes, { freeBytes, reserveBytes }));
 }
 
 export class DiskSpace {
@@ -51,11 +69,8 @@ export class DiskSpace {
   async measure(storeBytes: number): Promise<StoreSpace> {
     const ballastBytes = await this.#ballastBytes();
     const usage = await this.readUsage();
-    const { totalBytes, usedBytes, freeBytes, reserveBytes } = usage;
-    if (storeBytes >= SMALL_STORE_BYTES || freeBytes < ROOMY_DISK_BYTES) {
-      const wantedBytes = BALLAST_BASE_BYTES + storeBytes * BALLAST_STORE_SHARE;
-      await this.#grow(Math.min(wantedBytes, reserveBytes / 2) - ballastBytes, usage);
-    }
+    const { totalBytes, usedBytes } = usage;
+    await this.#grow(computeBallastBytes(storeBytes, usage) - ballastBytes, usage);
     return { totalBytes, usedBytes: Math.max(0, usedBytes - ballastBytes), storeBytes };
   }
 

@@ -8,7 +8,7 @@ import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { type DeviceClass, detectDeviceClass } from "./device-class.ts";
 import { probeDirectory } from "./disk-probe.ts";
-import { MAX_PARTITION_BYTES } from "./disk-space.ts";
+import { JOURNAL_BYTES, MAX_PARTITION_BYTES } from "./disk-space.ts";
 
 export interface StorePlatform {
   readonly vfs: Vfs;
@@ -31,8 +31,7 @@ export const nodePlatform: StorePlatform = {
   probeDirectory,
   identifyDisk,
   readMaxOpenFiles,
-  // Much larger than the data that is normally waiting to be applied.
-  journalBytes: 16 << 20,
+  journalBytes: JOURNAL_BYTES,
   maxPartitionBytes: MAX_PARTITION_BYTES,
 };
 

@@ -199,6 +199,7 @@ describeInBrowser("the administration pages", () => {
       "#/users/viewer",
       "#/users?view=keys",
       "#/cluster/hosts",
+      "#/cluster/space",
       ...["pools", "history", "advanced"].map((tab) => `#/settings/${tab}`),
       ...["", "sharing", "settings"].map((view) => `#/buckets/viewed?view=${view}`),
     ];

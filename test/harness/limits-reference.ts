@@ -102,6 +102,8 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Alert destinations | ${count("admin/alerts/destination.ts", "MAX_DESTINATIONS")} |
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
 | Import | ${count("admin/s3/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
+| Scans of space through the admin API per monitor | ${count("admin/api/space-routes.ts", "MAX_SCANS")}, and half of that for one user |
+| Buckets, volumes or file systems that \`kelp df\` measures without \`--scan\` | The first ${count("admin/space/account.ts", "MAX_SUBJECTS")} of each kind. It lists the ${count("admin/space/tally.ts", "MAX_LISTED_ENTRIES")} largest. |
 | Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")}, and half of that for one user |
 | Dashboard transfers per user and monitor | ${count("admin/api/s3-relay.ts", "MAX_RELAYS_PER_USER")} |
 | Connections per gateway process | ${count("gateway/http/admission.ts", "CONNECTIONS.capacity")} |

@@ -1,41 +1,51 @@
-/** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
+/** `kelp df`: the parts of the disk usage, and the buckets, volumes and folders that use the space. */
 import type { Command } from "@commander-js/extra-typings";
-import { storeUsage } from "../../../admin/cluster/osds.ts";
-import { readTotalUsage } from "../../../admin/history/usage.ts";
-import { measureStored } from "../../../admin/s3/gateway.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { getSpace, type SpaceAccount } from "../../../admin/space/account.ts";
+import { scanSpace } from "../../../admin/space/scan.ts";
+import {
+  type Breakdown,
+  describeSilentOsds,
+  formatSize,
+  layOutBreakdown,
+  needsScan,
+  SIZE_LABELS,
+  SPACE_PARTS,
+  type SpaceEntry,
+} from "../../../admin/view/space.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
-import type { PoolDfRow } from "../../../cluster/message/query.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type ControllerFlags,
+  perform,
   withContext,
+  withInterrupt,
 } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
-import { formatTable, type TableOptions } from "../../output/table.ts";
+import {
+  formatTable,
+  numberColumn,
+  RIGHT,
+  type TableOptions,
+  tabulate,
+  textColumn,
+} from "../../output/table.ts";
 import { formatPoolDf } from "./pool-list.ts";
 
-/** Timeout for reading bucket indexes. Short, because the rest of the report does not need them. */
-const INDEX_TIMEOUT_MS = 5_000;
-
-export interface SpaceReport {
-  readonly totalBytes: number;
-  readonly usedBytes: number;
-  readonly storedBytes: number;
-  readonly historyBytes?: number | undefined;
-  /** Some history has not been measured, and is part of `storedBytes`. */
-  readonly isHistoryPartial?: boolean;
-  readonly rawUsedBytes: number;
-  /** Undefined if a bucket index could not be read. */
-  readonly pendingGcBytes: number | undefined;
-  readonly pendingCompactionBytes: number;
-  readonly pools: readonly PoolDfRow[];
-}
-
 export function registerDf(program: Command): void {
-  addControllerOptions(subcommand(program, "df", "show stored, used and reclaimable space"))
+  addControllerOptions(subcommand(program, "df", "show what uses the disk space"))
+    .argument("[target]", "scan s3://BUCKET[/PREFIX] or fs:NAME[/PATH] by folder")
+    .option("--scan", "measure every bucket, volume and file system, however long that takes")
     .option("--pools", "show only the usage and available space of each pool")
-    .action((flags) => (flags.pools ? showPools : showSpace)(flags));
+    .action(async (target, flags) => {
+      const isScan = flags.scan || target !== undefined;
+      if (isScan && flags.pools) throw usageError("--pools cannot be combined with a scan");
+      if (isScan) await showScan(target, flags);
+      else if (flags.pools) await showPools(flags);
+      else await print(flags, await perform(flags, getSpace, {}), formatAccount);
+    });
 }
 
 async function showPools(flags: ControllerFlags): Promise<void> {
@@ -45,58 +55,45 @@ async function showPools(flags: ControllerFlags): Promise<void> {
   await print(flags, rows, formatPoolDf);
 }
 
-async function showSpace(flags: ControllerFlags): Promise<void> {
-  const [{ status }, { df }, { rows: pools }, history] = await withContext(flags, (context) =>
-    Promise.all([
-      context.request({ type: "queryStatus" }, "status"),
-      context.request({ type: "queryOsdDf" }, "osdDf"),
-      context.request({ type: "queryPoolDf" }, "poolDf"),
-      readTotalUsage(context),
-    ]),
+async function showScan(target: string | undefined, flags: ControllerFlags): Promise<void> {
+  const found = await withInterrupt(flags, (context) =>
+    runOperation(context, scanSpace, { target }),
   );
-  const osdFlags = { timeout: INDEX_TIMEOUT_MS, ...flags };
-  const stored = await withContext(osdFlags, (context) => measureStored(context, pools));
-  const report: SpaceReport = {
-    totalBytes: status.totalBytes,
-    usedBytes: status.usedBytes,
-    storedBytes: Math.max(0, stored.storedBytes - history.bytes),
-    historyBytes: (stored.historyBytes ?? 0) + history.bytes,
-    isHistoryPartial: !history.isComplete || stored.pendingGcBytes === undefined,
-    pendingGcBytes: stored.pendingGcBytes,
-    rawUsedBytes: df.rows.reduce((sum, row) => sum + storeUsage(row), 0),
-    pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
-    pools,
-  };
-  await print(flags, report, formatSpaceReport);
+  await print(flags, found, (_, options) =>
+    found.entries.length === 0 ? ["No data.\n"] : formatBreakdown(found, options),
+  );
 }
 
-export function formatSpaceReport(report: SpaceReport, options: TableOptions = {}): string[] {
-  const { totalBytes, usedBytes, historyBytes, pendingGcBytes, pendingCompactionBytes, pools } =
-    report;
+export function formatAccount(account: SpaceAccount, options: TableOptions = {}): string[] {
+  const { totalBytes, usedBytes, diskBytes, silentOsds, parts, subjects, pools } = account;
   const used = formatPercent(totalBytes === 0 ? 0 : usedBytes / totalBytes);
   const available = formatBytes(Math.max(0, totalBytes - usedBytes));
-  const pendingGc =
-    pendingGcBytes === undefined
-      ? ["unknown", "a bucket index is unreadable; see kelp health"]
-      : [formatBytes(pendingGcBytes), "deleted S3 data, without redundancy"];
-  const history = [
-    historyBytes ? formatBytes(historyBytes) : "unknown",
-    report.isHistoryPartial ? "unmeasured history counts as stored" : "see kelp history",
-  ];
+  const storedBytes = pools.reduce((sum, pool) => sum + pool.storedBytes, 0);
   const rows = [
-    [
-      "capacity",
-      formatBytes(totalBytes),
-      `${used} of OSD file systems used, ${available} available`,
-    ],
-    ["stored", formatBytes(report.storedBytes), "live data, without redundancy"],
-    ...(historyBytes || report.isHistoryPartial ? [["history", ...history]] : []),
-    ["raw used", formatBytes(report.rawUsedBytes), "with redundancy, journals and deleted data"],
-    ["pending reclamation"],
-    ["  garbage collection", ...pendingGc],
-    ["  compaction", formatBytes(pendingCompactionBytes), "deleted data on the OSDs"],
+    ["Capacity", formatBytes(totalBytes), `${used} used by all programs, ${available} available`],
+    ["Data stored", formatBytes(storedBytes), "in all pools, without redundancy"],
+    ["Disk usage", formatSize(diskBytes, true), describeSilentOsds(silentOsds) ?? "by all OSDs"],
+    ...parts.flatMap(({ name, bytes, isEstimate }) => {
+      const [label, explanation] = SPACE_PARTS[name];
+      return bytes === 0 ? [] : [[`  ${label}`, formatSize(bytes, isEstimate), explanation]];
+    }),
   ];
-  const columns = [{ title: "" }, { title: "", align: "right" }, { title: "" }] as const;
-  const summary = formatTable(columns, rows, { ...options, omitHeader: true });
-  return pools.length === 0 ? summary : [...summary, "\n", ...formatPoolDf(pools, options)];
+  const columns = [{ title: "" }, { title: "", ...RIGHT }, { title: "" }];
+  const lines = formatTable(columns, rows, { ...options, omitHeader: true });
+  if (subjects.entries.length > 0) lines.push("\n", ...formatBreakdown(subjects, options));
+  if (needsScan(subjects)) lines.push("Not everything was measured. Run kelp df --scan.\n");
+  return pools.length === 0 ? lines : [...lines, "\n", ...formatPoolDf(pools, options)];
+}
+
+function formatBreakdown(breakdown: Breakdown, options: TableOptions): string[] {
+  const { columns, rows } = layOutBreakdown(breakdown);
+  const sizeColumns = columns.map((name) =>
+    numberColumn<SpaceEntry>(SIZE_LABELS[name].toUpperCase(), (row) =>
+      formatSize(row[name], row.isEstimate),
+    ),
+  );
+  return tabulate(rows, options, [
+    ...sizeColumns,
+    textColumn("NAME", ({ target, isRemoved }) => (isRemoved ? `${target} (removed)` : target)),
+  ]);
 }

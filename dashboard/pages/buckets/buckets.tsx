@@ -9,7 +9,7 @@ import { useStore } from "../../client/store.ts";
 import { useListing } from "../../client/use-listing.ts";
 import { useQuery } from "../../client/use-query.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
-import { Empty, Loaded, Page, Tabs } from "../../ui/layout.tsx";
+import { Card, Empty, Loaded, Page, Tabs } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { BucketList } from "./bucket-list.tsx";
 import { HistoryButton } from "./history.tsx";
@@ -22,6 +22,7 @@ import { ReplicationCard } from "./replication.tsx";
 import { type Bucket, hasCode, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
 import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
+import { SpaceScan } from "./space-scan.tsx";
 import { StorageClassCard } from "./storage-class.tsx";
 import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
 import "./buckets.css";
@@ -99,18 +100,20 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
     return <ObjectPage key={key} bucket={bucket} object={object} isVersioned={isVersioned} />;
   }
   const canUpload = tab === "" && (granted ?? "write") === "write";
-  const tabs = Object.entries({ Objects: "", Sharing: "sharing", Settings: "settings" }).map(
-    ([label, id]) => ({
+  const views = { Objects: "", Space: "space", Sharing: "sharing", Settings: "settings" };
+  const tabs = Object.entries(views)
+    .filter(([, id]) => id !== "space" || !isReadOnly())
+    .map(([label, id]) => ({
       label,
       href: linkToBucket(bucket, id === "" ? { prefix } : { view: id }),
       isCurrent: id === tab,
-    }),
-  );
+    }));
   const summary = (
     <div class="row">
       {usage && (
         <span>
           {formatQuantity(usage.objects, "object")} · {formatBytes(usage.bytes)}
+          {usage.historyBytes ? `, and ${formatBytes(usage.historyBytes)} of history` : ""}
         </span>
       )}
       {granted && <span>Owned by {info.owner}</span>}
@@ -126,6 +129,7 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
         actions={canUpload && <FolderActions bucket={bucket} prefix={prefix} />}
       >
         {settings && <Tabs label="Bucket" tabs={tabs} />}
+        {settings && tab === "space" && <SpaceTab bucket={bucket} prefix={prefix} />}
         {settings && tab === "sharing" && <SharingTab bucket={bucket} settings={settings} />}
         {settings && tab === "settings" && (
           <>
@@ -144,6 +148,17 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
         {canUpload && <DropTarget bucket={bucket} prefix={prefix} />}
       </Page>
     </>
+  );
+}
+
+function SpaceTab({ bucket, prefix }: { bucket: Bucket; prefix: string }) {
+  const root = `s3://${fullNameOf(bucket).replace(/^:/, "")}/`;
+  const linkTo = (target: string) =>
+    linkToBucket(bucket, { view: "space", prefix: target.slice(root.length) });
+  return (
+    <Card>
+      <SpaceScan key={prefix} target={root + prefix} linkTo={linkTo} />
+    </Card>
   );
 }
 

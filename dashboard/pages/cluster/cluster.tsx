@@ -16,6 +16,7 @@ import "./cluster.css";
 const VIEWS: readonly View[] = [
   { id: "", label: "Activity", load: async () => Activity },
   { id: "hosts", label: "Hosts and disks", load: async () => (await import("./hosts.tsx")).Hosts },
+  { id: "space", label: "Space", load: async () => (await import("./space.tsx")).Space },
 ];
 
 export function ClusterPage() {

@@ -3,8 +3,10 @@ import { FolderTree, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
+import { formatSize, SIZE_LABELS } from "../../../admin/view/space.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { route } from "../../client/route.ts";
+import { isReadOnly } from "../../client/api.ts";
+import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { Button, ChangeButton, Copyable, Menu, useInput } from "../../ui/controls.tsx";
@@ -165,7 +167,7 @@ function Usage({ entry: { name, usage, maxBytes, maxFiles } }: { entry: FileSyst
   return (
     <div class="stack">
       <UsageMeter
-        label="Data"
+        label={SIZE_LABELS.liveBytes}
         used={usage.bytes}
         limit={maxBytes || undefined}
         format={formatBytes}
@@ -177,7 +179,10 @@ function Usage({ entry: { name, usage, maxBytes, maxFiles } }: { entry: FileSyst
         format={formatCount}
       />
       {usage.snapshotBytes !== undefined && (
-        <p class="muted">Snapshots use another {formatBytes(usage.snapshotBytes)}.</p>
+        <p class="muted">Snapshots and history: {formatSize(usage.snapshotBytes, true)}</p>
+      )}
+      {!isReadOnly() && (
+        <a href={linkTo("cluster", "space", { scan: `fs:${name}` })}>Space by folder</a>
       )}
     </div>
   );

@@ -121,6 +121,9 @@ function DataStored({ bytes }: { bytes: number }) {
         `${formatQuantity(data.objects, "object")} in ${formatQuantity(data.buckets, "bucket")}`}
       {historyBytes > 0 && <p>Includes {bound + formatBytes(historyBytes)} of history</p>}
       {limitBytes !== undefined && <p>{describeRebuildLimit(limitBytes, bytes)}</p>}
+      <p>
+        <a href={linkTo("cluster", "space")}>What uses the space</a>
+      </p>
     </Stat>
   );
 }

@@ -8,7 +8,11 @@ const VIEWS: readonly View[] = [
   { id: "", label: "General", load: async () => General },
   { id: "alerts", label: "Alerts", load: async () => (await import("./alerts.tsx")).AlertSettings },
   { id: "pools", label: "Pools", load: async () => (await import("../pools/pools.tsx")).Pools },
-  { id: "history", label: "History", load: async () => (await import("./history.tsx")).MapHistory },
+  {
+    id: "history",
+    label: "Cluster map",
+    load: async () => (await import("./history.tsx")).MapHistory,
+  },
   {
     id: "advanced",
     label: "Advanced",

@@ -1,6 +1,7 @@
 /** One volume: its properties, usage, snapshots, attachments and grants. */
 import { Camera, CopyPlus, RefreshCw, Trash2, Undo2 } from "lucide";
 import type { ComponentType } from "preact";
+import { formatSize, SIZE_LABELS, splitVolumeUsage } from "../../../admin/view/space.ts";
 import type { VolumeDetail, VolumeUsage } from "../../../admin/view/volume-schemas.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { RequestError, request } from "../../client/api.ts";
@@ -129,33 +130,39 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
   return (
     <Card title="Usage" actions={again}>
       <Loaded query={usage}>
-        {({ totalBytes, retainedBytes, historyBytes, removedAncestors, views }) => (
-          <>
-            <UsageMeter
-              label="Written"
-              used={Math.min(views.at(-1)?.referencedBytes ?? 0, volume.size)}
-              limit={volume.size}
-              format={formatBytes}
-            />
-            <span>
-              Including snapshots: <strong>{formatBytes(totalBytes)}</strong>
-              {retainedBytes > 0 && `, of which ${formatBytes(retainedBytes)} is kept for clones`}
-            </span>
-            {historyBytes > 0 && <span>History: {formatBytes(historyBytes)}</span>}
-            {removedAncestors.map(({ name, totalBytes }, index) => (
-              <span key={index} class="volumes-name">
-                Kept from removed volume {name}: <strong>{formatBytes(totalBytes)}</strong>
-              </span>
-            ))}
-          </>
-        )}
+        {(measured) => <UsageFigures volume={volume} usage={measured} />}
       </Loaded>
       <p class="muted">
         Counted in whole objects, before replication.
         {volume.parent !== undefined &&
-          " Data that is shared with the parent does not count as written."}
+          " Data that is shared with the parent counts for the parent."}
       </p>
     </Card>
+  );
+}
+
+function UsageFigures({ volume, usage }: VolumeProps & { usage: VolumeUsage }) {
+  const { retainedBytes, removedAncestors } = usage;
+  const sizes = splitVolumeUsage(usage);
+  const names = ["snapshotBytes", "historyBytes", "totalBytes"] as const;
+  return (
+    <>
+      <UsageMeter
+        label={SIZE_LABELS.liveBytes}
+        used={Math.min(sizes.liveBytes, volume.size)}
+        limit={volume.size}
+        format={formatBytes}
+      />
+      <Facts rows={names.map((name) => [SIZE_LABELS[name], formatSize(sizes[name], true)])} />
+      {retainedBytes > 0 && (
+        <span>Snapshots include {formatBytes(retainedBytes)} that is kept for clones.</span>
+      )}
+      {removedAncestors.map(({ name, totalBytes }, index) => (
+        <span key={index} class="volumes-name">
+          Kept from removed volume {name}: <strong>{formatBytes(totalBytes)}</strong>
+        </span>
+      ))}
+    </>
   );
 }
 

@@ -17,15 +17,16 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key)|volume\.(?!grant|import|initiator\.grant)|alert\.(?!remove)|(?:kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status|kept)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|history\.(?!purge|entry)|osd\.(?:add|control|replace|remove))/,
+    /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key)|volume\.(?!grant|import|initiator\.grant)|alert\.(?!remove)|(?:kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder|space)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status|kept)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|history\.(?!purge|entry)|osd\.(?:add|control|replace|remove))/,
   apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client|file|change)|capacity\.)/,
-  apiUser: /^(?:account\.|history\.(?:list|browse|restore)|bucket\.(?!usage|replication|fail))/,
+  apiUser:
+    /^(?:account\.|space\.scan|history\.(?:list|browse|restore)|bucket\.(?!usage|replication|fail))/,
   gateway:
-    /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
-  nbd: /^(?:volume\.|map\.|data\.check|credential\.list)/,
-  nfs: /^(?:fs\.(?!client|snapshot|file|change)|map\.|data\.check|credential\.list)/,
-  osd: /^(?:map\.|credential\.list)/,
-  client: /^(?:volume\.|credential\.list)/,
+    /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list|space\.get)/,
+  nbd: /^(?:volume\.|map\.|data\.check|credential\.list|space\.get)/,
+  nfs: /^(?:fs\.(?!client|snapshot|file|change)|map\.|data\.check|credential\.list|space\.get)/,
+  osd: /^(?:map\.|credential\.list|space\.get)/,
+  client: /^(?:volume\.|credential\.list|space\.get)/,
 };
 
 test.each([...ROLES, "apiAdmin", "apiReadOnly", "apiUser", "apiProvisioner"] as const)(

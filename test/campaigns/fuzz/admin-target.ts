@@ -166,6 +166,8 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminSetHistory: json("PUT /v1/history", { target: `s3://${name}`, periodMs: 60_000 }),
     AdminSumHistory: createDraft("GET /v1/history/usage"),
     AdminListHistory: createDraft(`GET /v1/history?kind=bucket&name=${name}`),
+    AdminGetSpace: createDraft("GET /v1/space"),
+    AdminScanSpace: createDraft(`GET /v1/space/scan?target=s3://${name}/a`),
     AdminSumUsage: createDraft("GET /v1/s3/usage"),
     AdminListGateways: createDraft("GET /v1/s3/gateways"),
     AdminGetAccount: createDraft("GET /v1/account"),

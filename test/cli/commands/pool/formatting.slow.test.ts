@@ -1,6 +1,8 @@
 import { describe, expect, test } from "vitest";
+import type { SpaceAccount } from "../../../../admin/space/account.ts";
 import { listPools } from "../../../../admin/view/pools.ts";
-import { formatSpaceReport } from "../../../../cli/commands/pool/df.ts";
+import { NO_SIZES, type PartName, SPACE_PARTS } from "../../../../admin/view/space.ts";
+import { formatAccount } from "../../../../cli/commands/pool/df.ts";
 import { formatPoolDf, formatPools, requirePool } from "../../../../cli/commands/pool/pool-list.ts";
 import { formatQuota } from "../../../../cluster/base/format.ts";
 import { poolId } from "../../../../cluster/base/ids.ts";
@@ -90,37 +92,13 @@ describe("pool df", () => {
   });
 });
 
-describe("df", () => {
-  const MIB = 2 ** 20;
-  const REPORT = {
-    totalBytes: 102_400 * MIB,
-    usedBytes: 25_600 * MIB,
-    storedBytes: 200 * MIB,
-    rawUsedBytes: 1_800 * MIB,
-    pendingGcBytes: 300 * MIB,
-    pendingCompactionBytes: 236 * MIB,
-    pools: [],
-  };
-
-  test("shows stored, raw and pending space within 80 columns", () => {
-    expect(formatSpaceReport(REPORT, { maxWidth: 80 }).join("")).toMatchInlineSnapshot(`
-    "capacity              100 GiB  25.0% of OSD file systems used, 75 GiB available
-    stored                200 MiB  live data, without redundancy
-    raw used              1.8 GiB  with redundancy, journals and deleted data
-    pending reclamation
-      garbage collection  300 MiB  deleted S3 data, without redundancy
-      compaction          236 MiB  deleted data on the OSDs
-    "
-  `);
-  });
-
-  test("does not omit unmeasured history", () => {
-    const text = formatSpaceReport({ ...REPORT, historyBytes: 0, isHistoryPartial: true }).join("");
-    expect(text).toMatch(/history +unknown/);
-  });
-
-  test("does not report zero garbage when the bucket index is unreadable", () => {
-    const text = formatSpaceReport({ ...REPORT, pendingGcBytes: undefined }).join("");
-    expect(text).toMatch(/garbage collection +unknown/);
-  });
+test("df shows every part within 80 columns", () => {
+  const bytes = 1_000 * 2 ** 20;
+  const names = Object.keys(SPACE_PARTS) as PartName[];
+  const parts = names.map((name) => ({ name, bytes: -bytes, isEstimate: true }));
+  const subjects = { entries: [], total: NO_SIZES, isComplete: true };
+  const sizes = { totalBytes: bytes, usedBytes: bytes, diskBytes: bytes, silentOsds: 1 };
+  const lines = formatAccount({ ...sizes, parts, subjects, pools: [] } as unknown as SpaceAccount);
+  expect(lines.length).toBeGreaterThan(parts.length);
+  expect(lines.filter((line) => line.trimEnd().length > 80)).toEqual([]);
 });

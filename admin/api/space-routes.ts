@@ -1,0 +1,54 @@
+/** The routes for the account of space. A scan lasts as long as its response, and keeps no state. */
+import { OperationContext } from "../core/context.ts";
+import { runOperation } from "../core/operation.ts";
+import { getSpace } from "../space/account.ts";
+import { scanSpace } from "../space/scan.ts";
+import { json } from "../view/json-schema.ts";
+import { toErrorResponse } from "./errors.ts";
+import { formatEvent, startEventStream } from "./live-feed.ts";
+import { abortOnClose, defineRoute, describeOperation, limitOperations, serve } from "./routing.ts";
+
+const MAX_SCANS = 8;
+const PROGRESS_INTERVAL_MS = 500;
+
+const DESCRIPTION =
+  "Sends `progress` events with a `fraction`, and then a `result` (as `subjects` in /v1/space) or an `error`. Disconnect to cancel the scan.";
+
+export function createSpaceRoutes() {
+  const limitScan = limitOperations(MAX_SCANS);
+  return {
+    "GET /space": serve(getSpace),
+    "GET /space/scan": defineRoute({
+      ...describeOperation(scanSpace),
+      openApi: { description: DESCRIPTION },
+      config: { audience: "user", allowsReadOnly: false },
+      options: { exposeHeadRoute: false },
+      output: json.raw<void>({ content: { "text/event-stream": { schema: json.string() } } }),
+      async handle(input, { access, request, reply, contextOf }) {
+        const { session, caller } = contextOf(request, abortOnClose(reply));
+        const state = { fraction: 0 };
+        const showFraction = (_: string, fraction: number) => Object.assign(state, { fraction });
+        const progress = { showFraction, printLine: () => {} };
+        const context = new OperationContext(session, { ...caller, progress });
+        // The stream starts with its first event, so that an early error has its HTTP status.
+        const send = (topic: string, value: object) =>
+          (reply.sent ? reply.raw : startEventStream(reply)).write(formatEvent(topic, value));
+        const sendProgress = () => reply.raw.writableNeedDrain || send("progress", state);
+        const timer = setInterval(sendProgress, PROGRESS_INTERVAL_MS);
+        try {
+          const scan = () => runOperation(context, scanSpace, input);
+          const result = await limitScan(scan, caller.userId ?? "");
+          // The caller's key or session may have been revoked during a long scan.
+          await access.authorize(request);
+          send("result", result);
+        } catch (error) {
+          if (!reply.sent) throw error;
+          send("error", toErrorResponse(error as Error));
+        } finally {
+          clearInterval(timer);
+        }
+        reply.raw.end();
+      },
+    }),
+  };
+}

@@ -1,0 +1,171 @@
+/** The account of space. It reads counters, and scans only within a small budget. */
+import { coalesce } from "../../cluster/base/concurrency.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { type OsdDfRow, poolDfRow } from "../../cluster/message/query.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { measureGarbage } from "../../gateway/store/collector.ts";
+import { estimateBallast, JOURNAL_BYTES } from "../../osd/store/disk-space.ts";
+import { storeUsage } from "../cluster/osds.ts";
+import { OperationContext, perSession } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { APPLICATIONS, readServiceUsage } from "../history/usage.ts";
+import { openIndex } from "../s3/gateway.ts";
+import { HISTORY_KINDS } from "../view/history.ts";
+import { count, json, type View } from "../view/json-schema.ts";
+import { breakdownView, partView, type SpacePart } from "../view/space.ts";
+import { measureSubjects, toUnknown } from "./subjects.ts";
+import { Tally } from "./tally.ts";
+
+/** How long the account waits for the OSDs. The controller's figures do not need them. */
+const READ_TIMEOUT_MS = 10_000;
+/** The limits apply to buckets, volumes and file systems separately. */
+const MAX_SUBJECTS = 100;
+const MAX_READS = 2_000;
+
+const accountView = json.object({
+  totalBytes: json.number(),
+  usedBytes: json.number(),
+  diskBytes: json.integer({ description: "The disk usage of the OSDs, and the sum of `parts`." }),
+  silentOsds: json.integer({ description: "OSDs that `diskBytes` lacks, for want of a report." }),
+  parts: json.array(partView),
+  subjects: breakdownView,
+  storedBytes: json.integer({ description: "Without history, garbage and redundancy." }),
+  historyBytes: count,
+  isHistoryPartial: json.boolean({ description: "Some history is part of `storedBytes`." }),
+  rawUsedBytes: json.integer({ description: "`diskBytes` without the ballast." }),
+  pendingGcBytes: json.optional(count),
+  pendingCompactionBytes: count,
+  pools: json.array(json.fromCodec(poolDfRow)),
+});
+export type SpaceAccount = View<typeof accountView>;
+
+export const getSpace = defineOperation({
+  name: "space.get",
+  summary: "Get the parts of the disk usage, and the largest buckets, volumes and file systems",
+  allow: ["apiAdmin", "gateway", "nbd", "nfs", "osd", "client"],
+  input: {},
+  output: accountView,
+  async run(context): Promise<SpaceAccount> {
+    const [{ status }, { df }] = await Promise.all([
+      context.request({ type: "queryStatus" }, "status"),
+      context.request({ type: "queryOsdDf" }, "osdDf"),
+    ]);
+    const { parts: dataParts, ...data } = await divideStoredData(context);
+    const { parts: osdParts, ...osds } = measureOsds(df.rows);
+    const parts = [...dataParts, ...osdParts];
+    const restBytes = osds.diskBytes - sumBy(parts, ({ bytes = 0 }) => bytes);
+    parts.push({ name: "unattributed", bytes: restBytes });
+    return { totalBytes: status.totalBytes, usedBytes: status.usedBytes, ...osds, parts, ...data };
+  },
+  audit: "read-only",
+});
+
+async function divideStoredData(context: OperationContext) {
+  const { rows: pools } = await context.request({ type: "queryPoolDf" }, "poolDf");
+  const [{ poolSettings }, volumes, files, buckets, garbageBytes, measured] = await Promise.all([
+    context.map(),
+    readServiceUsage(context, pools, "volume"),
+    readServiceUsage(context, pools, "fs"),
+    readBucketUsage(context),
+    readGarbage(context),
+    readSubjects(context),
+  ]);
+  const subjects = measured ?? { entries: [], total: {}, isComplete: false };
+  const uploadBytes = subjects.isComplete ? subjects.total.uploadBytes : undefined;
+  const s3Bytes = sumBy(pools, ({ pool, storedBytes }) =>
+    poolSettings.get(pool)?.application === APPLICATIONS.bucket ? storedBytes : 0,
+  );
+  const nonS3Bytes = sumBy(pools, (pool) => pool.storedBytes) - s3Bytes;
+  const sampledHistoryBytes = volumes.historyBytes + files.historyBytes;
+  const historyBytes = sampledHistoryBytes + (buckets?.historyBytes ?? 0);
+  const isHistoryPartial = !(buckets && volumes.isComplete && files.isComplete);
+  const isEstimate = isHistoryPartial || sampledHistoryBytes > 0;
+  // The index pool also holds small objects, which already count for their buckets.
+  const indexPoolBytes = pools.find(({ pool }) => pool === buckets?.indexPool)?.storedBytes ?? 0;
+  const indexBytes =
+    buckets && garbageBytes !== undefined
+      ? Math.min(indexPoolBytes, s3Bytes - buckets.bytes - buckets.historyBytes - garbageBytes)
+      : undefined;
+  const redundantBytes = Math.round(sumBy(pools, (pool) => pool.usedBytes - pool.storedBytes));
+  const parts: SpacePart[] = [
+    { name: "buckets", bytes: buckets && Math.max(0, buckets.bytes - (uploadBytes ?? 0)) },
+    { name: "volumes", bytes: volumes.storedBytes - volumes.historyBytes, isEstimate: true },
+    { name: "fileSystems", bytes: files.storedBytes - files.historyBytes, isEstimate: true },
+    { name: "history", bytes: historyBytes || (isHistoryPartial ? undefined : 0), isEstimate },
+    { name: "uploads", bytes: uploadBytes },
+    { name: "garbage", bytes: garbageBytes },
+    { name: "indexes", bytes: indexBytes && Math.max(0, indexBytes), isEstimate: true },
+    { name: "otherPools", bytes: nonS3Bytes - volumes.storedBytes - files.storedBytes },
+    { name: "redundancy", bytes: redundantBytes, isEstimate: true },
+  ];
+  const storedBytes = (buckets?.bytes ?? s3Bytes) + nonS3Bytes - sampledHistoryBytes;
+  const totals = { storedBytes, historyBytes, isHistoryPartial, pendingGcBytes: garbageBytes };
+  return { parts, subjects, ...totals, pools };
+}
+
+export function measureOsds(osds: readonly OsdDfRow[]) {
+  const stores = osds.filter(({ storeBytes }) => storeBytes !== undefined);
+  const pendingCompactionBytes = sumBy(stores, (osd) => osd.garbageBytes ?? 0);
+  // The size of a store excludes its metadata device, which holds the journal.
+  const journalBytes = sumBy(stores, ({ metadata }) => (metadata ? 0 : JOURNAL_BYTES));
+  const ballastBytes = sumBy(stores, (osd) =>
+    estimateBallast(osd.totalBytes, osd.usedBytes, storeUsage(osd)),
+  );
+  const parts: SpacePart[] = [
+    { name: "compaction", bytes: pendingCompactionBytes, isEstimate: true },
+    { name: "journals", bytes: journalBytes, isEstimate: true },
+    { name: "ballast", bytes: ballastBytes, isEstimate: true },
+  ];
+  const rawUsedBytes = Math.round(sumBy(osds, storeUsage));
+  const diskBytes = rawUsedBytes + ballastBytes;
+  const silentOsds = osds.filter(({ isHeard }) => !isHeard).length;
+  return { parts, diskBytes, silentOsds, rawUsedBytes, pendingCompactionBytes };
+}
+
+function sumBy<T>(items: readonly T[], measure: (item: T) => number): number {
+  return items.reduce((sum, item) => sum + measure(item), 0);
+}
+
+/**
+ * Returns a function that resolves with undefined if `read` fails or is slow. A session runs one
+ * `read` at a time, so that they do not accumulate while OSDs are unavailable.
+ */
+function shareRead<T>(read: (context: OperationContext) => Promise<T>) {
+  const open = perSession(async (session) =>
+    coalesce(() => read(new OperationContext(session, { role: "admin", author: session.label }))),
+  );
+  return async (context: OperationContext): Promise<T | undefined> => {
+    const { timeoutMs = READ_TIMEOUT_MS } = context.session;
+    const run = await open(context);
+    return await withDeadline(run(), timeoutMs, context.clock).catch(toUnknown);
+  };
+}
+
+function ignoreNoGateway(error: unknown): undefined {
+  if (!isOperationError(error, "NO_GATEWAY")) throw error;
+}
+
+const readBucketUsage = shareRead(async (context) => {
+  const index = await openIndex(context).catch(ignoreNoGateway);
+  const { bytes = 0, historyBytes = 0 } = (await index?.buckets.totalUsage()) ?? {};
+  return { bytes, historyBytes, indexPool: index?.pools.index };
+});
+
+const readGarbage = shareRead(async (context) => {
+  const index = await openIndex(context).catch(ignoreNoGateway);
+  return index ? await measureGarbage(index.collector) : 0;
+});
+
+const readSubjects = shareRead(async (context) => {
+  const tally = new Tally();
+  let isComplete = true;
+  for (const kind of HISTORY_KINDS) {
+    let count = 0;
+    for await (const entry of measureSubjects(context, kind, MAX_READS)) {
+      if (++count > MAX_SUBJECTS) break;
+      tally.add(entry);
+    }
+    isComplete &&= count <= MAX_SUBJECTS;
+  }
+  return tally.finish(isComplete);
+});

@@ -1,0 +1,51 @@
+/** Sums sizes by target, and finds the largest targets in bounded memory. */
+import {
+  type Breakdown,
+  NO_SIZES,
+  SIZE_NAMES,
+  type Sizes,
+  type SpaceEntry,
+} from "../view/space.ts";
+
+const MAX_LISTED_ENTRIES = 50;
+const MAX_TRACKED_ENTRIES = 10_000;
+
+export class Tally {
+  #total: Sizes = NO_SIZES;
+  readonly #entries = new Map<string, SpaceEntry>();
+  #hasDropped = false;
+
+  add(entry: SpaceEntry): void {
+    const known = this.#entries.get(entry.target) ?? { ...entry, ...NO_SIZES };
+    // A removed bucket, volume or file system can have the name of a live one.
+    const isRemoved = known.isRemoved && entry.isRemoved;
+    this.#entries.set(entry.target, { ...known, ...addSizes(known, entry), isRemoved });
+    this.#total = addSizes(this.#total, entry);
+    if (this.#entries.size <= MAX_TRACKED_ENTRIES) return;
+    for (const { target } of this.#sort().slice(MAX_TRACKED_ENTRIES / 2))
+      this.#entries.delete(target);
+    this.#hasDropped = true;
+  }
+
+  finish(isComplete = true): Breakdown {
+    const largest = this.#sort().slice(0, MAX_LISTED_ENTRIES);
+    // An entry that was dropped and added again lacks a part of its size.
+    const entries = largest.map((each) =>
+      this.#hasDropped ? { ...each, isEstimate: true } : each,
+    );
+    return { entries, total: this.#total, isComplete };
+  }
+
+  #sort(): SpaceEntry[] {
+    return [...this.#entries.values()].sort((a, b) => (b.totalBytes ?? 0) - (a.totalBytes ?? 0));
+  }
+}
+
+/** A sum is unknown if one of its terms is. */
+function addSizes(left: Sizes, right: Sizes): Sizes {
+  const sums = SIZE_NAMES.map((name) => {
+    const [first, second] = [left[name], right[name]];
+    return [name, first === undefined || second === undefined ? undefined : first + second];
+  });
+  return { isEstimate: left.isEstimate || right.isEstimate, ...Object.fromEntries(sums) };
+}
