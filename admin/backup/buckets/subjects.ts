@@ -15,7 +15,7 @@ import { collectPages } from "../../../gateway/store/bucket-index.ts";
 import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { formatBucketName } from "../../view/buckets.ts";
-import type { BackupSubject } from "../subjects/provider.ts";
+import { type BackupSubject, estimateTreeSize } from "../subjects/provider.ts";
 import { BucketSource } from "./source.ts";
 
 const HOLDER = "backup";
@@ -36,7 +36,10 @@ export async function* listBuckets(
       id: bucket.id,
       createdMs: bucket.createdMs,
       findExclusion: () => findExclusion(bucket),
-      measure: async () => (await buckets.usage(bucket)).bytes,
+      async measure() {
+        const { bytes, objects } = await buckets.usage(bucket);
+        return estimateTreeSize(bytes, objects);
+      },
       async hold() {
         if (atMs !== undefined)
           return await renewHold(gateway, bucket, HOLDER, atMs - MAX_CLOCK_SKEW_MS);

@@ -11,7 +11,7 @@ import type { OperationContext } from "../../core/context.ts";
 import { openFileSystems } from "../../files/file-systems.ts";
 import { openCaches, rethrowFileError } from "../../files/fs-snapshots.ts";
 import { openTimeline } from "../../history/file-timeline.ts";
-import type { BackupProvider, BackupSubject } from "../subjects/provider.ts";
+import { type BackupProvider, type BackupSubject, estimateTreeSize } from "../subjects/provider.ts";
 import { fileTreeHeader, parseKey } from "./format.ts";
 import { estimateFiles, restoreFiles } from "./restore.ts";
 import { SnapshotItems } from "./source.ts";
@@ -43,7 +43,10 @@ function toSubject(
     id,
     createdMs,
     exclusion: isInitialized && !isCloning ? undefined : "until it has files",
-    measure: async () => (await fileSystems.measure(listed).catch(rethrowFileError)).usedBytes,
+    async measure() {
+      const { usedBytes, inodeCount } = await fileSystems.measure(listed).catch(rethrowFileError);
+      return estimateTreeSize(usedBytes, inodeCount);
+    },
     async release() {
       const record = await fileSystems.catalog.find(listed);
       if (record && isStaging(record))

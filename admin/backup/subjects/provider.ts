@@ -9,6 +9,9 @@ import type { TreeSource } from "../../repository/tree-writer.ts";
 import type { SavedVolume } from "./volume-clones.ts";
 import type { RestoreOptions } from "./volume-images.ts";
 
+/** The approximate size of an item's metadata in a backup. */
+const MIN_ITEM_BYTES = 256;
+
 /** Long methods report to the caller's `progress`, and stop at its `signal`. */
 export interface BackupProvider {
   /** Reads only a catalog, and creates no pool. Throws rather than omit a live subject. */
@@ -44,6 +47,11 @@ export interface BackupSubject {
   release(): Promise<void>;
   /** The source shows one instant until `body` ends. `id` is unique among the subject's backups. */
   withSource<T>(id: number, body: (source: Source | OpenTree) => Promise<T>): Promise<T>;
+}
+
+/** Empty objects and files take time too, so a tree of many must not count as small (invariant B30). */
+export function estimateTreeSize(bytes: number, itemCount: number): number {
+  return Math.max(bytes, itemCount * MIN_ITEM_BYTES);
 }
 
 export interface OpenTree extends TreeSource {

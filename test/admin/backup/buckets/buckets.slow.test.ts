@@ -530,3 +530,15 @@ test("only a replica, an empty bucket, or one with nothing but repositories, is 
     expect(await isExcluded()).toBe(lineage === "other");
   }
 });
+
+test("B30: a bucket's size counts its empty objects", async () => {
+  const site = await startSite(false);
+  const measure = async () => await (await site.getSubject()).measure();
+  await put(site, "/a", "");
+  const one = await measure();
+  expect(one).toBeGreaterThan(0);
+  await put(site, "/b", "");
+  expect(await measure()).toBe(2 * one);
+  await put(site, "/c", MEDIUM);
+  expect(await measure()).toBe(MEDIUM.length);
+});
