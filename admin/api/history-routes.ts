@@ -7,6 +7,7 @@ import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
 import {
   browseHistory,
+  getTimeline,
   listHistory,
   restore,
   setHistory,
@@ -19,6 +20,7 @@ import type { AdminContext } from "./context.ts";
 import { defineRoute, describeOperation, limitOperations, serve, serveEmpty } from "./routing.ts";
 
 const MAX_BACKUP_LISTINGS = 8;
+const MAX_TIMELINE_SCANS = 8;
 const MAX_RESTORES = 8;
 const MAX_FINISHED_RESTORES = 256;
 const WAIT_MS = 1_000;
@@ -59,6 +61,10 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
       respond: (run, userId) => respond(() => volumes.admit(run), userId),
     }),
     "GET /history/entries": defineRoute({ ...serve(browseHistory, { respond }), config }),
+    "GET /history/timeline": defineRoute({
+      ...serve(getTimeline, { respond: limitOperations(MAX_TIMELINE_SCANS) }),
+      config,
+    }),
     "POST /restores": defineRoute({
       ...describeOperation(restore),
       output,

@@ -20,6 +20,7 @@ import { openUsers } from "../s3/users.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { PATH_HINT, type PastEntry } from "../view/history.ts";
 import { restoreBucket } from "./bucket-restore.ts";
+import { readBucketTimeline } from "./bucket-timeline.ts";
 import { type HistoryEntry, type HistoryProvider, toProblem } from "./provider.ts";
 import { hasAny, VisibleBuckets } from "./visible-buckets.ts";
 
@@ -43,6 +44,7 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       for (const bucket of await visible.require(target))
         yield* listStates(bucket, target.path, (await describe(store, bucket)).sinceMs);
     },
+    readTimeline: (target) => readBucketTimeline(visible, target),
     async browse(target, atMs, after) {
       const { source } = await visible.findAt(target, atMs);
       return await listFolder(source, target.path, atMs, after);

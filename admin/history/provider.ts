@@ -1,7 +1,7 @@
 /** What the history operations need from buckets, volumes and file systems. */
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { messageOf } from "../../cluster/base/error.ts";
-import type { PastPage } from "../view/history.ts";
+import type { PastPage, TimelineView } from "../view/history.ts";
 
 export interface HistoryTarget {
   readonly name: string;
@@ -100,6 +100,8 @@ export interface HistoryProvider {
   listSubjects(name?: string): AsyncIterable<HistorySubject>;
   /** Yields the states by path, oldest first. */
   listEntries(target: HistoryTarget): AsyncIterable<HistoryEntry>;
+  /** Only buckets need this, because the number of their states is unbounded. */
+  readTimeline?(target: HistoryTarget): Promise<TimelineView>;
   browse?(folder: HistoryTarget, atMs: number, after?: string): Promise<PastPage>;
   /** Calls `confirm` before it shortens the period. */
   setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void>;

@@ -63,6 +63,24 @@ export const listHistoryEntries = defineOperation({
   audit: "read-only",
 });
 
+export const getTimeline = defineOperation({
+  name: "history.timeline",
+  summary: "List the times to which a path can be restored",
+  allow,
+  input: { target },
+  output: views.timelineView,
+  async run(context, { target }) {
+    const { provider, ...source } = await openTarget(context, target);
+    if (provider.readTimeline) return await provider.readTimeline(source);
+    const points: views.RestorePoint[] = [];
+    for await (const { fromMs, size } of provider.listEntries(source))
+      points.unshift({ atMs: fromMs, size });
+    return { points, isComplete: true };
+  },
+  // Names are user data, so this is not declared read-only (invariant A4).
+  audit: () => undefined,
+});
+
 export const browseHistory = defineOperation({
   name: "history.browse",
   summary: "List a folder of a bucket or a file system as it was at an earlier time",

@@ -69,6 +69,25 @@ export type PastEntry = View<typeof pastEntry>;
 export const pastPageView = json.object({ entries: json.array(pastEntry), next: optionalText });
 export type PastPage = View<typeof pastPageView>;
 
+const restorePoint = json.object({
+  atMs: timeMs,
+  size: json.optional(
+    json.integer({ description: "In a snapshot. Omitted if the path did not exist." }),
+  ),
+  undoes: json.optional(
+    json.object(
+      { firstKey: text, keyCount: count, lastMs: timeMs },
+      { description: "The overwrites and deletions in a bucket that began just after `atMs`." },
+    ),
+  ),
+});
+export type RestorePoint = View<typeof restorePoint>;
+export const timelineView = json.object({
+  points: json.array(restorePoint, { description: "Newest first." }),
+  isComplete: json.boolean({ description: "False if the path has too many changes to list." }),
+});
+export type TimelineView = View<typeof timelineView>;
+
 const restoredItem = { path: text, outcome: json.enum(OUTCOMES), problem: optionalText };
 export const restoreView = json.object({
   ...{ restored: count, deleted: count, unchanged: count, failed: count, bytes: count },

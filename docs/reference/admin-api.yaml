@@ -5928,6 +5928,71 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/history/timeline:
+    get:
+      summary: List the times to which a path can be restored
+      parameters:
+        - schema:
+            type: string
+            maxLength: 16384
+          in: query
+          name: target
+          required: true
+          description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+      x-operation: history.timeline
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - points
+                  - isComplete
+                properties:
+                  points:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - atMs
+                      properties:
+                        atMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        size:
+                          type: integer
+                          description: In a snapshot. Omitted if the path did not exist.
+                        undoes:
+                          type: object
+                          required:
+                            - firstKey
+                            - keyCount
+                            - lastMs
+                          description: The overwrites and deletions in a bucket that began just after
+                            `atMs`.
+                          properties:
+                            firstKey:
+                              type: string
+                            keyCount:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            lastMs:
+                              type: integer
+                              description: Milliseconds since 1970-01-01 UTC.
+                    description: Newest first.
+                  isComplete:
+                    type: boolean
+                    description: False if the path has too many changes to list.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/restores:
     post:
       summary: Start or preview a restore

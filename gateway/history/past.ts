@@ -55,15 +55,8 @@ export function rangeOfPath(path: string): KeyRange {
     : rangeOfKey(path);
 }
 
-/**
- * Yields all retained changes by key, oldest first. With `atMs`, throws unless they include every change
- * after that time (invariant H4).
- */
-export async function* listChanges(
-  { id, name, index }: Bucket,
-  range: KeyRange,
-  atMs?: number,
-): AsyncGenerator<ListedChange & { readonly isPostdated: boolean }> {
+/** Yields the retained changes by key, oldest first. A page ends at the end of its shard. */
+export async function* listChangePages({ id, index }: Bucket, range: KeyRange) {
   let limit = range.pageSize ?? MAX_PAGE_ITEMS;
   for (let from: IndexPosition | undefined = range.from; from !== undefined; ) {
     const input = { bucket: id, from, until: range.until, limit };
@@ -72,16 +65,29 @@ export async function* listChanges(
       from,
       input,
     );
-    const { items, sinceMs, nowMs } = page;
+    yield page;
+    [from, limit] = [page.end, Math.min(2 * limit, MAX_PAGE_ITEMS)];
+  }
+}
+
+/**
+ * Yields all retained changes by key, oldest first. With `atMs`, throws unless they include every change
+ * after that time (invariant H4).
+ */
+export async function* listChanges(
+  bucket: Bucket,
+  range: KeyRange,
+  atMs?: number,
+): AsyncGenerator<ListedChange & { readonly isPostdated: boolean }> {
+  for await (const { items, sinceMs, nowMs } of listChangePages(bucket, range)) {
     if (atMs !== undefined && atMs < (sinceMs ?? Infinity)) {
       const limit = sinceMs === undefined ? "" : ` before ${new Date(sinceMs).toISOString()}`;
-      throw new OperationError("REJECTED", `bucket ${name} has no history${limit}`, {
+      throw new OperationError("REJECTED", `bucket ${bucket.name} has no history${limit}`, {
         reason: "BEFORE_HISTORY",
       });
     }
     for (const item of items)
       yield { isPostdated: item.change.atMs > nowMs + MAX_CLOCK_SKEW_MS, ...item };
-    [from, limit] = [page.end, Math.min(2 * limit, MAX_PAGE_ITEMS)];
   }
 }
 

@@ -9,6 +9,7 @@ import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 const POLL = { timeout: 120_000, interval: 1_000 };
 
 const click = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
+const timelineOf = (page: Page) => page.getByRole("region", { name: "Timeline" });
 
 /** Waits for the next whole second, and returns it as the value of a time field. */
 async function mark(): Promise<string> {
@@ -18,6 +19,7 @@ async function mark(): Promise<string> {
 }
 
 async function restore(page: Page, screenshot?: string): Promise<void> {
+  await page.getByRole("radio", { checked: true }).waitFor();
   await click(page, "Preview");
   await page.getByText(/^Preview, .* 1 restored/).waitFor();
   if (screenshot) await expectPresentable(page, screenshot);
@@ -38,19 +40,27 @@ describeInBrowser("history", () => {
     await ann.put("/photos");
     await kelp("bucket set photos --history 7d");
     for (const path of paths) await ann.put(path, path);
-    const time = await mark();
+    // Changes in the same millisecond have no time between them.
+    await delay(5);
+    await ann.put("/photos/notes.txt", "overwritten");
+    await delay(5);
     for (const path of [...paths, "/photos"]) await ann.delete(path);
 
     const page = await open("#/buckets", { user: "ann" });
     await click(page, "Recently deleted");
-    await page.getByLabel("Time").fill(time);
+    await page.getByRole("radio").last().check();
+    await page.getByRole("button", { name: "2026/" }).waitFor();
+    await expectPresentable(page, "timeline-bucket");
     await click(page, "2026/");
     await page.getByRole("row", { name: /cat.jpg.*deleted/ }).waitFor();
+    await timelineOf(page).getByText("notes.txt").waitFor({ state: "hidden" });
+    await page.getByRole("radio").check();
     await restore(page, "restore-bucket");
     await page.getByRole("link", { name: "photos" }).click();
     await click(page, "History");
-    await page.getByLabel("Time").fill(time);
+    await page.getByRole("radio").last().check();
     await click(page, "notes.txt");
+    await page.getByRole("radio").nth(1).check();
     await restore(page);
     await page.getByRole("link", { name: "notes.txt" }).waitFor();
     for (const path of paths) expect((await ann.get(path)).text).toBe(path);
@@ -61,13 +71,14 @@ describeInBrowser("history", () => {
     const client = await NfsClient.mount(cluster.info.nfs ?? "", "/shared");
     onTestFinished(() => client.close());
     await client.create(client.root, "report.txt");
-    const page = await open("#/file-systems", { expectedErrors: /history\/entries/ });
+    const page = await open("#/file-systems");
     await click(page, "History");
     await click(page, "Turn on history for");
     await expect.poll(() => kelp("history fs:shared --json"), POLL).toContain("fromMs");
-    const time = await mark();
+    await click(page, "Close");
     await client.remove(client.root, "report.txt");
-    await page.getByLabel("Time").fill(time);
+    await click(page, "History");
+    await page.getByRole("radio").last().check();
     await click(page, "report.txt");
     await restore(page, "restore-file");
     await client.lookup(client.root, "report.txt");
@@ -77,7 +88,7 @@ describeInBrowser("history", () => {
     await page.getByRole("link", { name: "Volumes" }).click();
     await page.getByRole("heading", { name: "Volumes" }).waitFor();
     await click(page, "Recently deleted");
-    await restore(page);
+    await restore(page, "restore-volume");
     await page.getByRole("link", { name: "web" }).waitFor();
   });
 
@@ -99,7 +110,7 @@ describeInBrowser("history", () => {
     const expectedErrors = /history\/entries|restores/;
     const page = await open("#/buckets/letters", { user: "bob", expectedErrors });
     await click(page, "History");
-    await page.getByLabel("Time").fill(time);
+    await page.getByRole("textbox", { name: "Time" }).fill(time);
     await click(page, "Preview");
     const advice = await page.getByText("kelp restore s3://letters").innerText();
     expect(await page.getByRole("dialog").getByRole("alert").count()).toBe(1);

@@ -103,6 +103,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
 | Import | ${count("admin/s3/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
 | Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")}, and half of that for one user |
+| A bucket's timeline in the dashboard | The newest ${count("admin/history/bucket-timeline.ts", "MAX_POINTS")} times, among the first ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_CHANGES")} changes of a folder in key order, or ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_PAGES")} index shards |
 | Dashboard transfers per user and monitor | ${count("admin/api/s3-relay.ts", "MAX_RELAYS_PER_USER")} |
 | Connections per gateway process | ${count("gateway/http/admission.ts", "CONNECTIONS.capacity")} |
 | Request memory per gateway process | ${bytes("gateway/http/admission.ts", "DEFAULT_MEMORY_BYTES")}; then requests wait or get \`SlowDown\` |

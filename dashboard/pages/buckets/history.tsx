@@ -1,8 +1,8 @@
 /** The dialog that browses and restores the history of a bucket, a volume or a file system. */
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import * as views from "../../../admin/view/history.ts";
 import { formatBytes, formatDuration } from "../../../cluster/base/format.ts";
-import { DAY_MS, HOUR_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
+import { DAY_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
 import { request, session } from "../../client/api.ts";
 import { refreshListings } from "../../client/use-listing.ts";
 import { useApi } from "../../client/use-query.ts";
@@ -11,6 +11,7 @@ import { Badge, type Column, Loaded, Meter, Notice, Table, Time } from "../../ui
 import { Dialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { folderOf, KeyName, printable } from "./names.tsx";
+import { Timeline } from "./timeline.tsx";
 
 /** Without a name, the dialog offers everything of the kind that has been removed. */
 type Scope = Readonly<{ kind: views.HistoryKind; name?: string; path?: string }>;
@@ -82,18 +83,32 @@ function formatLocal(wallMs: number): string {
     .replace("T", " ");
 }
 
+/** Keeps the instant beside its text, because a local time is ambiguous when the clocks go back. */
+function useTimeField() {
+  const [time, setTime] = useState<{ value: string; atMs: number }>();
+  const onInput = ({ currentTarget: { value } }: { currentTarget: { value: string } }) =>
+    setTime({ value, atMs: Date.parse(value) });
+  const choose = (atMs: number) => setTime({ value: formatLocal(atMs), atMs });
+  return { input: { value: time?.value ?? "", onInput }, atMs: time?.atMs, choose };
+}
+
 function RestoreForm({ subject, start }: { subject: views.SubjectView; start: string }) {
-  const { sinceMs = Date.now(), removedAtMs, periodMs } = subject;
+  const { sinceMs = 0, removedAtMs = Infinity, periodMs } = subject;
   const { kind, name } = views.parseTarget(subject.target);
-  // Unlike a volume or a file system, a bucket is empty when it is deleted.
-  const ageMs = removedAtMs && kind !== "bucket" ? 0 : HOUR_MS;
-  const time = useInput(formatLocal(Math.max(sinceMs, (removedAtMs ?? Date.now()) - ageMs)));
+  const time = useTimeField();
   const to = useInput();
   const [path, setPath] = useState(start);
   const [deletesNewer, setDeletesNewer] = useState(false);
   const [fraction, setFraction] = useState(0);
   const [last, setLast] = useState<{ of: string; isDryRun: boolean; report: views.RestoreView }>();
-  const [target, atMs] = [views.formatTarget({ kind, name, path }), Date.parse(time.value)];
+  const [target, atMs] = [views.formatTarget({ kind, name, path }), time.atMs ?? Number.NaN];
+  const timeline = useApi("GET /history/timeline", { target }, last?.report.undoMs);
+  // The timeline covers everything that has had the name.
+  const points = timeline.data?.points.filter(({ atMs }) => atMs >= sinceMs && atMs <= removedAtMs);
+  const newestMs = points?.[0]?.atMs;
+  useEffect(() => {
+    if (time.atMs === undefined && newestMs !== undefined) time.choose(newestMs);
+  }, [newestMs]);
   const input = { target, atMs, to: to.value || undefined, deletesNewer };
   const result = last?.of === JSON.stringify(input) ? last : undefined;
   const isDryRun = !result?.isDryRun;
@@ -112,16 +127,26 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   const since = subject.sinceMs ? formatLocal(sinceMs) : "its first snapshot";
   return (
     <form class="stack" onSubmit={onSubmit}>
-      <Field label="Time" hint={`History keeps ${views.formatPeriod(periodMs)}, from ${since}.`}>
-        <input type="datetime-local" required step={0.001} {...time} />
-      </Field>
-      {kind !== "volume" && atMs > 0 && (
-        <PastFolder {...folder} last={last} hidesError={!!errorNotice} onSelect={setPath} />
-      )}
       <div class="row">
         Restore <KeyName text={target} />
         {path && <Button onClick={() => setPath(folderOf(path.slice(0, -1)))}>Go up</Button>}
       </div>
+      <Loaded query={timeline}>
+        {({ isComplete }) => (
+          <Timeline
+            {...{ kind, path, isComplete }}
+            points={points ?? []}
+            chosenMs={atMs}
+            onChoose={time.choose}
+          />
+        )}
+      </Loaded>
+      <Field label="Time" hint={`History keeps ${views.formatPeriod(periodMs)}, from ${since}.`}>
+        <input type="datetime-local" required step={0.001} {...time.input} />
+      </Field>
+      {kind !== "volume" && atMs > 0 && (
+        <PastFolder {...folder} last={last} hidesError={!!errorNotice} onSelect={setPath} />
+      )}
       <Field label="Destination" hint={`Optional, for example ${subject.target}-old`}>
         <input autocapitalize="none" spellcheck={false} {...to} />
       </Field>

@@ -66,6 +66,7 @@ test("every operation rejects callers outside its audience, including an admin's
     "DELETE /v1/account/keys/0",
     "GET /v1/history",
     "GET /v1/history/entries",
+    "GET /v1/history/timeline",
     "POST /v1/restores",
     "GET /v1/restores/0",
     "GET /v1/buckets",
@@ -97,7 +98,8 @@ test("the role read-only may use every GET route but those of znodes, objects an
     if (audience === "prometheus" || /^\/v1\/(?:session|events)/.test(path)) continue;
     const { status, text } = await viewer.send(method, path.replace("/users/0", "/users/root"));
     expect(status === 403, `${method} ${path}`).toBe(
-      method !== "GET" || /\/(?:znodes|location|files|content|entries|restores\/0)$/.test(path),
+      method !== "GET" ||
+        /\/(?:znodes|location|files|content|entries|timeline|restores\/0)$/.test(path),
     );
     expect(text, path).not.toMatch(/-secret-key|secretHash/);
   }

@@ -248,7 +248,7 @@ beforeAll(async () => {
 test("covers every mutation, and every route that changes the cluster", () => {
   const mutations = ALL_OPERATIONS.filter(({ audit }) => audit !== "read-only");
   // These only read, but are not declared read-only because they reveal user data.
-  const readers = ["fs.file.browse", "fs.file.read", "history.browse"];
+  const readers = ["fs.file.browse", "fs.file.read", "history.browse", "history.timeline"];
   expect([...Object.keys(CASES), ...readers].toSorted()).toEqual(
     mutations.map(({ name }) => name).toSorted(),
   );

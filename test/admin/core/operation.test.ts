@@ -19,7 +19,8 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   apiAdmin:
     /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key)|volume\.(?!grant|import|initiator\.grant)|alert\.(?!remove)|(?:kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status|kept)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|history\.(?!purge|entry)|osd\.(?:add|control|replace|remove))/,
   apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client|file|change)|capacity\.)/,
-  apiUser: /^(?:account\.|history\.(?:list|browse|restore)|bucket\.(?!usage|replication|fail))/,
+  apiUser:
+    /^(?:account\.|history\.(?:list|browse|timeline|restore)|bucket\.(?!usage|replication|fail))/,
   gateway:
     /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
   nbd: /^(?:volume\.|map\.|data\.check|credential\.list)/,

@@ -64,6 +64,11 @@ async function browseAs(client: S3Caller, target: string, atMs: number, after = 
   return JSON.parse((await client.get(`/v1/history/entries?${query}`)).text);
 }
 
+async function readTimelineAs(client: S3Caller, target: string) {
+  const query = new URLSearchParams({ target });
+  return JSON.parse((await client.get(`/v1/history/timeline?${query}`)).text);
+}
+
 async function expectRefusal(client: S3Caller, target: string, atMs: number, code: string) {
   expect(await browseAs(client, target, atMs)).toMatchObject({ code });
   expect(await restoreAs(client, { target, atMs })).toMatchObject({ code });
@@ -194,6 +199,20 @@ describe("the admin API", () => {
     });
   });
 
+  test("offers the times that undo an overwrite and a deletion", async () => {
+    const target = "s3://timeline/a";
+    await fill("timeline", ["a", "b"]);
+    await s3().put("/timeline/a", "newer");
+    await mark();
+    await s3().delete("/timeline/a");
+    const { points, isComplete } = await readTimelineAs(api("ann"), target);
+    expect([points.length, isComplete]).toEqual([2, true]);
+    for (const [index, text] of ["newer", "old"].entries()) {
+      await restoreAs(api("ann"), { target, atMs: points[index].atMs, confirm: true });
+      await expectText("/timeline/a", text);
+    }
+  });
+
   test("applies a quota that was set after its first restore", async () => {
     await createUser(cluster, "cat");
     const input = { target: "s3://quota/a", atMs: await fill("quota", ["a"], "cat") };
@@ -224,8 +243,11 @@ describe("authorization", () => {
     const [target, atMs] = ["s3://private", await fill("private")];
     await kelp("bucket grant private --user bob --write");
     const rootS3Key = signingClient(cluster.info.dashboard, "root");
-    for (const client of [api("bob"), rootS3Key])
-      await expectRefusal(client, target, atMs, "NOT_FOUND");
+    const expectNoAccess = async (client: S3Caller, target: string, code: string) => {
+      await expectRefusal(client, target, atMs, code);
+      expect(await readTimelineAs(client, target)).toMatchObject({ code });
+    };
+    for (const client of [api("bob"), rootS3Key]) await expectNoAccess(client, target, "NOT_FOUND");
     const scopedKey = await json("user key create ann --bucket private");
     await createUser(cluster, "viewer", "--role", "read-only");
     const key = { accessKey: "csi", secretKey: "s".repeat(32) };
@@ -237,9 +259,9 @@ describe("authorization", () => {
       api("viewer"),
       provisioner,
     ])
-      await expectRefusal(client, target, atMs, "AccessDenied");
+      await expectNoAccess(client, target, "AccessDenied");
     for (const other of ["volume:web", "fs:shared"])
-      await expectRefusal(api("ann"), other, atMs, "AccessDenied");
+      await expectNoAccess(api("ann"), other, "AccessDenied");
     for (const user of ["ann", "root"]) {
       const { id, report } = await restoreAs(api(user), { target, atMs, confirm: true });
       expect(report).toMatchObject({ usedMs: atMs });
@@ -270,6 +292,8 @@ describe("authorization", () => {
     await createUser(cluster, "dan", "--reuse-id");
     for (const target of ["s3://gone", "s3://inherited"])
       await expectRefusal(api("dan"), target, atMs, "NOT_FOUND");
+    expect((await readTimelineAs(api("dan"), "s3://inherited")).points).toEqual([]);
+    expect((await readTimelineAs(api("root"), "s3://inherited")).points).toHaveLength(1);
     const byId = { target: "s3://inherited/a", versionId: "null" };
     expect(await restoreAs(api("dan"), byId)).toMatchObject({ code: "NOT_FOUND" });
     expect(await restoreAs(api("root"), byId)).toMatchObject({ report: { restored: 1 } });

@@ -219,6 +219,7 @@ function restoreRequests(name: string, atMs = Date.now()): Record<string, Draft>
     AdminBrowseHistory: createDraft(
       `GET /v1/history/entries?target=s3://${name}/&atMs=${atMs}&after=a/`,
     ),
+    AdminGetTimeline: createDraft(`GET /v1/history/timeline?target=s3://${name}/`),
     AdminRestore: json("POST /v1/restores", {
       target: `s3://${name}/a`,
       atMs,

@@ -21,6 +21,14 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "inherits no history" },
   },
   {
+    name: "history-access/reused-id-sees-timeline",
+    invariant: "H13: a later user with the same ID sees no earlier keys in a timeline.",
+    file: "admin/history/bucket-timeline.ts",
+    find: " && visible.has(bucket, atMs - 1)",
+    replace: "",
+    killedBy: { test, title: "inherits no history" },
+  },
+  {
     name: "history-access/users-restore-volumes",
     invariant: "H13: only admins use the history of volumes and file systems.",
     file: "admin/history/providers.ts",
