@@ -25,6 +25,7 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { OperationContext } from "../core/context.ts";
 import { SignIns } from "../s3/sign-ins.ts";
 import { quorumIncident } from "../view/incidents.ts";
+import { MissingMonitors } from "./missing-monitors.ts";
 import { VolumeService } from "./volume-service.ts";
 
 const SESSION_TIMEOUT_MS = 10_000;
@@ -64,6 +65,7 @@ export class AdminContext extends OperationContext {
   /** The admin API shares the gateways' `trusted-proxies`. */
   readonly config = loadConfig(gatewayConfig, { environment: process.env });
   readonly #firstReads: Promise<void>[] = [];
+  readonly #missingMonitors: MissingMonitors;
   readonly volumes: VolumeService;
 
   constructor(options: ContextOptions) {
@@ -90,7 +92,8 @@ export class AdminContext extends OperationContext {
     this.issuers = openIssuers(client, log);
     this.gateways = this.#watch("gateway");
     this.dashboards = this.#watch("dashboard");
-    this.agents = this.#watch("agent");
+    this.#missingMonitors = new MissingMonitors(session);
+    this.agents = this.#watch("agent", () => void this.#missingMonitors.readHostNames());
     this.endpoint = new ServedEndpoint(keyring, { client, log, onFailure: fail });
     this.#firstReads.push(this.#watchConfig(), this.endpoint.loaded);
   }
@@ -110,7 +113,9 @@ export class AdminContext extends OperationContext {
     if (this.zookeeper.status === "connected") return;
     // Sessions cannot be verified without a quorum, so this error is all that the dashboard gets.
     const { headline, nextStep, command } = quorumIncident([]);
-    const message = `${headline}. ${nextStep} See ${command}.`;
+    const missing = this.#missingMonitors.list().join(", ");
+    const detail = missing && ` No response from ${missing}.`;
+    const message = `${headline}.${detail} ${nextStep} See ${command}.`;
     throw new OperationError("FAILED", message, { reason: "NoQuorum" });
   }
 
@@ -123,10 +128,14 @@ export class AdminContext extends OperationContext {
     });
   }
 
-  #watch(kind: DaemonKind): RegistrationWatch {
+  #watch(kind: DaemonKind, onUpdate?: () => void): RegistrationWatch {
     const { log, fail: onFailure } = this.options;
-    let onChange = (): void => {};
-    this.#firstReads.push(new Promise((resolve) => (onChange = resolve)));
+    let onRead = (): void => {};
+    this.#firstReads.push(new Promise((resolve) => (onRead = resolve)));
+    const onChange = (): void => {
+      onRead();
+      onUpdate?.();
+    };
     return new RegistrationWatch({ client: this.zookeeper, kind, log, onChange, onFailure });
   }
 }

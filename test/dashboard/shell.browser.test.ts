@@ -2,6 +2,7 @@ import { readFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { quorumIncident } from "../../admin/view/incidents.ts";
+import type { ProbedMember } from "../../cluster/coordination/monitor-probe.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, rewriteSession, useBrowser } from "./browser.ts";
 
@@ -78,15 +79,20 @@ describeInBrowser("the dashboard's frame", () => {
     expect(new URL(page.url()).origin).toBe(origin);
   });
 
-  test("says what to do without a quorum, also after a reload", async () => {
+  test("names the missing monitors without a quorum, also after a reload", async () => {
     const page = await open("", { expectedErrors: /net::ERR_|status of 503/ });
     const health = page.getByRole("region", { name: "Health" });
     await health.waitFor();
-    const advice = page.getByText(quorumIncident([]).nextStep).first();
+    const { members } = JSON.parse(await cluster.kelp("monitor", "ls", "--json"));
+    const [own = "", ...others] = members.map(({ address }: ProbedMember) => address);
+    const advice = page
+      .getByText(quorumIncident([]).nextStep)
+      .filter({ hasText: others.sort().join(", "), hasNotText: own });
     const pids = [await cluster.pidOf("mon.2"), await cluster.pidOf("mon.3")];
     for (const pid of pids) process.kill(pid, "SIGSTOP");
     try {
       await advice.waitFor();
+      await expectPresentable(page, "no-quorum");
       await page.reload();
       await advice.waitFor();
     } finally {
