@@ -31,17 +31,12 @@ export function usePreview<R extends PreviewRoute, const I>(
   });
 }
 
-/** Omits the controller's advice to add --force, which only the CLI has. */
-function describeRejection(error: unknown): string {
-  return describeError(error).replace("; nothing was changed, add --force to override", "");
-}
-
 export function ImpactPreview({
   preview: { data, error },
 }: {
   preview: Query<Impact | undefined>;
 }) {
-  if (error !== undefined) return <Notice tone="bad">{describeRejection(error)}</Notice>;
+  if (error !== undefined) return <Notice tone="bad">{describeError(error)}</Notice>;
   const rows = (data === undefined ? [] : describeImpact(data)).map(
     ({ label, text, isWarning }) =>
       [label, isWarning ? <strong class="bad">{text}</strong> : text] as const,

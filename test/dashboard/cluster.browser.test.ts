@@ -4,7 +4,7 @@ import { buffer } from "node:stream/consumers";
 import { S3 } from "@aws-sdk/client-s3";
 import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import type { SessionView } from "../../admin/view/schemas.ts";
+import type { HostView, SessionView } from "../../admin/view/schemas.ts";
 import type { PgMapping } from "../../cli/commands/pg/pg-mapping.ts";
 import type { HealthReport, OsdDf } from "../../cluster/message/query.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
@@ -58,6 +58,38 @@ describeInBrowser("the dashboard", () => {
     const ports = page.getByRole("article", { name: "ports" });
     expect(await ports.locator(".badge.good").count()).toBe(1);
     await expectPresentable(page, "doctor");
+  });
+
+  test("Cluster puts one host at a time into maintenance, and ends it", async () => {
+    const page = await open("#/cluster/hosts", { expectedErrors: /status of 409.*maintenance/ });
+    const dialog = page.getByRole("dialog");
+    const submit = (name: string) => dialog.getByRole("button", { name, exact: true }).click();
+    const readHosts = () => query<HostView[]>("host", "ls");
+    const listInMaintenance = async () =>
+      (await readHosts()).filter(({ state }) => state === "maintenance").map(({ name }) => name);
+    const hosts = (await readHosts()).filter(({ osds }) => osds.length > 0);
+    const [first = "", second = ""] = hosts.map(({ name }) => name);
+    await expect.poll(() => cluster.kelp("osd", "ok-to-stop", "0"), POLL).toBeDefined();
+    await chooseAction(page, first, "Start maintenance");
+    await expectPresentable(page, "maintenance-start");
+    await submit("Start maintenance");
+    await dialog.getByRole("status").waitFor();
+    await expectPresentable(page, "maintenance-started");
+    await submit("Close");
+
+    await chooseAction(page, second, "Start maintenance");
+    await submit("Start maintenance");
+    expect(await dialog.getByRole("alert").innerText()).not.toContain("--force");
+    await expectPresentable(page, "maintenance-refused");
+    await submit("Cancel");
+    expect(await listInMaintenance()).toEqual([first]);
+    await expectPresentable(page, "hosts-maintenance");
+
+    await chooseAction(page, first, "End maintenance");
+    await expectPresentable(page, "maintenance-end");
+    await submit("End maintenance");
+    await dialog.waitFor({ state: "detached" });
+    expect(await listInMaintenance()).toEqual([]);
   });
 
   test("Cluster replaces a disk", async () => {
@@ -211,8 +243,8 @@ describeInBrowser("the dashboard", () => {
   });
 });
 
-async function chooseAction(page: Page, osd: string, action: string): Promise<void> {
-  await page.getByRole("button", { name: `Actions for ${osd}` }).click();
+async function chooseAction(page: Page, subject: string, action: string): Promise<void> {
+  await page.getByRole("button", { name: `Actions for ${subject}` }).click();
   await page.getByRole("button", { name: action, exact: true }).click();
 }
 

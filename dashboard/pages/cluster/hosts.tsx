@@ -15,6 +15,7 @@ import { openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { toneOfUsage } from "../../ui/quota.tsx";
 import { AddHostDialog } from "./add-host.tsx";
+import { HostMenu } from "./maintenance.tsx";
 import { MonitorsCard } from "./monitors.tsx";
 import { OsdMenu, openAddDialog } from "./osd-actions.tsx";
 
@@ -56,6 +57,7 @@ const HOST_COLUMNS: Column<HostView>[] = [
     cell: ({ upOsdCount, osds }) => `${upOsdCount} of ${osds.length}`,
   },
   { title: "Data", kind: "number secondary", cell: ({ dataBytes }) => formatBytes(dataBytes) },
+  { title: "Actions", kind: "actions", cell: (host) => <HostMenu host={host} /> },
 ];
 
 const hasProblem = ({ state }: DiskView): boolean => state !== "ok" && state !== "unknown";
