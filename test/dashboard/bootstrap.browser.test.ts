@@ -89,7 +89,23 @@ describeInBrowser("a bootstrapped host", () => {
       for (const output of [banner, diagnosis]) expect(output).toContain(command);
       await page.getByText(command).waitFor();
     }
+    await button("Add API key").waitFor();
     await expectPresentable(page, "overview-reminders");
+
+    // An API key replaces the one-time link.
+    await button("Add API key").click();
+    await button("Copy secret key").waitFor();
+    const keyPair = await page.getByRole("dialog").locator("code").allTextContents();
+    await expectPresentable(page, "overview-api-key");
+    await button("Done").click();
+    await button("Add API key").waitFor({ state: "hidden" });
+    await button("Sign out").click();
+    await page.getByRole("heading", { name: "Sign in to Kelp" }).waitFor();
+    await page.getByLabel("Access key").fill(keyPair[0] ?? "");
+    await page.getByLabel("Secret key").fill(keyPair[1] ?? "");
+    await button("Sign in").click();
+    await link("Open Alerts").waitFor();
+
     const origins = new Set<string>();
     let secret = "";
     page.on("request", (request) => {

@@ -19,13 +19,14 @@ import { Store, useStore } from "../../client/store.ts";
 import { useApi, usePolling, useQuery } from "../../client/use-query.ts";
 import { Button, ChangeButton, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
-import { Badge, Card, Facts, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
+import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
 import { showError } from "../../ui/overlays.tsx";
 import { SampleDataButton } from "../buckets/sample-data-button.tsx";
 import { EventsCard } from "../cluster/events.tsx";
 import { openStopDialog } from "../cluster/osd-actions.tsx";
 import { LatencyChart, ThroughputChart } from "./charts.tsx";
 import { DoctorCard } from "./doctor.tsx";
+import { SetupCard } from "./setup.tsx";
 import "./overview.css";
 
 export function OverviewPage() {
@@ -33,7 +34,7 @@ export function OverviewPage() {
     <Page title="Overview">
       <GettingStarted />
       <HealthCard />
-      <SetupReminders />
+      <SetupCard />
       <Stats />
       <div class="columns">
         <ThroughputChart />
@@ -44,15 +45,6 @@ export function OverviewPage() {
         <DoctorCard />
       </div>
     </Page>
-  );
-}
-
-function SetupReminders() {
-  const { data = [] } = useApi("GET /reminders", {}, usePolling(30_000));
-  return data.length === 0 ? null : (
-    <Card title="Finish the setup">
-      <Facts rows={data.map(({ text, command }) => [text, <Copyable text={command} />])} />
-    </Card>
   );
 }
 

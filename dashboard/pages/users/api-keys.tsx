@@ -6,14 +6,25 @@ import { ChangeButton } from "../../ui/controls.tsx";
 import { Card, type Column, Table, Time } from "../../ui/layout.tsx";
 import { openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { RevokeKeyDialog, showNewKey, type UserProps } from "./user-dialogs.tsx";
+import "./users.css";
+
+export function AddApiKeyButton({ user, onChange }: UserProps) {
+  const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
+    showNewKey(user, await request("POST /users/:user/api-keys", { user: user.name }), "API key");
+    onChange();
+  });
+  return (
+    <>
+      <ChangeButton icon={Plus} isBusy={isBusy} onClick={onSubmit}>
+        Add API key
+      </ChangeButton>
+      {errorNotice}
+    </>
+  );
+}
 
 export function ApiKeysCard({ user, onChange }: UserProps) {
   const isProvisioner = user.role === "provisioner";
-  const owner = { user: user.name };
-  const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
-    showNewKey(user, await request("POST /users/:user/api-keys", owner), "API key");
-    onChange();
-  });
   const revoke = (accessKey: string) =>
     openDialog((close) => (
       <RevokeKeyDialog user={user} accessKey={accessKey} onChange={onChange} onClose={close} />
@@ -39,15 +50,8 @@ export function ApiKeysCard({ user, onChange }: UserProps) {
           ? `These give access to the data of volumes. To add one, run kelp user api-key create ${user.name}.`
           : "These have the user's role in the admin API and the dashboard. Access keys do not."
       }
-      actions={
-        !isProvisioner && (
-          <ChangeButton icon={Plus} isBusy={isBusy} onClick={onSubmit}>
-            Add API key
-          </ChangeButton>
-        )
-      }
+      actions={!isProvisioner && <AddApiKeyButton user={user} onChange={onChange} />}
     >
-      {errorNotice}
       {user.apiKeys.length === 0 ? (
         <p class="muted">None.</p>
       ) : (

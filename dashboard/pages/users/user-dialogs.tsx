@@ -141,6 +141,11 @@ export function showNewKey(
   openDialog((close) => (
     <Dialog title={`New ${kind} for ${name}`} onClose={close}>
       <Notice tone="warning">Copy the secret key now. The dashboard does not show it again.</Notice>
+      {kind === "API key" && (
+        <p>
+          The sign-in page accepts this pair until it is revoked. Keep it in a password manager.
+        </p>
+      )}
       <div class="users-secrets">
         <span>Access key</span>
         <Copyable text={accessKey} label="Copy access key" />
