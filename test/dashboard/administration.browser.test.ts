@@ -1,4 +1,6 @@
-import { readFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { readdirSync, readFileSync } from "node:fs";
+import { promisify } from "node:util";
 import {
   CreateBucketCommand,
   ListBucketsCommand,
@@ -11,6 +13,8 @@ import { startHttp } from "../admin/alerts/receivers.ts";
 import { Nfs4Client } from "../fs/nfs4/nfs4-client.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
+import { KELP_SCRIPT } from "../harness/kelp-script.ts";
+import { temporaryDirectory } from "../harness/temporary-directory.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
 const HOSTILE = '<img src=x onerror="alert(1)">';
@@ -385,8 +389,11 @@ describeInBrowser("the administration pages", () => {
     await dialog.getByLabel("Name").fill("shared");
     await dialog.getByLabel("Owner").fill("1000:1000");
     await dialog.getByLabel("Size limit").fill("2 GiB");
+    await dialog.getByLabel("Clients").fill("127.0.0.1, 10.0.0.0/24");
+    await expectPresentable(page, "fs-create");
     await submit(page, "Create");
     await page.getByText("Active", { exact: true }).waitFor();
+    expect((await json("fs", "info", "shared")).clients).toEqual(["127.0.0.1", "10.0.0.0/24"]);
     await expectPresentable(page, "file-systems");
     await button(page, "Mount").click();
     await dialog.getByText((await json("fs", "mount-command", "shared")).command).waitFor();
@@ -508,6 +515,45 @@ describeInBrowser("the administration pages", () => {
       { name: "web", size: 2 * 2 ** 30 },
       { name: "web2", parent: "web" },
     ]);
+  });
+
+  test("composes the commands that grant and revoke access to a volume", async () => {
+    await cluster.kelp("volume", "create", "disk", "--size", "1M");
+    const page = await open("#/volumes/disk");
+    const [dialog, cwd] = [dialogOf(page), temporaryDirectory()];
+    const runCommands = async () => {
+      const env = { ...process.env, KELP_DIR: cluster.directory };
+      const kelp = `kelp() { "${process.execPath}" "${KELP_SCRIPT}" "$@"; }`;
+      const lines = [kelp, ...(await dialog.locator("code").allTextContents())];
+      await promisify(execFile)("sh", ["-ec", lines.join("\n")], { cwd, env });
+    };
+    const initiator = "iqn.2004-10.com.example:h1";
+    await button(page, "Grant access").click();
+    await dialog.getByLabel("Client").fill("a'; touch injected; '");
+    await dialog.getByText("injected").first().waitFor();
+    await expect(runCommands()).rejects.toMatchObject({ code: 2 });
+    await dialog.getByLabel("Client").fill(initiator);
+    await dialog.getByText(initiator).waitFor();
+    await runCommands();
+    await dialog.getByLabel("Client").fill("hypervisor1");
+    await dialog.getByLabel("Read-only").check();
+    await expectPresentable(page, "volume-grant");
+    await runCommands();
+    expect(readdirSync(cwd)).toEqual(["hypervisor1"]);
+    await button(dialog, "Close").click();
+    await row(page, initiator).getByText("Read and write").waitFor();
+    await row(page, "hypervisor1").getByText("Read-only").waitFor();
+    await expectPresentable(page, "volume-grants");
+
+    await button(row(page, "hypervisor1"), "Revoke").click();
+    await expectPresentable(page, "volume-revoke");
+    await runCommands();
+    await button(dialog, "Close").click();
+    await row(page, "hypervisor1").waitFor({ state: "hidden" });
+    await button(row(page, initiator), "Revoke").click();
+    await dialog.getByRole("button", { name: /^Revoke/ }).click();
+    await row(page, initiator).waitFor({ state: "hidden" });
+    await cluster.kelp("volume", "rm", "disk", "--yes");
   });
 
   test("sets up off-site copies, and shows what they lack", async () => {

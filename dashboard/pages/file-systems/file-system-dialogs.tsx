@@ -13,13 +13,29 @@ export interface FileSystemDialogProps {
   readonly onClose: () => void;
 }
 
+function useClientsField(initial: readonly string[] = []) {
+  const input = useInput(initial.join(", "));
+  const field = (
+    <Field
+      label="Clients"
+      hint="IP addresses and CIDR ranges. Root on these hosts can act as any user."
+    >
+      <input spellcheck={false} {...input} />
+    </Field>
+  );
+  return { field, clients: input.value.split(/[\s,]/).filter(Boolean) };
+}
+
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const { field, name } = useNameField();
   const { fields, quota } = useQuotaFields({}, "File limit");
+  const { field: clientsField, clients } = useClientsField();
   const owner = useInput("");
   const [uid, gid] = owner.value.split(":").map(Number);
   const root = owner.value === "" ? undefined : { uid, gid };
-  const body = { name, root, maxBytes: quota?.bytesMax, maxFiles: quota?.objectsMax };
+  const limits = { maxBytes: quota?.bytesMax, maxFiles: quota?.objectsMax };
+  // An empty list would replace the default, which admits the server's own host.
+  const body = { name, root, clients: clients.length > 0 ? clients : undefined, ...limits };
   return (
     <FormDialog
       title="Create file system"
@@ -29,20 +45,21 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
       onClose={onClose}
     >
       {field}
+      {clientsField}
       <Field label="Owner" hint="User and group ID of the top directory, such as 1000:1000.">
         <input pattern="[0-9]+:[0-9]+" placeholder="0:0" {...owner} />
       </Field>
       {fields}
-      <p class="muted">
-        Only the NFS server's own host can mount it, until you add clients in its settings.
-      </p>
+      {clients.length === 0 && (
+        <p class="muted">Without clients, only the NFS server's own host can mount it.</p>
+      )}
     </FormDialog>
   );
 }
 
 export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
   const { name, maxBytes: bytesMax, maxFiles: objectsMax } = entry;
-  const clients = useInput(entry.clients.join(", "));
+  const { field: clientsField, clients } = useClientsField(entry.clients);
   const group = useInput(entry.group);
   const [isReadOnly, setReadOnly] = useState(entry.isReadOnly);
   const [squashesRoot, setSquashesRoot] = useState(entry.squashesRoot);
@@ -50,7 +67,7 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
   const [trustsLoopback, setTrustsLoopback] = useState(entry.trustsLoopback);
   const { fields, quota } = useQuotaFields({ bytesMax, objectsMax }, "File limit");
   const settings = {
-    clients: clients.value.split(/[\s,]/).filter(Boolean),
+    clients,
     group: group.value.trim(),
     isReadOnly,
     squashesRoot,
@@ -72,12 +89,7 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
       onSubmit={() => change(`Saved ${name}.`, "PATCH /file-systems/:name", input)}
       onClose={onClose}
     >
-      <Field
-        label="Clients"
-        hint="IP addresses and CIDR ranges. Root on these hosts can act as any user."
-      >
-        <input spellcheck={false} {...clients} />
-      </Field>
+      {clientsField}
       <Checkbox label="Read-only" checked={isReadOnly} onChange={setReadOnly} />
       <Checkbox
         label="Squash root"

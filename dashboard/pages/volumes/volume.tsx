@@ -22,6 +22,7 @@ import {
 import { openDialog } from "../../ui/overlays.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
 import { HistoryButton } from "../buckets/history.tsx";
+import { GrantDialog, RevokeNbdDialog } from "./grant-dialogs.tsx";
 import {
   CloneDialog,
   RemoveSnapshotDialog,
@@ -269,8 +270,15 @@ function GrantsCard({ volume }: VolumeProps) {
     })),
     ...volume.grants.map((grant) => ({ isIscsi: false, ...grant })),
   ];
-  const revoke = (initiator: string) => () =>
-    openDialog((close) => <RevokeDialog volume={volume} initiator={initiator} onClose={close} />);
+  const grant = () => openDialog((close) => <GrantDialog volume={volume.name} onClose={close} />);
+  const revoke = ({ client, isIscsi }: (typeof rows)[number]) =>
+    openDialog((close) =>
+      isIscsi ? (
+        <RevokeDialog volume={volume} initiator={client} onClose={close} />
+      ) : (
+        <RevokeNbdDialog volume={volume.name} client={client} onClose={close} />
+      ),
+    );
   const columns: Column<(typeof rows)[number]>[] = [
     { title: "Client", cell: ({ client }) => <span class="volumes-name">{client}</span> },
     {
@@ -280,15 +288,15 @@ function GrantsCard({ volume }: VolumeProps) {
     {
       title: "Actions",
       kind: "actions",
-      cell: ({ client, isIscsi }) =>
-        isIscsi && <ChangeButton onClick={revoke(client)}>Revoke</ChangeButton>,
+      cell: (row) => <ChangeButton onClick={() => revoke(row)}>Revoke</ChangeButton>,
     },
   ];
   return (
-    <Card title="Grants" description="iSCSI initiators, and NBD clients with TLS, need a grant:">
-      <div>
-        <Copyable text={`kelp volume grant ${volume.name} CLIENT`} />
-      </div>
+    <Card
+      title="Grants"
+      description="iSCSI initiators, and NBD clients with TLS, need a grant."
+      actions={<ChangeButton onClick={grant}>Grant access</ChangeButton>}
+    >
       {rows.length > 0 && (
         <Table label="Grants" columns={columns} rows={rows} keyOf={(row) => row.client} />
       )}
