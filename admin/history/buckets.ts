@@ -18,6 +18,7 @@ import type { OperationContext } from "../core/context.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { PATH_HINT, type PastEntry } from "../view/history.ts";
 import { restoreBucket } from "./bucket-restore.ts";
+import { readBucketTimeline } from "./bucket-timeline.ts";
 import { type HistoryEntry, type HistoryProvider, toProblem } from "./provider.ts";
 import { hasAny, openVisibleBuckets } from "./visible-buckets.ts";
 
@@ -38,6 +39,7 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       for (const bucket of await visible.require(target))
         yield* listStates(bucket, target.path, (await describe(store, bucket)).sinceMs);
     },
+    readTimeline: (target) => readBucketTimeline(visible, target),
     async browse(target, atMs, after) {
       const { source } = await visible.findAt(target, atMs);
       return await listFolder(source, target.path, atMs, after);
