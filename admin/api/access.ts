@@ -39,6 +39,9 @@ export interface Caller extends SignIn {
   readonly author: string;
 }
 
+/** Changes with the caller's role, and differs for a new user that reuses the ID. */
+export const identify = ({ user, role }: Caller) => `${user.id} ${user.createdMs} ${role}`;
+
 declare module "fastify" {
   interface FastifyContextConfig {
     readonly audience?: Audience;

@@ -15,7 +15,7 @@ import {
 } from "../restore/operations.ts";
 import { type RestoreView, restoreView } from "../view/history.ts";
 import { json, text } from "../view/json-schema.ts";
-import type { Caller } from "./access.ts";
+import { identify } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 import { defineRoute, describeOperation, limitOperations, serve, serveEmpty } from "./routing.ts";
 
@@ -38,8 +38,6 @@ interface RestoreJob {
   readonly fraction: number;
   readonly done: Promise<RestoreView>;
 }
-
-const identify = ({ user, role }: Caller) => `${user.id} ${user.createdMs} ${role}`;
 
 export function createHistoryRoutes({ volumes }: AdminContext) {
   const respond = limitOperations();

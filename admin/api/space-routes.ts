@@ -1,9 +1,11 @@
 /** The routes for the account of space. A scan lasts as long as its response, and keeps no state. */
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
 import { getSpace } from "../space/account.ts";
 import { scanSpace } from "../space/scan.ts";
 import { json } from "../view/json-schema.ts";
+import { identify } from "./access.ts";
 import { toErrorResponse } from "./errors.ts";
 import { formatEvent, startEventStream } from "./live-feed.ts";
 import { abortOnClose, defineRoute, describeOperation, limitOperations, serve } from "./routing.ts";
@@ -26,6 +28,7 @@ export function createSpaceRoutes() {
       output: json.raw<void>({ content: { "text/event-stream": { schema: json.string() } } }),
       async handle(input, { access, request, reply, contextOf }) {
         const { session, caller } = contextOf(request, abortOnClose(reply));
+        const starter = identify(access.callerOf(request));
         const state = { fraction: 0 };
         const showFraction = (_: string, fraction: number) => Object.assign(state, { fraction });
         const progress = { showFraction, printLine: () => {} };
@@ -38,8 +41,10 @@ export function createSpaceRoutes() {
         try {
           const scan = () => runOperation(context, scanSpace, input);
           const result = await limitScan(scan, caller.userId ?? "");
-          // The caller's key or session may have been revoked during a long scan.
+          // The caller may have lost its key, its session or its role during a long scan.
           await access.authorize(request);
+          if (identify(access.callerOf(request)) !== starter)
+            throw new OperationError("DENIED", "your role has changed during the scan");
           send("result", result);
         } catch (error) {
           if (!reply.sent) throw error;

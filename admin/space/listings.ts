@@ -77,9 +77,11 @@ export async function* listRetained(
   visible: VisibleBuckets,
   bucket: Bucket,
   prefix: string,
+  signal?: AbortSignal,
 ): AsyncGenerator<SizedItem> {
   const range = { from: positionOfPrefix(prefix), until: positionAfterPrefix(prefix) };
   for await (const { key, change } of listChanges(bucket, range)) {
+    signal?.throwIfAborted();
     if (!visible.has(bucket, change.atMs)) continue;
     yield { path: key, kind: "historyBytes", bytes: retainedVersionOf(change)?.summary.size ?? 0 };
   }
@@ -106,13 +108,24 @@ export async function* listFiles(
   directory: number,
   prefix: string,
 ): AsyncGenerator<SizedItem> {
-  try {
-    for await (const { name, inode } of listDirectory(files, directory, true)) {
-      if (inode === undefined) continue;
-      const path = checkPathSize(prefix + escapePath(name));
+  // A recursive generator would pass each item through every level of a deep tree.
+  const stack = [{ prefix, entries: listEntries(files, directory) }];
+  for (let top = stack.at(-1); top !== undefined; top = stack.at(-1)) {
+    const { done, value } = await top.entries.next();
+    if (done) stack.pop();
+    else if (value.inode !== undefined) {
+      const { name, inode } = value;
+      const path = checkPathSize(top.prefix + escapePath(name));
       yield { path, kind: "liveBytes", bytes: Math.round(inode.usedBytes / (inode.nlink || 1)) };
-      if (inode.type === "directory") yield* listFiles(files, inode.ino, `${path}/`);
+      if (inode.type === "directory")
+        stack.push({ prefix: `${path}/`, entries: listEntries(files, inode.ino) });
     }
+  }
+}
+
+async function* listEntries(files: FileReader, directory: number) {
+  try {
+    yield* listDirectory(files, directory, true);
   } catch (error) {
     // The directory has been removed since its parent was listed.
     if (!(error instanceof FileError) || error.code !== "STALE") throw error;

@@ -72,8 +72,13 @@ async function* listBuckets(context: OperationContext, trySpend: TrySpend) {
       }
       if (bucket.versioning !== "off") {
         if (!trySpend(objects / VERSIONS_PER_READ)) return { ...counted, uploadBytes };
-        for await (const version of listVersions(bucket, "", signal))
+        let count = 0;
+        for await (const version of listVersions(bucket, "", signal)) {
+          // The count of objects omits delete markers.
+          if (++count > objects && !trySpend(1 / VERSIONS_PER_READ))
+            return { ...counted, uploadBytes };
           if (version.kind === "versionBytes") versionBytes += version.bytes;
+        }
       }
       const liveBytes = Math.max(0, bytes - uploadBytes - versionBytes);
       return { ...counted, liveBytes, versionBytes, uploadBytes };

@@ -37,8 +37,13 @@ export class Tally {
   }
 
   #sort(): SpaceEntry[] {
-    return [...this.#entries.values()].sort((a, b) => (b.totalBytes ?? 0) - (a.totalBytes ?? 0));
+    return [...this.#entries.values()].sort((a, b) => knownBytes(b) - knownBytes(a));
   }
+}
+
+/** A volume that is too large to measure at once may still have the controller's figures. */
+function knownBytes({ totalBytes, liveBytes = 0, historyBytes = 0 }: Sizes): number {
+  return totalBytes ?? liveBytes + historyBytes;
 }
 
 /** A sum is unknown if one of its terms is. */

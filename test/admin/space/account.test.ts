@@ -40,6 +40,13 @@ describe("a tally", () => {
     expect(total.totalBytes).toBe(12_000);
   });
 
+  test("ranks an entry without a total by its known sizes", () => {
+    const tally = new Tally();
+    tally.add(entry("small", 1));
+    tally.add({ target: "large", liveBytes: 2 });
+    expect(tally.finish().entries.map(({ target }) => target)).toEqual(["large", "small"]);
+  });
+
   test("has an unknown total if an entry is unknown", () => {
     const tally = new Tally();
     tally.add(entry("readable", 1));

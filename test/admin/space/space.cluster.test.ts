@@ -14,6 +14,7 @@ import type { Breakdown, SpaceEntry } from "../../../admin/view/space.ts";
 import { withVolumes } from "../../../cli/commands/volume/session.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
+import { ENABLE_VERSIONING } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { apiClient, createUser, signingClient } from "../api/api-client.ts";
 
@@ -41,8 +42,7 @@ async function fillBuckets(): Promise<void> {
   const upload = (await ann.post("/photos/2026/c?uploads")).one("UploadId");
   await ann.put(`/photos/2026/c?partNumber=1&uploadId=${upload}`, data);
   await ann.put("/reports");
-  const versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-  await ann.put("/reports?versioning", versioning);
+  await ann.put("/reports?versioning", ENABLE_VERSIONING);
   for (const path of ["/reports/a", "/reports/a"]) await ann.put(path, data);
   await ann.put("/scratch");
   await kelp("bucket set scratch --history off --yes");
@@ -146,6 +146,19 @@ test("without a budget of reads, counters give the totals and the rest is unknow
   expect(found["s3://reports"]).toMatchObject({ totalBytes: 2 * UNIT });
   expect(found["s3://reports"]).not.toHaveProperty("versionBytes");
   expect(found["volume:base"]).not.toHaveProperty("totalBytes");
+});
+
+test("delete markers count against the budget of reads", async () => {
+  const ann = signingClient(cluster.info.s3.endpoint, "ann");
+  await ann.put("/markers");
+  await ann.put("/markers?versioning", ENABLE_VERSIONING);
+  await ann.delete("/markers/a");
+  const entries: SpaceEntry[] = [];
+  await withContext({ dir: cluster.directory }, async (context) => {
+    for await (const entry of measureSubjects(context, "bucket", 0)) entries.push(entry);
+  });
+  expect(byTarget(entries)["s3://markers"]).toMatchObject({ uploadBytes: 0 });
+  expect(byTarget(entries)["s3://markers"]).not.toHaveProperty("versionBytes");
 });
 
 test("a scan breaks a bucket or a file system down by folder", async () => {
