@@ -35,6 +35,7 @@ export const FEATURES = [
   "large-stores",
   "incremental-backups",
   "hardware-changes",
+  "insight",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
