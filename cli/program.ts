@@ -28,6 +28,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     status: loadStatus,
     health: loadStatus,
     watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
+    top: async () => (await import("./commands/status/top.ts")).registerTop,
     doctor: async () => (await import("./commands/host/doctor.ts")).registerDoctor,
     dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
     df: async () => (await import("./commands/pool/df.ts")).registerDf,
@@ -102,7 +103,7 @@ Start     up, down    start or stop a complete cluster on this machine
           join        add this server to a cluster
 Observe   status      show health, capacity and activity
           health      show what is wrong and what to do
-          watch       follow the cluster live as it heals and rebalances
+          watch, top  follow the cluster live as it heals, or its busiest users
           doctor      check clocks, ports, disks and certificates
           dashboard   print a sign-in link for the web dashboard
 Store     bucket      create, configure and share buckets

@@ -2,6 +2,7 @@
  * A request's claim on the gateway's resources, as handlers see it. http/admission.ts implements
  * it, and releases whatever the request still holds when it ends. Refusals are THROTTLED errors.
  */
+import type { LoadSource } from "../cluster/coordination/load-meter.ts";
 
 /**
  * The memory with which an upload or download can always proceed, and the unit of loans. It equals
@@ -17,6 +18,8 @@ const BULK_BYTES = 1 << 20;
 export type WorkKind = "bulk" | "read" | "manifest" | "xml" | "keystone";
 
 export interface Ticket {
+  /** What the request counts for in `kelp top`. */
+  readonly source?: LoadSource;
   /** The memory that the request has reserved or borrowed. */
   readonly heldBytes: number;
   /** The most that `borrow` would lend now. */
@@ -56,4 +59,12 @@ export const UNLIMITED_TICKET: Ticket = {
 export async function runBulk<T>(ticket: Ticket, work: () => Promise<T>): Promise<T> {
   await ticket.reserve(0, BULK_BYTES);
   return await ticket.run("bulk", work);
+}
+
+/** Counts the request for the first bucket that it resolves. */
+export function attributeToBucket(
+  { source }: Ticket,
+  { tenant, name }: { tenant: string; name: string },
+): void {
+  if (source !== undefined) source.bucket ??= tenant === "" ? name : `${tenant}:${name}`;
 }

@@ -66,7 +66,7 @@ const ADMIN_ROWS = [
   "volumes files",
   "security",
   "history",
-  "backup incidents space",
+  "backup incidents load space",
   "restore",
   "check doctor",
   "api",

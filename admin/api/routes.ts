@@ -1,4 +1,5 @@
 /** The route table of the admin API. Each key is a method and a path below /v1. */
+import { getCharts, getTop } from "../load/operations.ts";
 import { createBucketRoutes, S3_ROUTES } from "./bucket-routes.ts";
 import { CLUSTER_ROUTES } from "./cluster-routes.ts";
 import type { AdminContext } from "./context.ts";
@@ -13,6 +14,7 @@ import {
   OPERATION_ROUTES,
   VOLUME_QUERY_ROUTES,
 } from "./operation-routes.ts";
+import { limitOperations, serve } from "./routing.ts";
 import { SESSION_ROUTES } from "./session-routes.ts";
 import { createSpaceRoutes } from "./space-routes.ts";
 
@@ -28,6 +30,8 @@ export function createRoutes(context: AdminContext) {
     ...createSnapshotRoutes(context),
     ...createHistoryRoutes(context),
     ...createSpaceRoutes(),
+    "GET /load/top": serve(getTop, { respond: limitOperations() }),
+    "GET /load/charts": serve(getCharts, { respond: limitOperations() }),
     "GET /diagnosis": createDoctorRoute(context),
     ...createBucketRoutes(),
     ...S3_ROUTES,

@@ -1,12 +1,16 @@
 /** What a backup run needs from the OSDs and the remote. The simulator supplies models of both. */
+
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { requireConfirmedMove } from "../../cluster/coordination/host-moves.ts";
+import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
+import { LoadReporter } from "../../cluster/coordination/load-reporter.ts";
 import { decode } from "../../cluster/wire/codec.ts";
-import type { OperationContext } from "../core/context.ts";
+import { type OperationContext, openController } from "../core/context.ts";
 import { LockingStore, removeSuperseded } from "../repository/locks.ts";
 import { openBackupKey, type Plan } from "../repository/plan.ts";
 import { Repository } from "../repository/repository.ts";
 import { advanceTimeline } from "../repository/rollback-marker.ts";
+import type { S3Store } from "../repository/s3-store.ts";
 import { openIndex, openMasterKeys } from "../s3/gateway.ts";
 import type { HistoryKind } from "../view/history.ts";
 import { checkLockedUrl, checkUnshared, withStore } from "./access.ts";
@@ -42,7 +46,7 @@ export function createRunEnvironment(context: OperationContext) {
         const assess = () => assessRemote(context, store, plan).then(() => true);
         // A full remote fails the probe until the run has pruned it, so only a second failure counts.
         const isAssessed = await assess().catch(() => false);
-        await body({ repository, locks });
+        await reportLoad(context, store, () => body({ repository, locks }));
         await removeSuperseded(store, repository, plan.keepMs);
         if (!isAssessed) await assess();
         await checkUnshared(context, plan.target);
@@ -66,4 +70,14 @@ export function createRunEnvironment(context: OperationContext) {
       return { data, omissions: decode(clusterState, data).omissions };
     },
   };
+}
+
+/** Shows the transfers of `body` as background work in `kelp top`. */
+async function reportLoad(context: OperationContext, store: S3Store, body: () => Promise<void>) {
+  const [map, controller] = [await context.map(), await openController(context)];
+  const { clock, session } = context;
+  const meter = new LoadMeter();
+  store.onTransfer = (bytes) => meter.recordBackground("backup", 1, bytes);
+  const reporter = new LoadReporter({ meter, controller, map: () => map, clock, log: session.log });
+  await body().finally(() => reporter.finish());
 }

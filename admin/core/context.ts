@@ -107,7 +107,7 @@ export function perSession<T>(open: (session: Session) => Promise<T>) {
   };
 }
 
-const openController = perSession(async (session) => {
+export const openController = perSession(async (session) => {
   const { controller, close } = openControllerClient(session);
   session.onClose(close);
   return controller;

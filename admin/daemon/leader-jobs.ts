@@ -13,12 +13,14 @@ import {
 import { createHistoryClockJob } from "../../cluster/coordination/history-clock.ts";
 import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
+import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext, LoadRequest } from "../../controller/daemon/controller-process.ts";
 import { startAlerts } from "../alerts/controller-alerts.ts";
 import { sendMessage } from "../alerts/send.ts";
 import { BackupScheduler } from "../backup/scheduler.ts";
+import type { LoadRecorder } from "../load/recorder.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 import { SnapshotScheduler } from "../recovery/snapshot-scheduler.ts";
 
@@ -33,6 +35,7 @@ export class LeaderJobs {
   readonly #stopped = new AbortController();
   #checks: readonly { stop(): void }[] = [];
   #osds: ClusterClient | undefined;
+  #load: LoadRecorder | undefined;
 
   constructor(context: LeaderJobContext) {
     this.#context = context;
@@ -44,6 +47,14 @@ export class LeaderJobs {
 
   get backupTimeMs(): number | undefined {
     return this.#backups.protectedMs;
+  }
+
+  serveLoad(from: string, request: LoadRequest): ControllerMessage {
+    // The sender retries until the recorder has started.
+    if (this.#load === undefined) return { type: "notController" };
+    return request.type === "queryLoad"
+      ? this.#load.query(request.track)
+      : this.#load.record(from, request);
   }
 
   stop(): void {
@@ -64,12 +75,15 @@ export class LeaderJobs {
     const { DiskChecks } = await import("../incidents/disk-checks.ts");
     const { IncidentTracker } = await import("../incidents/incident-tracker.ts");
     const { startHistory } = await import("../history/jobs.ts");
+    const { LoadRecorder } = await import("../load/recorder.ts");
     if (signal.aborted) return;
     const servers = new ServerChecks(context);
     const disks = new DiskChecks(context);
     this.#checks = [servers, disks];
     const incidents = new IncidentTracker(context, servers, disks);
     startAlerts({ ...context, sendMessage, observe: () => incidents.read() });
+    const readIncidents = async () => (await incidents.read()).incidents;
+    this.#load = new LoadRecorder({ ...context, readIncidents });
     context.jobs.start(new SnapshotScheduler(context, this.#openOsds));
     // Each source has its own job, so that an unavailable PG delays only its own backup.
     for (const source of BACKUP_SOURCES) {

@@ -45,6 +45,8 @@ export interface StoredVersion extends StoredObject {
 
 export class S3Store implements ObjectStore {
   readonly client: S3Client;
+  /** Called after each request, with the size of its body and of the response. */
+  onTransfer: ((bytes: number) => void) | undefined;
   readonly #bucket: string;
   readonly #prefix: string;
   readonly #clock: Clock;
@@ -199,16 +201,18 @@ export class S3Store implements ObjectStore {
   }
 
   /** `key` is relative to the prefix. A request without one addresses the bucket. */
-  send({ key, ...request }: S3Request, data?: Uint8Array) {
+  async send({ key, ...request }: S3Request, data?: Uint8Array) {
     // The request may enable versioning.
     if (key === undefined && data) this.#isVersioned = undefined;
-    return this.client.send({
+    const response = await this.client.send({
       ...request,
       ...(key === undefined ? { bucket: this.#bucket } : this.#locate(key)),
       // Buckets with object lock require a checksum.
       headers: { ...request.headers, ...(data && { "content-md5": hash("md5", data, "base64") }) },
       body: data ? [data] : [],
     });
+    this.onTransfer?.((data?.byteLength ?? 0) + response.body.byteLength);
+    return response;
   }
 
   #listOne(query = {}) {

@@ -1,4 +1,5 @@
 /** Assembles and starts a block server process. It keeps no local state. */
+
 import { randomBytes } from "node:crypto";
 import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
 import { processIo } from "../../client/service-connection.ts";
@@ -8,12 +9,14 @@ import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { configError, isClusterError } from "../../cluster/base/error.ts";
+import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { NBD_METRICS_PATH } from "../../cluster/coordination/paths.ts";
 import { listPortals, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
   formatServiceUrl,
   joinCluster,
+  reportServiceLoad,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { createConversionJob } from "../../cluster/jobs/conversion-job.ts";
@@ -80,19 +83,21 @@ export async function runBlockServer(options: RunBlockServerOptions): Promise<Ru
   const reseal = (signal: AbortSignal) => resealChapSecrets(volumes.catalog, seal, signal);
   jobs.start(createConversionJob("CHAP secret encryption", seal, reseal));
   const metrics = new Metrics();
+  const meter = new LoadMeter("nbd", "iscsi");
+  reportServiceLoad("nbd", options, zookeeper, { meter, map: () => connection.client.map });
   const observeAdmission = addAdmissionMetrics(metrics);
   const server = new NbdServer({
     volumes,
     clock,
     log,
     tls,
-    observe: addRequestMetrics(metrics),
+    observe: addRequestMetrics(metrics, meter),
     observeAdmission,
   });
   addServerMetrics(metrics, server);
   const address = await server.listen(options.listen);
   shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });
-  const shared = { volumes, seal, budget: server.budget, observeAdmission };
+  const shared = { volumes, seal, budget: server.budget, observeAdmission, meter };
   const listenIscsi = prepareIscsi(options, zookeeper, metrics, shared);
   const portal = await listenIscsi?.();
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => undefined });
@@ -126,7 +131,9 @@ function prepareIscsi(
   { iscsi, iscsiPortal, host, log, shutdown, fail }: RunBlockServerOptions,
   client: ZooKeeperClient,
   metrics: Metrics,
-  shared: Pick<IscsiServerOptions, "volumes" | "seal" | "budget" | "observeAdmission">,
+  shared: Pick<IscsiServerOptions, "volumes" | "seal" | "budget" | "observeAdmission"> & {
+    meter: LoadMeter;
+  },
 ): (() => Promise<string | undefined>) | undefined {
   if (iscsi === undefined) return undefined;
   const peers = new RegistrationWatch({

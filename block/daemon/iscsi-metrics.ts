@@ -1,4 +1,5 @@
 /** Prometheus metrics of the iSCSI server. */
+import type { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { boundHistogram, counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { REQUEST_SECONDS_BUCKETS, tallyRequests } from "../../cluster/runtime/request-metrics.ts";
 import { IscsiServer, type IscsiServerOptions } from "../iscsi/server.ts";
@@ -42,15 +43,21 @@ export const ISCSI_SERVER_METRICS = {
   loginFailure: counter({ name: "iscsi_login_failures_total", help: "Refused iSCSI logins." }),
 };
 
+const SERVER_FAILURES = new Set(["READ_ERROR", "WRITE_ERROR", "SPACE_ALLOCATION_FAILED"]);
+
 export function createMeteredIscsiServer(
   metrics: Metrics,
-  options: IscsiServerOptions,
+  { meter, ...options }: IscsiServerOptions & { readonly meter: LoadMeter },
 ): IscsiServer {
   const names = new Map<string | undefined, string>(COMMANDS.map(({ name }) => [name, name]));
   const { connections, paths, ...events } = metrics.add(ISCSI_SERVER_METRICS);
+  const tally = tallyRequests(metrics, ISCSI_COMMAND_METRICS, "command", names);
   const server = new IscsiServer({
     ...options,
-    observe: tallyRequests(metrics, ISCSI_COMMAND_METRICS, "command", names),
+    observe: (source) => (command, byteCount, latencyMs, failure) => {
+      tally(command, byteCount, latencyMs, failure);
+      meter.recordRequest(source, byteCount, latencyMs, SERVER_FAILURES.has(failure ?? ""));
+    },
     observeEvent: (event) => events[event].add(1),
   });
   connections.read((set) => set(server.connectionCount));

@@ -1,4 +1,5 @@
 /** Prometheus metrics of the NBD server. */
+import type { LoadMeter, LoadSource } from "../../cluster/coordination/load-meter.ts";
 import { boundHistogram, counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { REQUEST_SECONDS_BUCKETS, tallyRequests } from "../../cluster/runtime/request-metrics.ts";
 import { COMMAND } from "../nbd/protocol.ts";
@@ -51,10 +52,21 @@ export const NBD_SERVER_METRICS = {
   }),
 };
 
-/** Registers the metrics and returns the function that records each request. */
-export function addRequestMetrics(metrics: Metrics): RequestObserver {
+/** Registers the metrics. The result returns the function that records a connection's requests. */
+export function addRequestMetrics(metrics: Metrics, meter: LoadMeter) {
   const tally = tallyRequests(metrics, NBD_REQUEST_METRICS, "command", COMMAND_NAMES);
-  return ({ command, length }, latencyMs, error) => tally(command, length, latencyMs, error);
+  return (source: LoadSource): RequestObserver =>
+    ({ command, length }, latencyMs, error) => {
+      tally(command, length, latencyMs, error);
+      const hasData =
+        error === undefined && (command === COMMAND.read || command === COMMAND.write);
+      meter.recordRequest(
+        source,
+        hasData ? length : 0,
+        latencyMs,
+        error === "EIO" || error === "ENOSPC",
+      );
+    };
 }
 
 export function addServerMetrics(metrics: Metrics, server: NbdServer): void {

@@ -1,10 +1,12 @@
 /** The iSCSI server: accepts connections, and takes each through its login to a session. */
+
 import type { Socket } from "node:net";
 import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { LoadSource } from "../../cluster/coordination/load-meter.ts";
 import { Budget } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
 import { ChannelServer } from "../../cluster/net/channel-server.ts";
@@ -49,7 +51,7 @@ export interface IscsiServerOptions {
   /** Returns the address that this server advertises. */
   readonly portalOf: (boundAddress: string) => string;
   /** Called for each response to a SCSI command. */
-  readonly observe?: CommandObserver;
+  readonly observe?: (source: LoadSource) => CommandObserver;
   readonly observeEvent?: (event: "detach" | "loginFailure") => void;
   readonly observeAdmission?: AdmissionObserver | undefined;
 }
@@ -168,7 +170,7 @@ export class IscsiServer {
     initiator: string,
     volume: VolumeRecord,
   ): Promise<Session> {
-    const { clock, log, budget, observe, seal } = this.#options;
+    const { clock, log, budget, seal } = this.#options;
     const { signal, remoteAddress: address } = connection.channel;
     const { name, id } = volume;
     const grant = volume.initiators?.get(initiator);
@@ -180,6 +182,7 @@ export class IscsiServer {
     const target = this.#targets.get(id) ?? this.#openTarget({ name, id });
     // One host runs the workloads of many tenants, so each volume has its own share of memory.
     const principal = `${userPrincipal(initiator)} ${name}`;
+    const observe = this.#options.observe?.({ protocol: "iscsi", client: initiator, volume: name });
     const options = { clock, log, budget, observe, principal, portal: this.#portal };
     const hasSecret = (stored: string) =>
       stored === grant.secret || seal.open(stored) === seal.open(grant.secret);

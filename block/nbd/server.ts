@@ -1,8 +1,10 @@
 /** The NBD server: accepts connections, and takes each through negotiation to transmission. */
+
 import type { Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { configError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { LoadSource } from "../../cluster/coordination/load-meter.ts";
 import { Budget, REQUEST_MEMORY } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
 import { ChannelServer } from "../../cluster/net/channel-server.ts";
@@ -29,8 +31,8 @@ export interface NbdServerOptions {
   readonly log: Log;
   /** Requires every client to present a certificate, and to have a grant on its volume. */
   readonly tls?: TlsPolicy | undefined;
-  /** Called for each reply. */
-  readonly observe?: RequestObserver;
+  /** Returns the function to call for each reply on a connection. */
+  readonly observe?: (source: LoadSource) => RequestObserver;
   readonly observeAdmission?: AdmissionObserver | undefined;
 }
 
@@ -86,7 +88,7 @@ export class NbdServer {
     const host = socket.remoteAddress;
     const channel = new Channel(socket);
     this.#server.add(channel, host);
-    const { clock, log, tls, observe = () => {} } = this.#options;
+    const { clock, log, tls } = this.#options;
     const { signal, remoteAddress: address } = channel;
     const deadline = clock.after(NEGOTIATION_TIMEOUT_MS, () =>
       channel.close("negotiation timed out"),
@@ -105,6 +107,8 @@ export class NbdServer {
       const owner = client === undefined ? addressPrincipal(host) : userPrincipal(client);
       this.#server.table.assign(channel, owner);
       if (signal.aborted) return;
+      const source = { protocol: "nbd", client: host, volume: name } as const;
+      const observe = this.#options.observe?.(source) ?? (() => {});
       // One hypervisor runs the guests of many tenants, so each export has its own share of memory.
       const options = { clock, log, observe, budget: this.budget, principal: `${owner} ${name}` };
       this.#transmissions.set(channel, new Transmission(channel, session, options));

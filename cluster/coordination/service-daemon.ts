@@ -1,16 +1,21 @@
 /** Startup steps of gateways, block and NFS servers. OSDs and controllers share the first one. */
+
 import { randomInt } from "node:crypto";
 import { toCertificateHosts } from "../auth/https-certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import type { Log } from "../base/log.ts";
+import type { OsdMap } from "../map/osd-map.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { openControllerClient } from "./client-messenger.ts";
 import { waitForCluster } from "./cluster-node.ts";
 import { startCredentialRenewal } from "./credential-renewal.ts";
 import { openCoordinator } from "./identity.ts";
+import type { LoadMeter } from "./load-meter.ts";
+import { createDaemonGauge, LoadReporter } from "./load-reporter.ts";
 import { advertiseMetrics } from "./metrics-targets.ts";
 import { encodeRegistration, type RegisteredDaemon, registerDaemon } from "./registration.ts";
 
@@ -114,4 +119,31 @@ export function announceService(
   const target = { name: `${kind}.${name}`, host, httpAddress, serviceAddress: address };
   advertiseMetrics(zookeeper, { ...target, kind, log, shutdown });
   return { update: (state) => registration.update(encodeRegistration({ ...daemon, ...state })) };
+}
+
+const SERVICE_LABELS = { gateway: "a gateway", nbd: "a block server", nfs: "an NFS server" };
+
+/** Reports the meter's load to the controller until the daemon shuts down. */
+export function reportServiceLoad(
+  kind: ServiceKind,
+  { keyring, network = DEFAULT_MACHINE.network, host, log, shutdown }: ServiceOptions,
+  client: ZooKeeperClient,
+  source: { readonly meter: LoadMeter; readonly map: () => OsdMap | undefined },
+): void {
+  const machine = { ...DEFAULT_MACHINE, network };
+  const { controller, close } = openControllerClient({ client, keyring, machine });
+  const measureDaemon = createDaemonGauge(SERVICE_LABELS[kind], host);
+  const reporter = new LoadReporter({
+    ...source,
+    controller,
+    clock: machine.clock,
+    log,
+    measureDaemon,
+  });
+  shutdown.register({
+    name: "load reports",
+    phase: "stop accepting",
+    close: () => reporter.stop(),
+  });
+  shutdown.register({ name: "load connection", phase: "drain", close });
 }

@@ -32,6 +32,8 @@ export interface Job {
   readonly intervalMs: Duration;
   /** Whether a run's duration grows with the stored data. Other runs are reported if they hang. */
   readonly isLongRunning?: boolean;
+  /** Forbids delaying a run to coalesce timers. */
+  readonly isPunctual?: boolean;
   /** Limits the backoff of a job on which availability depends. */
   readonly maxRetryMs?: number;
   /** Raised once every run has thrown for `graceMs`. Defaults to JOB_FAILED. */
@@ -156,7 +158,8 @@ export class ScheduledJob {
       this.#abort.abort(ABORT_REASON);
     } else if (this.#running === undefined && this.#dueAtMs < Infinity) {
       const delayMs = Math.max(0, this.#dueAtMs - clock.nowMs());
-      this.#timer = clock.after(delayMs, () => this.#startRun(), delayMs / 4);
+      const slackMs = this.#job.isPunctual ? 0 : delayMs / 4;
+      this.#timer = clock.after(delayMs, () => this.#startRun(), slackMs);
     } else if (this.#running !== undefined && !this.#job.isLongRunning) {
       const delayMs = Math.max(0, this.#startedAtMs + DEFAULT_GRACE_MS - clock.nowMs());
       this.#timer = clock.after(delayMs, () => this.#recordFailure(new Error(HUNG_RUN), []));

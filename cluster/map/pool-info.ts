@@ -38,7 +38,7 @@ export const BLOCK_POOL_NAME = "volumes";
 export const FS_POOL_NAME = "filesystems";
 /** Maximum file systems per cluster. */
 export const MAX_FILE_SYSTEMS = 4_096;
-/** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */
+/** Object names with this prefix are reserved for znode snapshots and the load record (invariant S2). */
 export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
 
 const POOL_TYPES = Object.keys(RULE_TYPE) as (keyof typeof RULE_TYPE)[];

@@ -1,4 +1,5 @@
 /** The registry of all messages to and from the controller. */
+
 import { isFenceable } from "../base/ids.ts";
 import { type Principal, pinnedOsd } from "../base/principal.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../map/pool-info.ts";
@@ -7,6 +8,7 @@ import { createRegistry, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 import { COMMAND_MESSAGES } from "./command.ts";
 import { EPISODE_MESSAGES } from "./episode.ts";
+import { LOAD_MESSAGES } from "./load.ts";
 import { CONTROLLER_RESPONSES, OSD_REPORTS } from "./osd-report.ts";
 import { PROBE_MESSAGES } from "./probe.ts";
 import { QUERIES, QUERY_RESPONSES } from "./query.ts";
@@ -32,6 +34,7 @@ const MESSAGES = {
   ...QUERY_RESPONSES,
   ...EPISODE_MESSAGES,
   ...MUTE_MESSAGES,
+  ...LOAD_MESSAGES,
   /** Records a change that does not affect the map. The response is `ack`. */
   audit: { id: 0x0382, body: messageBody({ author: str, text: str }) },
   /** Requests a new certificate for the key that the sender's connection uses. */
@@ -42,6 +45,7 @@ export type ControllerMessage = VariantOf<typeof MESSAGES>;
 
 export const controllerRegistry = createRegistry(MESSAGES, (principal, message) => {
   if (message.type === "renewCertificate") return true;
+  if (message.type === "reportLoad") return principal.role !== "client";
   switch (principal.role) {
     case "admin":
       return !Object.hasOwn(OSD_REPORTS, message.type);

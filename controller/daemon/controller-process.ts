@@ -2,6 +2,7 @@
  * Starts a controller: its coordinator session, request port, central configuration watch and
  * balancer thread. The controller is an election candidate for as long as it runs.
  */
+
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
@@ -20,7 +21,12 @@ import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { openDaemonSession } from "../../cluster/coordination/service-daemon.ts";
 import { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { controllerRegistry } from "../../cluster/message/controller.ts";
+import {
+  type ControllerMessage,
+  type ControllerMessageOf,
+  controllerRegistry,
+} from "../../cluster/message/controller.ts";
+import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -65,9 +71,13 @@ export interface RunControllerOptions {
   readonly startLeaderJob?: (context: LeaderJobContext) => LeaderJob;
 }
 
+export type LoadRequest = ControllerMessageOf<"reportLoad" | "queryLoad">;
+
 interface LeaderJob {
   /** The time of the newest complete off-site backup, if this job schedules them. */
   readonly backupTimeMs?: number | undefined;
+  /** Records or returns the load, if this job does so. */
+  serveLoad?(from: PeerName, request: LoadRequest): ControllerMessage;
   stop(): void;
 }
 
@@ -123,6 +133,7 @@ async function start(
   const context = { ...options, name, client, settings: () => config.values };
   const id = options.id ?? randomBytes(ID_SIZE).toString("hex");
   const build = registerControllerBuild(client, id, fail);
+  const credentials = new CredentialStore({ client, keyring });
   const controller: Controller = new Controller({
     name,
     id,
@@ -132,7 +143,13 @@ async function start(
     log,
     network: machine.network,
     address,
-    attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
+    attach: (handler) =>
+      attach(
+        withRenewals(
+          withLoad(handler, () => leaderJobs),
+          credentials,
+        ),
+      ),
     // Do nothing irreversible until the central configuration, which may forbid it, has been read.
     settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
     balance: (map, request) => balancer.run(buildBalanceTask(map, request)),
@@ -163,6 +180,27 @@ async function start(
   const listCredentials = () => leaderJobs.find((job) => job instanceof ExpiryWatch)?.records ?? [];
   const backupTimeMs = () => leaderJobs.flatMap((job) => job.backupTimeMs ?? [])[0];
   return { controller, address, client, listCredentials, backupTimeMs };
+}
+
+/** Keeps the load out of the controller's state machine, whose decisions must not depend on it. */
+function withLoad(
+  handler: TransportHandler<ControllerMessage>,
+  listJobs: () => readonly LeaderJob[],
+): TransportHandler<ControllerMessage> {
+  return {
+    ...handler,
+    async handleRequest(received, context) {
+      const { from, message } = received;
+      if (message.type !== "reportLoad" && message.type !== "queryLoad")
+        return await handler.handleRequest(received, context);
+      if (listJobs().length === 0) return { message: { type: "notController" } };
+      const response = listJobs()
+        .find((job) => job.serveLoad)
+        ?.serveLoad?.(from, message);
+      const refusal = { code: "UNSUPPORTED", message: "this controller does not record the load" };
+      return { message: response ?? { type: "rejected", ...refusal } };
+    },
+  };
 }
 
 function startLeaderJobs(

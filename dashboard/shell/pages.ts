@@ -1,5 +1,6 @@
 /** The dashboard's pages. Each is loaded when it is first opened. */
 import {
+  Activity,
   CloudUpload,
   FolderOpen,
   FolderTree,
@@ -31,6 +32,12 @@ export const PAGES: readonly PageEntry[] = [
     label: "Cluster",
     icon: Server,
     load: async () => (await import("../pages/cluster/cluster.tsx")).ClusterPage,
+  },
+  {
+    id: "activity",
+    label: "Activity",
+    icon: Activity,
+    load: async () => (await import("../pages/activity/activity.tsx")).ActivityPage,
   },
   {
     id: "placement",

@@ -1,5 +1,6 @@
 /** Prometheus metrics of the NFS server. */
 
+import type { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { boundHistogram, counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { REQUEST_SECONDS_BUCKETS, tallyRequests } from "../../cluster/runtime/request-metrics.ts";
 import { MOUNT, NFS } from "../nfs/protocol.ts";
@@ -11,6 +12,8 @@ import type { ServedExport } from "../server/served-export.ts";
 
 /** Maximum series of a metric that is labelled by file system. */
 const MAX_FILE_SYSTEM_SERIES = 100;
+
+const SERVER_FAILURES = new Set(["IO", "NOSPC", "SERVERFAULT"]);
 
 const PROCEDURES = [
   ...Object.keys({ ...NFS.procedures, ...MOUNT.procedures }),
@@ -92,6 +95,7 @@ export interface ServerState {
 export function addNfsMetrics(
   metrics: Metrics,
   state: Readonly<ServerState>,
+  meter: LoadMeter,
 ): { readonly observe: CallObserver; readonly onTenureFailure: () => void } {
   const names = new Map(PROCEDURES.map((name) => [name, name]));
   const tally = tallyRequests(metrics, NFS_REQUEST_METRICS, "procedure", names);
@@ -121,8 +125,16 @@ export function addNfsMetrics(
   readEach(usedBytes, "highest", ({ usage }) => usage?.usedBytes);
   readEach(files, "highest", ({ usage }) => usage?.inodeCount);
   return {
-    observe: ({ procedure, receivedBytes, sentBytes }, latencyMs, error) =>
-      tally(procedure, receivedBytes + sentBytes, latencyMs, error),
+    observe({ procedure, receivedBytes, sentBytes, client, fileSystem: fs }, latencyMs, error) {
+      const bytes = receivedBytes + sentBytes;
+      tally(procedure, bytes, latencyMs, error);
+      meter.recordRequest(
+        { protocol: "nfs", client, fs },
+        bytes,
+        latencyMs,
+        SERVER_FAILURES.has(error ?? ""),
+      );
+    },
     onTenureFailure: () => failures.add(1),
   };
 }

@@ -9,11 +9,13 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
+import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { NFS_METRICS_PATH } from "../../cluster/coordination/paths.ts";
 import {
   announceService,
   formatServiceUrl,
   joinCluster,
+  reportServiceLoad,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { FLOATING_IP_POLL_MS, type FloatingIp, holdsIp } from "../../cluster/net/floating-ip.ts";
@@ -78,7 +80,9 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const state: ServerState = { group, isActive: false, serving: undefined };
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
-  const { observe, onTenureFailure } = addNfsMetrics(metrics, state);
+  const meter = new LoadMeter("nfs");
+  reportServiceLoad("nfs", options, zookeeper, { meter, map: () => connection.client.map });
+  const { observe, onTenureFailure } = addNfsMetrics(metrics, state, meter);
   let member: GroupMember | undefined;
   const httpAddress = await serveMetrics(options, {
     metrics,

@@ -51,6 +51,7 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       if (exported === undefined) return { status: "STALE" };
       const refusal = checkOptions(exported, call, kind);
       if (refusal !== undefined) return refusal;
+      call.fileSystem = exported.name;
       const signer = signerOf(exported);
       const file = signer.verify(args.handle);
       if (file === undefined) return { status: "BADHANDLE" };

@@ -60,6 +60,7 @@ export function createNfs4Service({
     const context = new CompoundContext(server, call, args);
     const attempt = new CompoundAttempt(context);
     await attempt.run();
+    call.fileSystem = context.current?.exported?.name;
     // A server that has been replaced must not renew or grant anything (invariant F2).
     await state.waitForLease();
     const { status, parts } = attempt;

@@ -44,6 +44,8 @@ export interface CallSummary {
   /** The size of the arguments. */
   readonly receivedBytes: number;
   readonly sentBytes: number;
+  readonly client: string;
+  readonly fileSystem?: string | undefined;
 }
 
 /** `error` is an RPC error such as GARBAGE_ARGS, or the status of a result other than OK. */
@@ -233,7 +235,12 @@ export class RpcConnection implements BudgetAccount, Peer {
   #start(call: Call | RefusedCall, cost: number): void {
     if ("refusal" in call) {
       const reply = encodeRefusal(call.xid, call.refusal);
-      const summary = { procedure: "unknown", receivedBytes: 0, sentBytes: sizeOf(reply) };
+      const summary = {
+        procedure: "unknown",
+        receivedBytes: 0,
+        sentBytes: sizeOf(reply),
+        client: this.host,
+      };
       this.#options.observe?.(summary, 0, call.refusal.type);
       this.#replies.push(reply, cost);
     } else {
@@ -264,6 +271,8 @@ export class RpcConnection implements BudgetAccount, Peer {
           procedure: result.label ?? procedure.name,
           receivedBytes: encodedArgs.length,
           sentBytes: sizeOf(reply),
+          client: this.host,
+          fileSystem: call.fileSystem,
         },
         clock.nowMs() - startedAtMs,
         result.status === "OK" ? undefined : result.status,

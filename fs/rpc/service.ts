@@ -40,6 +40,8 @@ export interface Call {
   readonly credential: Credential | undefined;
   readonly args: unknown;
   readonly encodedArgs: Uint8Array;
+  /** Set by the handler, for `kelp top`. */
+  fileSystem: string | undefined;
 }
 
 /** A call that is answered with an RPC error. */
@@ -102,7 +104,7 @@ export function decodeCall(
     // Like other servers, ignore any bytes after the arguments.
     const args = procedure.args.decode(input);
     const encodedArgs = record.subarray(start, input.offset);
-    return { peer, xid, procedure, credential, args, encodedArgs };
+    return { peer, xid, procedure, credential, args, encodedArgs, fileSystem: undefined };
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
     return header && { xid: header.xid, refusal: { type: "GARBAGE_ARGS" } };

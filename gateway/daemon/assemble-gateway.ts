@@ -1,4 +1,5 @@
 /** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
+
 import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -8,6 +9,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
 import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
+import type { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { createConversionJob } from "../../cluster/jobs/conversion-job.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock, withDeadline } from "../../cluster/runtime/real-clock.ts";
@@ -76,6 +78,7 @@ interface GatewayParts extends Required<Pick<Gateway, "issuers" | "dashboard" | 
   readonly roots: Required<Pick<RootedPool, "marker" | "reportDamage">>;
   readonly config: GatewayConfig;
   readonly metrics: Metrics;
+  readonly meter: LoadMeter;
   readonly controller: ControllerClient;
 }
 
@@ -181,16 +184,20 @@ function createSweepJob(
 
 export function createReplicationJob(
   gateway: Gateway,
-  { client, pools, metrics }: GatewayParts,
+  { client, pools, metrics, meter }: GatewayParts,
   zookeeper: ZooKeeperClient,
 ): GatewayJob {
+  const observe = addReplicationMetrics(metrics, () => replicator.reports);
   const replicator: Replicator = new Replicator({
     ...gateway,
     client: { ...withRequestTimeout(client), list: client.list.bind(client) },
     pool: pools.index,
     // The second attempt covers a stale connection. The replicator retries everything else.
     connect: (remote) => connectRemote(remote, { maxAttempts: 2 }),
-    onReplicated: addReplicationMetrics(metrics, () => replicator.reports),
+    onReplicated(event) {
+      observe(event);
+      meter.recordBackground("replication", 1, event.bytes);
+    },
   });
   return {
     name: "replication",

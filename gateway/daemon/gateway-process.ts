@@ -2,6 +2,7 @@
  * Assembles and starts a gateway process (the counterpart of radosgw). Gateways are stateless, so
  * any number of them can start and stop at any time.
  */
+
 import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { ClusterClient } from "../../client/cluster-client.ts";
@@ -15,11 +16,13 @@ import { type PoolId, peerName } from "../../cluster/base/ids.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { FloatingIpWatch, openClientRecord } from "../../cluster/coordination/floating-address.ts";
 import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
+import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
   joinCluster,
+  reportServiceLoad,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
@@ -116,7 +119,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const certificate = https && (await openCertificate(https, keyring, log));
   const zookeeper = await joinCluster("gateway", options);
   const parts = await openParts(options, zookeeper);
-  const { name, client, controller, pools, roots, users, config, metrics, served } = parts;
+  const { name, client, controller, pools, roots, users, config, metrics, meter, served } = parts;
   const { gateway, stripes, readers, storage, ownJobs } = assembleGateway(options, parts, served);
   const index = { client, pool: pools.index, stripes, ...roots };
   const jobs = [
@@ -135,7 +138,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const observe = addAdmissionMetrics(metrics);
   const limits = { quotas: gateway.quotas.accounts, maxOpenFiles: await readMaxOpenFiles() };
   const pool = new WorkerPool({ clock: realClock, log, metrics, onAccessLine, ...limits });
-  const admission = new Admission({ clock: realClock, users, observe, ratePeers: primary ?? pool });
+  const ratePeers = primary ?? pool;
+  const admission = new Admission({ clock: realClock, users, observe, meter, ratePeers });
   const server = new S3Server({
     admission,
     gateway,
@@ -201,6 +205,8 @@ async function openParts(options: RunGatewayOptions, zookeeper: ZooKeeperClient)
   const pools = await openPools({ zookeeper, client, controller, newId, isDataPoolOptional });
   const users = await openUsers(options, zookeeper);
   const metrics = new Metrics();
+  const meter = new LoadMeter("s3", "swift");
+  reportServiceLoad("gateway", options, zookeeper, { meter, map: () => client.map });
   const served = await watchEndpoint(options, zookeeper);
   const dashboard = watchDashboards(options, zookeeper, served);
   const roots = {
@@ -208,7 +214,7 @@ async function openParts(options: RunGatewayOptions, zookeeper: ZooKeeperClient)
     reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
   };
   const cluster = { client, controller, pools, roots, issuers: openIssuers(zookeeper, log) };
-  return { ...cluster, name, users, config, metrics, served, dashboard, newId };
+  return { ...cluster, name, users, config, metrics, meter, served, dashboard, newId };
 }
 
 /** The admin API cannot resolve the host name of a container, but can reach its only address. */

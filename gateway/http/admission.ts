@@ -8,9 +8,11 @@
  * new ones wait, and new ones wait before running ones fail. Small objects reserve nothing: the
  * connection limit bounds their memory.
  */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";
+import type { LoadMeter, LoadSource } from "../../cluster/coordination/load-meter.ts";
 import { Budget, type BudgetAccount } from "../../cluster/net/budget.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import {
@@ -62,7 +64,8 @@ type SlotKind = WorkKind | "flood";
 
 export interface AdmissionOptions {
   readonly clock: Clock;
-  readonly users: { byId(id: string): Pick<User, "rateLimit"> | undefined };
+  readonly users: { byId(id: string): Pick<User, "name" | "rateLimit"> | undefined };
+  readonly meter?: LoadMeter;
   readonly observe?: AdmissionObserver | undefined;
   readonly memoryBytes?: number;
   readonly ratePeers?: RatePeers | undefined;
@@ -225,12 +228,20 @@ export class RequestTicket implements Ticket {
   /** The principal whose requests in progress include this one. */
   #admittedAs: string | undefined;
   #hasEnded = false;
+  readonly source: LoadSource;
 
   constructor(admission: Admission, raw: IncomingMessage, request: HttpRequest) {
     this.#admission = admission;
     this.#socket = raw.socket;
     this.#raw = raw;
     this.#request = request;
+    // All fields are set here, so that every source has the same shape.
+    this.source = {
+      protocol: "s3",
+      client: request.remoteAddress,
+      user: undefined,
+      bucket: undefined,
+    };
     this.#connection = admission.track(raw.socket);
     this.#connection.ticket = this;
   }
@@ -257,8 +268,9 @@ export class RequestTicket implements Ticket {
       else connections.assign(connection, this.principal);
       if (connection.socket.destroyed) throw throttled("connections");
     }
-    const limit = userId === undefined ? undefined : options.users.byId(userId)?.rateLimit;
-    const delay = limit && this.#limitRate(limit);
+    const user = userId === undefined ? undefined : options.users.byId(userId);
+    this.source.user = user?.name;
+    const delay = user?.rateLimit && this.#limitRate(user.rateLimit);
     this.#leave();
     this.#admittedAs = this.principal;
     this.#admission.countRequest(this.principal, 1);
@@ -290,8 +302,10 @@ export class RequestTicket implements Ticket {
   }
 
   pace(bytes: number): Promise<void> | undefined {
+    if (bytes === 0) return undefined;
+    this.#admission.options.meter?.recordBytes(this.source, bytes);
     const rate = this.#bytesPerSecond;
-    if (rate === undefined || bytes === 0) return undefined;
+    if (rate === undefined) return undefined;
     const { rates } = this.#admission;
     const bucket = this.#bucket("bytes", rate);
     return this.#sleep(rates.spend(bucket, bytes, rate))?.catch((error: unknown) => {

@@ -19,6 +19,7 @@ export async function respondToSwift(
   target: ServiceOperation | "storage",
 ): Promise<S3Response> {
   const { request, body, ids, ticket, trace } = incoming;
+  if (ticket.source !== undefined) ticket.source.protocol = "swift";
   const startMs = gateway.clock.nowMs();
   const nowMs = gateway.clock.wallMs();
   let operation = target === "storage" ? "none" : `Swift${target}`;

@@ -274,7 +274,15 @@ export class S3Server {
     const ticket = new RequestTicket(admission, raw, request);
     try {
       const incoming = { request, body: raw, ids, ticket, isQueuedAfter503, trace: entry };
+      const startMs = gateway.clock.nowMs();
       const response = await respond(gateway, incoming);
+      const hasFailed = response.status >= 500 && response.status !== 501;
+      admission.options.meter?.recordRequest(
+        ticket.source,
+        0,
+        gateway.clock.nowMs() - startMs,
+        hasFailed,
+      );
       if (entry !== undefined) entry.response = response;
       if (response.status === 503) this.#socketsAfter503.add(socket);
       const delay = ticket.beforeResponse(response);

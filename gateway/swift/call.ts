@@ -16,7 +16,7 @@ import { findPublicUrl, type HttpRequest, isSecureRequest } from "../s3/protocol
 import type { CommitGuard } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { RequestDetails } from "../store/notification-rules.ts";
-import type { Ticket } from "../ticket.ts";
+import { attributeToBucket, type Ticket } from "../ticket.ts";
 import { tenantOf } from "../users/user.ts";
 import { type AclRequest, findGrants } from "./container-acl.ts";
 import type { SwiftGateway } from "./gateway.ts";
@@ -91,9 +91,12 @@ export class SwiftCall {
   /** Looks up a container without authorizing anything. Only its owner learns that it is missing. */
   async container(name = this.route.container, owner = this.route.owner): Promise<Bucket> {
     const bucket = await findContainer(this.gateway, owner, name);
-    if (bucket !== undefined) return bucket;
-    this.#requireOwner(owner);
-    throw new SwiftError(404, "The container does not exist.");
+    if (bucket === undefined) {
+      this.#requireOwner(owner);
+      throw new SwiftError(404, "The container does not exist.");
+    }
+    attributeToBucket(this.ticket, bucket);
+    return bucket;
   }
 
   authorize(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {

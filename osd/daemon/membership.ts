@@ -87,6 +87,8 @@ export interface OsdMembershipOptions extends OsdProcessOptions {
   readonly pgPeers: () => ReadonlySet<OsdId>;
   /** Called with the peer's wall clock for each heartbeat response. */
   readonly onPeerClock?: (peer: OsdId, wallMs: number) => void;
+  /** Called for each heartbeat response from another host. */
+  readonly onRemotePing?: (roundTripMs: number) => void;
   /** The map that the OSD persisted before it stopped. */
   readonly storedMap?: OsdMap | undefined;
   /**
@@ -348,6 +350,7 @@ export class OsdMembership {
     });
     this.#pingsInFlight.delete(peer);
     if (outcome === "ok") {
+      if (info.host !== this.#options.host) this.#options.onRemotePing?.(clock.nowMs() - sentAtMs);
       const lastDataReceivedAtMs = connectivity.keepConnected(name);
       this.#submit({ type: "pong", peer, upFrom, sentAtMs, lastDataReceivedAtMs, unreachableMs });
     }

@@ -2,13 +2,19 @@
  * Measures an OSD's client and recovery activity for the background scheduler, the slow-operation
  * list, the statistics sent to the controller, and Prometheus.
  */
+
 import type { Clock } from "../../cluster/base/clock.ts";
+import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
+import type { DaemonLoad } from "../../cluster/message/load.ts";
 import type { OsdStat } from "../../cluster/message/osd-report.ts";
 import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { OsdSettings } from "../config/osd-config.ts";
 import { BACKGROUND_KINDS, Scheduler } from "../scheduler/scheduler.ts";
 import type { StoreSpace } from "../store/object-store.ts";
 import { OpTracker, type TrackedOperation } from "./op-tracker.ts";
+
+/** The usual round-trip time rises by this much per report, so that it follows a longer route. */
+const USUAL_PING_RISE_MS = 0.01;
 
 const ZERO_COUNTS = {
   readOps: 0,
@@ -35,7 +41,11 @@ export class OsdActivity {
   readonly operations: OpTracker;
   readonly scheduler: Scheduler;
   readonly counts: ActivityCounts = { ...ZERO_COUNTS };
+  readonly meter = new LoadMeter();
   readonly #clock: Clock;
+  #disk = { requests: 0, durationMs: 0 };
+  #fastestPingMs = Infinity;
+  #usualPingMs = Infinity;
   #reportedCounts: Readonly<ActivityCounts> = { ...ZERO_COUNTS };
 
   constructor({ clock, settings }: { readonly clock: Clock; readonly settings: OsdSettings }) {
@@ -66,12 +76,32 @@ export class OsdActivity {
   recordCommit(latencyMs: number): void {
     this.counts.commits += 1;
     this.counts.commitMs += latencyMs;
-    this.scheduler.recordClientOperation(latencyMs);
+    this.#recordDiskOperation(latencyMs);
   }
 
   recordRecovery(objects: number, bytes: number): void {
     this.counts.recoveredObjects += objects;
     this.counts.recoveredBytes += bytes;
+    this.meter.recordBackground("recovery", objects, bytes);
+  }
+
+  recordScrub(bytes: number): void {
+    this.scheduler.recordScrub(bytes);
+    this.meter.recordBackground("scrub", 0, bytes);
+  }
+
+  /** Records the round-trip time of a heartbeat to another host. */
+  recordPing(roundTripMs: number): void {
+    this.#fastestPingMs = Math.min(this.#fastestPingMs, roundTripMs);
+  }
+
+  /** Returns the load of the disk and of the network since the previous call. */
+  takeLoad(): Pick<DaemonLoad, "disk" | "delayMs"> {
+    const [disk, pingMs] = [this.#disk, this.#fastestPingMs];
+    this.#disk = { requests: 0, durationMs: 0 };
+    this.#fastestPingMs = Infinity;
+    this.#usualPingMs = Math.min(this.#usualPingMs + USUAL_PING_RISE_MS, pingMs);
+    return { disk, delayMs: pingMs < Infinity ? pingMs - this.#usualPingMs : undefined };
   }
 
   /** Returns the activity since the previous call and the operations that are slow now. */
@@ -94,13 +124,19 @@ export class OsdActivity {
     };
   }
 
+  #recordDiskOperation(latencyMs: number): void {
+    this.#disk.requests += 1;
+    this.#disk.durationMs += latencyMs;
+    this.scheduler.recordClientOperation(latencyMs);
+  }
+
   #recordOperation(kind: "read" | "write", bytes: number, latencyMs: number): void {
     const { counts } = this;
     if (kind === "read") {
       counts.readOps += 1;
       counts.readBytes += bytes;
       counts.readMs += latencyMs;
-      this.scheduler.recordClientOperation(latencyMs);
+      this.#recordDiskOperation(latencyMs);
     } else {
       counts.writeOps += 1;
       counts.writtenBytes += bytes;

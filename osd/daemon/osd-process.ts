@@ -12,6 +12,7 @@ import { describePrincipal, mayUseName, pinnedOsd } from "../../cluster/base/pri
 import type { Config } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { createDaemonGauge, LoadReporter } from "../../cluster/coordination/load-reporter.ts";
 import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
@@ -217,6 +218,7 @@ async function start(resources: OsdResources, options: RunOsdOptions): Promise<R
       await running.close();
     },
   });
+  reportLoad(running, name, options);
   const httpAddress = await openHttp(running, store, { osd, uuid, version }, options);
   advertiseMetrics(client, { ...options, kind: "osd", name, httpAddress, serviceAddress: address });
   while (!running.isUp) await running.pgs.nextChange();
@@ -233,6 +235,25 @@ function advertisedAddress(address: string, advertise: string | undefined): stri
   throw configError(
     `${address} is a wildcard address that peers cannot connect to; listen on a specific address or set --advertise`,
   );
+}
+
+function reportLoad(running: Osd, name: string, options: RunOsdOptions): void {
+  const { machine = DEFAULT_MACHINE, host, log, shutdown } = options;
+  const { activity, membership } = running;
+  const measureProcess = createDaemonGauge(name, host);
+  const reporter = new LoadReporter({
+    meter: activity.meter,
+    controller: membership.controller,
+    map: () => membership.map,
+    clock: machine.clock,
+    log,
+    measureDaemon: async () => ({ ...(await measureProcess()), ...activity.takeLoad() }),
+  });
+  shutdown.register({
+    name: "load reports",
+    phase: "stop accepting",
+    close: () => reporter.stop(),
+  });
 }
 
 function createRecoveryProbe(running: Osd, osd: OsdId): RecoveryProbe {

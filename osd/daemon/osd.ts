@@ -181,6 +181,7 @@ export class Osd {
       storedMap: map,
       pgPeers: () => this.#pgPeers(),
       onPeerClock: (peer, wallMs) => this.#clusterClock.recordReading(peer, wallMs),
+      onRemotePing: (roundTripMs) => this.activity.recordPing(roundTripMs),
       onMap: (newer, record) => mapQueue.push(newer, record),
     });
     const { controller } = this.membership;
@@ -480,7 +481,7 @@ export class Osd {
       grantedUntilMs: (peer) => this.#leases.grantedUntilMs(peer),
       renewLeases: (members) => this.#renew(members),
       admit: (kind, signal) => this.activity.scheduler.admit(kind, signal),
-      recordScrub: (bytes) => this.activity.scheduler.recordScrub(bytes),
+      recordScrub: (bytes) => this.activity.recordScrub(bytes),
       findVerifiedEnd: (maxAgeMs) => this.#verifier.findVerifiedEnd(maxAgeMs),
       requestVerification: (maxAgeMs) => this.#verifier.requestPass(maxAgeMs),
       recordRepair: () => void this.#repairs.add(1).catch(fail),

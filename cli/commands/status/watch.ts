@@ -178,7 +178,7 @@ const REDRAW_INTERVAL_MS = 1_000;
 const STALE_AFTER_MS = 3_000;
 /** Time allowed for closing the session; the cluster may be unresponsive. */
 const EXIT_TIMEOUT_MS = 500;
-const CTRL_C = "\x03";
+export const CTRL_C = "\x03";
 
 export function registerWatch(program: Command): void {
   addControllerOptions(subcommand(program, "watch", "show a live status screen; press q to quit"))

@@ -14,15 +14,15 @@ import { TopologyCard } from "./topology.tsx";
 import "./cluster.css";
 
 const VIEWS: readonly View[] = [
-  { id: "", label: "Activity", load: async () => Activity },
+  { id: "", label: "Live", load: async () => Live },
   { id: "hosts", label: "Hosts and disks", load: async () => (await import("./hosts.tsx")).Hosts },
   { id: "space", label: "Space", load: async () => (await import("./space.tsx")).Space },
 ];
 
 export function ClusterPage() {
   const { canManageOsds, isLocal } = useStore(session) ?? {};
-  const isActivity = useStore(route).item === "";
-  const actions = canManageOsds && isActivity && (
+  const isLive = useStore(route).item === "";
+  const actions = canManageOsds && isLive && (
     <>
       <SampleDataButton />
       <DemoLoadButton />
@@ -34,7 +34,7 @@ export function ClusterPage() {
   return <TabbedPage title="Cluster" views={VIEWS} actions={actions} />;
 }
 
-function Activity() {
+function Live() {
   return (
     <div class="cluster-layout">
       <TopologyCard />

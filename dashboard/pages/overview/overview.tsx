@@ -21,10 +21,10 @@ import { Button, ChangeButton, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
 import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
 import { showError } from "../../ui/overlays.tsx";
+import { Chart, LATENCY, THROUGHPUT, useCharts } from "../activity/chart.tsx";
 import { SampleDataButton } from "../buckets/sample-data-button.tsx";
 import { EventsCard } from "../cluster/events.tsx";
 import { openStopDialog } from "../cluster/osd-actions.tsx";
-import { LatencyChart, ThroughputChart } from "./charts.tsx";
 import { DoctorCard } from "./doctor.tsx";
 import { SetupCard } from "./setup.tsx";
 import "./overview.css";
@@ -36,15 +36,24 @@ export function OverviewPage() {
       <HealthCard />
       <SetupCard />
       <Stats />
-      <div class="columns">
-        <ThroughputChart />
-        <LatencyChart />
-      </div>
+      <Charts />
       <div class="columns">
         <EventsCard />
         <DoctorCard />
       </div>
     </Page>
+  );
+}
+
+/** The page Activity explains why the charts cannot be loaded. */
+function Charts() {
+  const { data } = useCharts("hour", "cluster");
+  if (data === undefined) return null;
+  return (
+    <div class="columns">
+      <Chart spec={THROUGHPUT} charts={data} />
+      <Chart spec={LATENCY} charts={data} />
+    </div>
   );
 }
 
@@ -84,6 +93,9 @@ function Stats() {
       >
         {formatQuantity(Math.round(rates.readOps), "read")},{" "}
         {formatQuantity(Math.round(rates.writeOps), "write")}
+        <p>
+          <a href={linkTo("activity")}>Who causes the load</a>
+        </p>
       </Stat>
       <Stat label="Disks up" value={<Ratio count={osds.up} total={osds.count} />}>
         {monitors.length > 0 && `${inQuorum} of ${formatQuantity(monitors.length, "monitor")} up`}

@@ -22,7 +22,7 @@ import { getClassSetting, STANDARD } from "../../service/storage-classes.ts";
 import { checkWritable } from "../../store/bucket-replication.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
-import type { Ticket } from "../../ticket.ts";
+import { attributeToBucket, type Ticket } from "../../ticket.ts";
 import type { User } from "../../users/user.ts";
 import type { Acl } from "../access/acl.ts";
 import { toAclHeaders } from "../access/acl-headers.ts";
@@ -192,6 +192,7 @@ export class ApiCall implements CommitGuard {
     const found = await this.findBucket({ bucket, tenant });
     checkExpectedOwner(getAccessSettings(found), this.headers["x-amz-expected-bucket-owner"]);
     this.#bucket = found;
+    attributeToBucket(this.ticket, found);
     return found;
   }
 

@@ -1,3 +1,4 @@
+import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { expect, test } from "vitest";
 import { addRequestMetrics, addServerMetrics } from "../../../block/daemon/nbd-metrics.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
@@ -5,8 +6,9 @@ import { DISK_SIZE, startServer } from "../nbd/server-fixture.ts";
 
 test("counts requests once, however often they are scraped", async () => {
   const metrics = new Metrics();
+  const meter = new LoadMeter();
   const { server, clock, objects, open } = await startServer({
-    observe: addRequestMetrics(metrics),
+    observe: addRequestMetrics(metrics, meter),
   });
   addServerMetrics(metrics, server);
   const client = await open();
@@ -33,4 +35,8 @@ test("counts requests once, however often they are scraped", async () => {
       "kelp_nbd_attachments 1",
     ]),
   );
+  expect(meter.take()).toMatchObject({
+    protocols: [{ name: "nbd", requests: 2, bytes: 100, errors: 1 }],
+    consumers: [{ kind: "client" }, { kind: "volume", requests: 2, bytes: 100 }],
+  });
 });

@@ -1,4 +1,5 @@
 /** iSCSI servers on loopback, in front of an in-memory cluster with one volume, "disk". */
+import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { expect, onTestFinished } from "vitest";
 import { createMeteredIscsiServer } from "../../../block/daemon/iscsi-metrics.ts";
 import { targetNameOf } from "../../../block/volume/initiators.ts";
@@ -50,6 +51,7 @@ async function startServer(cluster: MemoryCluster, account: Account, portals: st
   const metrics = new Metrics();
   const ownVolumes = cluster.connect("iscsi", objects);
   const server = createMeteredIscsiServer(metrics, {
+    meter: new LoadMeter(),
     volumes: ownVolumes,
     seal: SEAL,
     clock,

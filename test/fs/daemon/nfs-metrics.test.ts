@@ -1,3 +1,4 @@
+import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { expect, test } from "vitest";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { addNfsMetrics, type ServerState } from "../../../fs/daemon/nfs-metrics.ts";
@@ -11,7 +12,7 @@ test("reports the failed and the largest of many file systems", async () => {
   const exports = { list: () => all, currentState: { counts: { locks: 7 } } };
   const serving = { exports, server: { budget: {} } } as unknown as ServerState["serving"];
   const metrics = new Metrics();
-  addNfsMetrics(metrics, { group: "default", isActive: true, serving });
+  addNfsMetrics(metrics, { group: "default", isActive: true, serving }, new LoadMeter());
   const lines = (await metrics.expose()).text.split("\n");
   expect(lines.filter((line) => line.includes("{file_system="))).toHaveLength(300);
   expect(lines).toContain('kelp_nfs_file_system_up{file_system="fs3000"} 0');

@@ -1,0 +1,151 @@
+/** Names the resource that limits the cluster, and the consumer that causes most of the load. */
+import { formatBytes, formatPercent, shellQuote } from "../../cluster/base/format.ts";
+import {
+  type Consumer,
+  costOf,
+  type DaemonLoad,
+  type Frame,
+  type Mark,
+} from "../../cluster/message/load.ts";
+import { formatLatency, formatUsage } from "../view/load.ts";
+import { keepLargest } from "./frames.ts";
+
+/** The cost per second below which the cluster is idle: 16 requests, or 1 MiB. */
+const MIN_LOAD = 1 << 20;
+const SATURATED = 0.85;
+/** An interface that exceeds its speed is virtual, and has no real one. */
+const MAX_LINK_USAGE = 1.05;
+const MIN_QUEUE_DELAY_MS = 15;
+/** A queue is blamed on the link only if the host has this much traffic, in bytes per second. */
+const MIN_QUEUED_TRAFFIC = 256 << 10;
+/** Several seeks of a hard disk. */
+const BUSY_DISK_MS = 100;
+const MIN_DISK_REQUESTS = 10;
+
+export interface SlowDisk {
+  readonly name: string;
+  readonly host: string;
+  readonly serviceMs: number;
+  /** The median of its device class. */
+  readonly typicalMs: number;
+}
+
+export interface Evidence {
+  readonly frame: Frame;
+  readonly daemons: readonly DaemonLoad[];
+  readonly slowDisk: SlowDisk | undefined;
+}
+
+export type Finding = Pick<Mark, "id" | "text" | "advice" | "weight">;
+type Cause = Omit<Finding, "weight">;
+
+/** Returns undefined for an idle cluster without a slow disk or a saturated link. */
+export function findBottleneck({ frame, daemons, slowDisk }: Evidence): Finding | undefined {
+  if (slowDisk !== undefined) return describeSlowDisk(slowDisk);
+  const weight = totalCostOf(frame) / frame.seconds;
+  const { readBytes = 0, writtenBytes = 0 } = frame.storage ?? {};
+  // Other programs can keep the CPU of an idle cluster busy.
+  const isActive = Math.max(weight, readBytes + writtenBytes) >= MIN_LOAD;
+  const resource =
+    findSaturatedLink(daemons) ??
+    (isActive ? (findBusyCpu(daemons) ?? findBusyDisk(daemons)) : undefined);
+  const consumer = weight >= MIN_LOAD ? findBusiest(frame) : undefined;
+  if (resource === undefined && consumer === undefined) return undefined;
+  const clauses = [resource?.text ?? "No disk, link or CPU is saturated", consumer?.text];
+  return {
+    id: [resource?.id, consumer?.id].filter(Boolean).join(" "),
+    text: `${clauses.filter(Boolean).join("; ")}.`,
+    advice: consumer?.advice,
+    weight,
+  };
+}
+
+/** The cost of all requests and all background work. */
+export function totalCostOf({ protocols, consumers }: Frame): number {
+  const background = consumers.filter(({ kind }) => kind === "background");
+  return [...protocols, ...background].reduce((sum, usage) => sum + costOf(usage), 0);
+}
+
+function describeSlowDisk({ name, host, serviceMs, typicalMs }: SlowDisk): Finding {
+  const evidence = `a write takes ${formatLatency(serviceMs)}, against ${formatLatency(typicalMs)} on similar disks`;
+  return {
+    id: `disk:${name}`,
+    text: `The disk of ${name} on ${host} is slow: ${evidence}.`,
+    advice: "To check the drive, run kelp disk ls.",
+    weight: serviceMs,
+  };
+}
+
+function findSaturatedLink(daemons: readonly DaemonLoad[]): Cause | undefined {
+  const trafficOf = ({ machine }: DaemonLoad) =>
+    Math.max(machine?.receivedBytes ?? 0, machine?.sentBytes ?? 0);
+  for (const daemon of keepLargest(daemons, trafficOf, Infinity)) {
+    const { host, machine, delayMs = 0 } = daemon;
+    const traffic = trafficOf(daemon);
+    const usage = traffic / (machine?.linkBytes ?? Infinity);
+    const describe = (evidence: string) => ({
+      id: `link:${host}`,
+      text: `The network link of ${host} is saturated: it carries ${formatBytes(traffic)}/s, ${evidence}`,
+    });
+    if (usage >= SATURATED && usage <= MAX_LINK_USAGE)
+      return describe(`${formatPercent(usage)} of its speed`);
+    // This finds a limit that the host cannot see, as in a switch or a cloud. A full queue delays
+    // all of the host's heartbeats, whereas a busy process delays only its own.
+    const isDelayed = (other: DaemonLoad) =>
+      other.host !== host || (other.delayMs ?? Infinity) >= MIN_QUEUE_DELAY_MS;
+    const isQueued = delayMs >= MIN_QUEUE_DELAY_MS && daemon.utilization < SATURATED;
+    if (isQueued && traffic >= MIN_QUEUED_TRAFFIC && daemons.every(isDelayed))
+      return describe(`and heartbeats are ${formatLatency(delayMs)} late`);
+  }
+  return undefined;
+}
+
+function findBusyCpu(daemons: readonly DaemonLoad[]): Cause | undefined {
+  const [{ host, machine } = {}] = keepLargest(daemons, (each) => each.machine?.cpu ?? 0, 1);
+  if (machine !== undefined && machine.cpu >= SATURATED)
+    return { id: "cpu", text: `The CPUs of ${host} are ${formatPercent(machine.cpu)} busy` };
+  const [daemon] = keepLargest(daemons, ({ utilization }) => utilization, 1);
+  if (daemon === undefined || daemon.utilization < SATURATED) return undefined;
+  const text = `The single thread of ${daemon.name} on ${daemon.host} is ${formatPercent(daemon.utilization)} busy`;
+  return { id: "cpu", text };
+}
+
+function findBusyDisk(daemons: readonly DaemonLoad[]): Cause | undefined {
+  const latencyOf = ({ disk }: DaemonLoad) =>
+    disk !== undefined && disk.requests >= MIN_DISK_REQUESTS ? disk.durationMs / disk.requests : 0;
+  const [daemon] = keepLargest(daemons, latencyOf, 1);
+  if (daemon === undefined || latencyOf(daemon) < BUSY_DISK_MS) return undefined;
+  const text = `The disk of ${daemon.name} on ${daemon.host} is saturated: an operation takes ${formatLatency(latencyOf(daemon))}`;
+  return { id: "disks", text };
+}
+
+/** Clients and buckets are left out, because their requests also count for these kinds. */
+const DESCRIPTIONS: Partial<Record<Consumer["kind"], (name: string) => [string, string?]>> = {
+  user: (name) => [
+    `user ${name}`,
+    `To limit the user, run kelp user set ${shellQuote(name)} --request-rate N --bandwidth SIZE.`,
+  ],
+  volume: (name) => [
+    `volume ${name}`,
+    `To limit the volume, run kelp volume set ${shellQuote(name)} --request-rate N --bandwidth SIZE.`,
+  ],
+  fs: (name) => [`file system ${name}`],
+  background: (name) => [name],
+};
+
+function findBusiest(frame: Frame): Cause | undefined {
+  const candidates = frame.consumers.filter(({ kind }) => kind in DESCRIPTIONS);
+  const total = totalCostOf(frame);
+  let [busiest] = keepLargest(candidates, costOf, 1);
+  // Anonymous requests have no user, so they show only as their bucket or client.
+  const others = frame.consumers.filter(({ kind }) => !(kind in DESCRIPTIONS));
+  const namedCost = candidates.reduce((sum, each) => sum + costOf(each), 0);
+  if (namedCost < total / 2) [busiest] = keepLargest([...candidates, ...others], costOf, 1);
+  if (busiest === undefined) return undefined;
+  const { kind, name } = busiest;
+  const [subject, advice] = DESCRIPTIONS[kind]?.(name) ?? [`${kind} ${name}`];
+  const share = Math.min(1, costOf(busiest) / total);
+  const text = `${subject} causes ${formatPercent(share)} of the load (${formatUsage(busiest, frame.seconds)})`;
+  // Limiting a consumer with a small share would not help.
+  return { id: `${kind}:${name}`, text, advice: share >= 0.5 ? advice : undefined };
+}
