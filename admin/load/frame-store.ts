@@ -1,6 +1,6 @@
 /**
  * Stores frames in the omap of one object, under their track and their position in its ring.
- * Nothing but the charts depends on the object (invariant A17).
+ * Nothing but the charts depends on the object (invariant A16).
  */
 import type { ObjectOperator } from "../../client/whole-object.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";

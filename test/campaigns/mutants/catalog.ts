@@ -44,6 +44,7 @@ import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
 import { LISTING_MUTANTS } from "./catalog/listing.ts";
+import { LOAD_MUTANTS } from "./catalog/load.ts";
 import { LOSS_MUTANTS } from "./catalog/losses.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { MOVE_MUTANTS } from "./catalog/moves.ts";
@@ -153,6 +154,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,
   ...LISTING_MUTANTS,
+  ...LOAD_MUTANTS,
   ...LOSS_MUTANTS,
   ...BACKUP_MUTANTS,
   ...BACKUP_TREES_MUTANTS,

@@ -154,6 +154,7 @@ export class FaultyCluster {
     await import("../../../admin/incidents/server-checks.ts");
     await import("../../../admin/incidents/disk-checks.ts");
     await import("../../../admin/incidents/incident-tracker.ts");
+    await import("../../../admin/load/recorder.ts");
     await import("../../../client/cluster-client.ts");
     vi.useFakeTimers({
       toFake: ["setTimeout", "clearTimeout", "Date", "performance"],
