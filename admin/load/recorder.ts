@@ -13,6 +13,7 @@ import {
   type HostLoad,
   LOAD_INTERVAL_MS,
   type LoadReport,
+  MAX_AMOUNT,
   MAX_DISKS_PER_HOST,
   MAX_UNSAVED_FRAMES,
   type Mark,
@@ -111,7 +112,7 @@ export class LoadRecorder {
         text: toLoadText(text),
         advice: advice && toLoadText(advice),
       };
-      return { kind, ...texts, weight, fromMs: startMs, seconds };
+      return { kind, ...texts, weight: Math.min(weight, MAX_AMOUNT), fromMs: startMs, seconds };
     };
     const marks = listEvents(measured, incidents).map(({ kind, ...event }) =>
       toMark(kind, { ...event, weight: 0 }),

@@ -69,7 +69,7 @@ describeInBrowser("activity", () => {
     const stat = () => kelp(`object stat gateway.index ${LOAD_OBJECT}`).catch(() => undefined);
     await expect.poll(stat, POLL).toBeDefined();
     await kelp("check");
-    await kelp(`object rm gateway.index ${LOAD_OBJECT} --force`);
+    await kelp(`object rm gateway.index ${LOAD_OBJECT}`);
     await kelp("top --at now");
     await expect.poll(stat, POLL).toBeDefined();
     await kelp("check");

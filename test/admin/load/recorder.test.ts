@@ -18,7 +18,6 @@ import { HOUR_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
 import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { ALL_FEATURES } from "../../../cluster/map/features.ts";
-import { EMPTY_MAP } from "../../../cluster/map/osd-map.ts";
 import {
   CONSUMER_KINDS,
   LOAD_INTERVAL_MS,
@@ -41,7 +40,8 @@ import {
 
 const HOUR = chartTrack("cluster", "hour");
 const MAP = {
-  ...EMPTY_MAP,
+  osds: new Map(),
+  erasureProfiles: new Map(),
   features: ALL_FEATURES,
   poolSettings: new Map([[INDEX_POOL, { name: "gateway.index" }]]),
 };
