@@ -150,6 +150,7 @@ export function createVolumeRoutes({ volumes: service }: AdminContext) {
     "POST /volumes": change(volumes.createVolume, { status: 201 }),
     "PUT /volumes/:volume": change(volumes.ensureVolume),
     "PATCH /volumes/:volume": change(volumes.resizeVolume),
+    "PATCH /volumes/:volume/rate-limit": change(volumes.setVolumeRateLimit),
     "DELETE /volumes/:volume": change(volumes.removeVolume, { status: 202 }),
     "POST /volumes/:volume/clones": clone,
     "POST /volumes/:volume/flatten": change(volumes.flattenVolume, { status: 202 }),

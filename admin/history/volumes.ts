@@ -132,7 +132,8 @@ export class VolumeHistory implements HistoryProvider {
     if (name !== volume.name) {
       if ((await this.#volumes.catalog.find({ name }))?.isRemoving === false)
         throw errorWithHint("EXISTS", `another volume is named ${name}`, "Restore to a new name.");
-      const options = { signal, isRestore: true, historyMs: volume.historyMs };
+      const { historyMs, rateLimit } = volume;
+      const options = { signal, isRestore: true, historyMs, rateLimit };
       if (!isDryRun) await this.#volumes.clone(volume, point.name, name, options);
       if (!isDryRun && volume.historyBudgetBytes)
         await this.setBudget(name, volume.historyBudgetBytes);

@@ -41,7 +41,7 @@ export interface SourceChunk {
 
 export interface Source
   extends Omit<BackupSummary, "id">,
-    Pick<Manifest, "name" | "volume" | "pool" | "owner" | "historyMs"> {
+    Pick<Manifest, "name" | "volume" | "pool" | "owner" | "historyMs" | "rateLimit"> {
   /** The shared series that the chunks name, the oldest snapshot first. */
   readonly shared?: readonly string[];
   /** In ascending order. The gaps are zeros. */

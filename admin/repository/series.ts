@@ -11,7 +11,7 @@
  * describes the whole image, so there is no chain of increments to replay.
  */
 import { readAhead } from "../../block/transfer/changes.ts";
-import { MAX_GRANTS } from "../../block/volume/record.ts";
+import { MAX_GRANTS, volumeRateLimit } from "../../block/volume/record.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -113,6 +113,8 @@ export const backupManifest = extendedRecord(
     /** Covers this backup and the earlier ones (invariant B33). */
     shared: optional(list(sharedUse, { max: MAX_SHARED_SERIES * (MAX_BACKUPS + MAX_PINS + 1) })),
   },
+  // Needs the feature "insight".
+  { rateLimit: optional(volumeRateLimit) },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
 

@@ -70,8 +70,8 @@ export class BackupWriter {
 
   async write(source: Source): Promise<Manifest> {
     const { id, retention } = this.#options;
-    const { name, volume, pool, owner, historyMs, size, kind, createdMs } = source;
-    const settings = { volume, pool, owner, historyMs };
+    const { name, volume, pool, owner, historyMs, rateLimit, size, kind, createdMs } = source;
+    const settings = { volume, pool, owner, historyMs, rateLimit };
     const backup = { id, createdMs, size, kind };
     const history = await this.#trimHistory(createdMs);
     const earlier = selectKept(this.#omitPinned(history), backup, retention);

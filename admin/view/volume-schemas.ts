@@ -3,6 +3,8 @@
 import { count, json, text, timeMs, type View } from "./json-schema.ts";
 import { share } from "./schemas.ts";
 
+export const rateLimitFields = json.partial({ requestsPerSecond: count, bytesPerSecond: count });
+
 const entry = json.object({
   name: text,
   owner: json.optional(json.string({ description: "The user ID of its provisioner." })),
@@ -20,6 +22,7 @@ const entry = json.object({
   ),
   snapshotCount: count,
   historyMs: json.optional(json.integer({ description: "The history period, unless it is off." })),
+  rateLimit: json.optional(json.object(rateLimitFields)),
   /** "importing" also covers an interrupted import. Attached snapshots do not count. */
   state: json.enum(["available", "attached", "importing", "removing"]),
   attachedBy: json.array(text, { description: "The processes that use it or its snapshots." }),

@@ -33,6 +33,7 @@ export function summarizeVolume(volume: VolumeRecord, map: OsdMap): VolumeSummar
     origin,
     snapshotCount: listVisibleSnapshots(volume).length,
     historyMs: volume.historyMs,
+    rateLimit: volume.rateLimit,
     state: stateOf(volume),
     pendingWork: progressOf(volume),
   };

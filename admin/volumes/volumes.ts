@@ -24,7 +24,7 @@ import {
 } from "../../block/volume/record.ts";
 import { deriveChapKeys } from "../../cluster/auth/secrets.ts";
 import { TextSeal } from "../../cluster/auth/text-seal.ts";
-import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { formatBytes, formatQuantity, formatRateLimit } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
   errorWithHint,
@@ -39,6 +39,7 @@ import { defineOperation, runOperation } from "../core/operation.ts";
 import { guardPool, provisionerOf } from "../core/provisioners.ts";
 import { readDefaultHistory } from "../s3/default-period.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
+import { rateLimitFields } from "../view/volume-schemas.ts";
 
 /** The OSDs check that a client credential may use the volume's pools. */
 export const DATA_ROLES = ["nbd", "client"] as const;
@@ -148,6 +149,20 @@ export const resizeVolume = defineOperation({
     return await volumes.resize(volume, size, check, context.caller.signal);
   },
   audit: ({ volume, size }) => `resized volume ${volume} to ${size} bytes`,
+});
+
+export const setVolumeRateLimit = defineOperation({
+  name: "volume.rate-limit",
+  summary: "Set a volume's rate limits: 0 removes a limit, and an omitted limit is unchanged",
+  ...common,
+  input: { volume: name, ...rateLimitFields },
+  async run(context, { volume, ...change }) {
+    if (!(await context.map()).features.has("insight"))
+      throw refusalError("rate limits on volumes need a finished upgrade", "See kelp versions.");
+    return await (await openVolumes(context)).volumes.setRateLimit(volume, change);
+  },
+  audit: ({ volume }, { rateLimit }) =>
+    `set the rate limit of volume ${volume} to ${rateLimit ? formatRateLimit(rateLimit) : "none"}`,
 });
 
 export const removeVolume = defineOperation({

@@ -4,6 +4,7 @@
  * The socket is read even while commands wait, so that pings and aborts are answered. A command
  * that waits for memory keeps only its immediate data, and solicits the rest once it is admitted.
  * A command that needs an unavailable PG is parked, and runs again from its start.
+ * A rate limit delays the start of a read, and the response to a change (invariant B35).
  */
 import { EMPTY_BYTES, sizeOf } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -17,6 +18,7 @@ import { isOperation, type Nexus, type Operation, type Outcome } from "../scsi/n
 import type { Failure } from "../scsi/sense.ts";
 import { OPERATION_COST } from "../serving/requests.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
+import type { Throttle } from "../volume/throttle.ts";
 import type { Connection } from "./connection.ts";
 import { COMMAND_WINDOW, createHeader, FIELD, FLAG, NO_TAG, OPCODE } from "./protocol.ts";
 import { type CommandRequest, Responder } from "./responder.ts";
@@ -38,7 +40,7 @@ export interface TaskSetOptions {
 
 interface Request extends CommandRequest {
   readonly name: string | undefined;
-  readonly startedAtMs: number;
+  startedAtMs: number;
 }
 
 interface Task {
@@ -47,7 +49,7 @@ interface Task {
   readonly cost: number;
   /** The number of bytes that the operation gets. Immediate data can exceed it. */
   readonly length: number;
-  /** A task holds its cost unless it is "waiting" for memory or for a PG. */
+  /** A task holds its cost unless it is "waiting" for memory, a PG or the rate limit. */
   state: "waiting" | "receiving" | "running";
   isAborted: boolean;
   payload: Uint8Array;
@@ -68,6 +70,7 @@ export class TaskSet implements BudgetAccount {
   readonly responder: Responder;
   readonly #connection: Connection;
   readonly #nexus: Nexus;
+  readonly #throttle: Throttle;
   readonly #options: TaskSetOptions;
   readonly #requestOptions: RequestOptions;
   /** By task tag. An aborted change stays here for as long as it runs. */
@@ -83,6 +86,7 @@ export class TaskSet implements BudgetAccount {
     this.principal = options.principal;
     this.#connection = connection;
     this.#nexus = nexus;
+    this.#throttle = nexus.path.attachment.throttle;
     this.#options = options;
     this.#requestOptions = { signal };
     const countOutstanding = () => this.#tasks.size;
@@ -182,8 +186,12 @@ export class TaskSet implements BudgetAccount {
     if (operation.isLengthExact && request.writeLength !== operation.payloadLength)
       return "INVALID_TRANSFER_LENGTH";
     if (this.#tasks.size >= COMMAND_WINDOW) return "TASK_SET_FULL";
-    const isAdmitted = budget.tryAcquire(this, cost);
-    if (!isAdmitted && !budget.canPark(this)) return "BUSY";
+    const isRead = !operation.isChange && operation.transferLength !== undefined;
+    const isDelayed = isRead && this.#throttle.isLimited;
+    // The budget does not cover a delayed read, so it must not retain immediate data.
+    if (isDelayed && dataLength > 0) return "INVALID_TRANSFER_LENGTH";
+    const isAdmitted = !isDelayed && budget.tryAcquire(this, cost);
+    if (!isAdmitted && !isDelayed && !budget.canPark(this)) return "BUSY";
     const bufferSize = isAdmitted ? Math.max(length, dataLength) : dataLength;
     const task: Task = {
       request,
@@ -202,6 +210,7 @@ export class TaskSet implements BudgetAccount {
     };
     this.#tasks.set(request.tag, task);
     if (isAdmitted) this.#admit(task);
+    else if (isDelayed) void this.#delayRead(task);
     else
       void budget.waitParked(this, cost, OPERATION_COST + dataLength).then(() => this.#admit(task));
     this.#connection.readData(task.payload, 0, () => {
@@ -210,6 +219,30 @@ export class TaskSet implements BudgetAccount {
       next();
     });
     return undefined;
+  }
+
+  async #delayRead(task: Task): Promise<void> {
+    const { budget, clock } = this.#options;
+    task.parking = new AbortController();
+    await this.#throttle.wait(task.operation.transferLength ?? 0, task.parking.signal);
+    if (task.isAborted) return;
+    task.request.startedAtMs = clock.nowMs();
+    const cancel = budget.wait(this, task.cost, () => this.#admit(task));
+    task.parking.signal.addEventListener("abort", cancel);
+  }
+
+  /** Releases the task's cost. The task stays in the set, where it can still be aborted. */
+  async #delayResponse(task: Task): Promise<void> {
+    const { request } = task;
+    task.state = "waiting";
+    task.payload = EMPTY_BYTES;
+    task.parking = new AbortController();
+    this.#tasks.set(request.tag, task);
+    this.#options.budget.release(this, task.cost);
+    await this.#throttle.wait(task.operation.transferLength ?? 0, task.parking.signal);
+    if (task.isAborted) return;
+    this.#tasks.delete(request.tag);
+    this.responder.complete(request, [], task.operation.payloadLength, 0);
   }
 
   /** Called when the task has acquired its cost. */
@@ -302,6 +335,8 @@ export class TaskSet implements BudgetAccount {
     // Linux takes the residual of a medium error for the number of bytes that were not written.
     const payloadLength =
       hasFailed && outcome !== "INVALID_TRANSFER_LENGTH" ? 0 : (task?.operation.payloadLength ?? 0);
-    this.responder.complete(request, outcome, payloadLength, task?.cost ?? 0);
+    if (!hasFailed && task?.operation.isChange && this.#throttle.isLimited)
+      void this.#delayResponse(task);
+    else this.responder.complete(request, outcome, payloadLength, task?.cost ?? 0);
   }
 }

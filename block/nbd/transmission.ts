@@ -3,6 +3,7 @@
  * ready in one turn of the event loop are sent as one batch.
  *
  * A request that needs an unavailable PG is parked, and runs again from its start when the PG is back.
+ * A rate limit delays the start of a read, and the reply to a change (invariant B35).
  */
 
 import { setMaxListeners } from "node:events";
@@ -33,6 +34,8 @@ import {
 } from "./protocol.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
+/** A connection is not read while this many of its requests wait for the rate limit. */
+export const MAX_DELAYED_REQUESTS = 256;
 
 export type RequestObserver = (request: Request, latencyMs: number, error?: ErrorName) => void;
 
@@ -67,12 +70,16 @@ export class Transmission implements BudgetAccount, Writer {
   readonly #knownAttachments: readonly string[];
   /** The positions of the requests that are executing for the first time, in ascending order. */
   readonly #running = new Set<number>();
-  /** The unanswered requests that have been parked, by position. The value is undefined for a read. */
+  /** The unanswered requests that were parked or delayed, by position. Only a parked change has a value. */
   readonly #parked = new Map<number, ParkedWrite | undefined>();
   /** The parked writes of older connections, which overlapping requests must follow. */
   readonly #olderWrites = new Set<ParkedWrite>();
+  /** Ends the delays of the rate limit once no more requests are accepted. */
+  readonly #finishing = new AbortController();
+  #delayedCount = 0;
+  #isPausedByLimit = false;
   #requestCount = 0;
-  /** When the server stopped reading the socket, to wait for memory or for older connections. */
+  /** When the server stopped reading the socket, to wait for memory, older connections or the rate limit. */
   #pausedSinceMs = NEVER;
   /** The write whose payload is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
@@ -88,6 +95,7 @@ export class Transmission implements BudgetAccount, Writer {
     this.#requestOptions = { signal: channel.signal };
     this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
     setMaxListeners(0, channel.signal); // Each parked request adds one.
+    setMaxListeners(0, this.#finishing.signal);
     channel.signal.addEventListener("abort", () => this.#onClosed());
     this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
     if (session.isReadOnly) this.#expectHeader();
@@ -142,6 +150,7 @@ export class Transmission implements BudgetAccount, Writer {
   /** Accepts no more requests, and closes the connection once the running ones are answered. */
   finish(reason: string): void {
     this.#closeReason ??= reason;
+    this.#finishing.abort();
     this.#channel.stopReading();
     const cost = this.#receiving?.cost ?? 0;
     this.#receiving = undefined;
@@ -169,7 +178,9 @@ export class Transmission implements BudgetAccount, Writer {
   }
 
   #expectHeader(): void {
-    this.#channel.expect(this.#header, this.#onHeader);
+    this.#isPausedByLimit = this.#delayedCount >= MAX_DELAYED_REQUESTS;
+    if (this.#isPausedByLimit) this.#pausedSinceMs = this.#options.clock.nowMs();
+    else this.#channel.expect(this.#header, this.#onHeader);
   }
 
   readonly #onHeader = (): void => {
@@ -193,6 +204,12 @@ export class Transmission implements BudgetAccount, Writer {
       cost,
       startedAtMs: clock.nowMs(),
     };
+    const isRead = request.command === COMMAND.read && refusal === undefined;
+    if (isRead && this.#session.attachment.throttle.isLimited) {
+      void this.#delayRead(task);
+      this.#expectHeader();
+      return;
+    }
     if (budget.tryAcquire(this, cost)) {
       this.#receive(task);
       return;
@@ -203,6 +220,44 @@ export class Transmission implements BudgetAccount, Writer {
       this.#receive(task);
     });
   };
+
+  async #delayRead(task: Task): Promise<void> {
+    const { budget, clock } = this.#options;
+    await this.#beginDelay(task.position, task.request.length);
+    const delayed = { ...task, startedAtMs: clock.nowMs() };
+    budget.wait(this, task.cost, () => {
+      if (this.#channel.signal.aborted) this.#reply(delayed, []);
+      else this.#execute(delayed, EMPTY_BYTES);
+      this.#endDelay();
+    });
+  }
+
+  async #delayReply(request: Request, position: number, cost: number, reply: Reply): Promise<void> {
+    const delay = this.#beginDelay(
+      position,
+      request.command === COMMAND.write ? request.length : 0,
+    );
+    this.#release(cost);
+    await delay;
+    this.#parked.delete(position);
+    this.#options.budget.charge(this, OPERATION_COST);
+    if (this.#channel.signal.aborted) this.#release(OPERATION_COST);
+    else this.#replies.push(reply, OPERATION_COST);
+    this.#endDelay();
+  }
+
+  #beginDelay(position: number, byteCount: number): Promise<void> {
+    this.#delayedCount += 1;
+    this.#parked.set(position, undefined);
+    return this.#session.attachment.throttle.wait(byteCount, this.#finishing.signal);
+  }
+
+  #endDelay(): void {
+    this.#delayedCount -= 1;
+    if (!this.#isPausedByLimit || this.#delayedCount >= MAX_DELAYED_REQUESTS) return;
+    this.#resume();
+    if (this.#closeReason === undefined) this.#expectHeader();
+  }
 
   #receive(task: Task): void {
     const { request, refusal, cost } = task;
@@ -301,7 +356,9 @@ export class Transmission implements BudgetAccount, Writer {
     }
     const { clock, observe } = this.#options;
     observe(request, clock.nowMs() - startedAtMs, error);
-    this.#replies.push(reply, cost);
+    if (error === undefined && isChange(request) && this.#session.attachment.throttle.isLimited)
+      void this.#delayReply(request, position, cost, reply);
+    else this.#replies.push(reply, cost);
   }
 
   #release(cost: number): void {
@@ -316,6 +373,7 @@ export class Transmission implements BudgetAccount, Writer {
   #onClosed(): void {
     const cost = this.#replies.discard() + (this.#receiving?.cost ?? 0);
     this.#closeReason ??= "the connection was closed";
+    this.#finishing.abort();
     this.#receiving = undefined;
     this.#options.budget.close(this);
     this.#release(cost);

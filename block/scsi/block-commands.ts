@@ -38,6 +38,7 @@ export function read({ path: { attachment } }: Nexus, cdb: Buffer): Plan {
     cost: estimateMemory(range, attachment.volume.objectSize, true),
     isChange: false,
     payloadLength: 0,
+    transferLength: range.length,
     run: ifInRange(attachment, range, async (_, options) => [
       ...fillHoles(await attachment.read(range, options)),
     ]),
@@ -51,6 +52,7 @@ export function write({ path: { attachment } }: Nexus, cdb: Buffer): Plan {
     cost: estimateMemory(range, attachment.volume.objectSize, true),
     isChange: true,
     payloadLength: range.length,
+    transferLength: range.length,
     run: ifInRange(attachment, range, async (payload, options) => {
       if (payload.length % SECTOR_SIZE !== 0) return "INVALID_TRANSFER_LENGTH";
       await attachment.write(range.offset, payload, options);

@@ -24,6 +24,8 @@ export interface Operation {
   readonly isChange: boolean;
   /** The number of bytes that the CDB asks the initiator to send. */
   readonly payloadLength: number;
+  /** Set only for READ and WRITE: the bytes that count towards the bandwidth limit. */
+  readonly transferLength?: number;
   /** Refuses a buffer of another size, instead of reporting a residual. */
   readonly isLengthExact?: boolean;
   /** May be called again after a PgUnavailableError. The payload can be shorter than requested. */

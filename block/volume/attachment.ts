@@ -36,6 +36,7 @@ import {
   type VolumeRef,
   type VolumeSpec,
 } from "./record.ts";
+import type { Throttle } from "./throttle.ts";
 import { VolumeWriter, type WriteContext } from "./writer.ts";
 
 /** Minimum time between acquiring and releasing the lock, so that competing servers make progress. */
@@ -78,6 +79,8 @@ interface Tenure {
 export class Attachment {
   readonly id: string;
   readonly spec: VolumeSpec;
+  /** Block servers apply it to their clients. The methods of this class are not limited. */
+  readonly throttle: Throttle;
   readonly #environment: BlockEnvironment;
   readonly #context: WriteContext;
   readonly #options: AttachOptions;
@@ -140,6 +143,7 @@ export class Attachment {
     this.id = id;
     this.#isStandby = options.isStandby === true;
     this.#volume = volume;
+    this.throttle = context.throttles.open(volume, this.signal);
     if (spec.snapshot !== undefined) {
       const ref = {
         name: volume.name,
@@ -374,6 +378,7 @@ export class Attachment {
       throw this.#detach(new Error("the attachment expired or was evicted"));
     if (volume.revision < this.#volume.revision) return;
     this.#volume = volume;
+    this.throttle.update(volume);
     this.#options.onRecord?.(volume);
   }
 

@@ -45,6 +45,7 @@ export interface CloneOptions {
   readonly pool?: VolumeRecord["pool"] | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly historyMs?: number | undefined;
+  readonly rateLimit?: VolumeRecord["rateLimit"];
   /** The source is a history point, whose volume may have been removed. */
   readonly isRestore?: boolean;
   /** Replaces fields of the new record, for a clone into which a backup is imported. */
@@ -133,7 +134,7 @@ export class Cloner {
     chooseBase: (source: VolumeRecord, transaction: VolumeTransaction) => Base | Promise<Base>,
   ) {
     const { clock, newId } = this.#environment;
-    const { name, pool = source.pool, signal, historyMs } = request;
+    const { name, pool = source.pool, signal, historyMs, rateLimit } = request;
     return this.#catalog.transact(async (transaction) => {
       const latest = await transaction.require(source);
       const size = checkClone(latest, request);
@@ -141,7 +142,7 @@ export class Cloner {
       await claimName(transaction, name);
       const clone = {
         ...createRecord(
-          { name, id: newId(), pool, objectSize: source.objectSize, size, historyMs },
+          { name, id: newId(), pool, objectSize: source.objectSize, size, historyMs, rateLimit },
           clock.wallMs(),
         ),
         parent,

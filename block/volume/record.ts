@@ -84,6 +84,13 @@ export type InitiatorGrant = TypeOf<typeof initiatorGrant>;
 const activePath = record({ attachment: str, server: str, portal: str });
 export type ActivePath = TypeOf<typeof activePath>;
 
+/** Has at least one rate. An absent rate is unlimited. */
+export const volumeRateLimit = record({
+  requestsPerSecond: optional(u53),
+  bytesPerSecond: optional(u53),
+});
+export type RateLimit = TypeOf<typeof volumeRateLimit>;
+
 export const volumeRecord = extendedRecord(
   {
     name: str,
@@ -153,6 +160,8 @@ export const volumeRecord = extendedRecord(
     emptyLayer: optional(u32),
   },
   { historyBudgetBytes: optional(u53) },
+  // Needs the feature "insight".
+  { rateLimit: optional(volumeRateLimit) },
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;
 export type VolumeRef = Pick<VolumeRecord, "name" | "id">;
@@ -260,7 +269,7 @@ export function sizeOf(volume: VolumeRecord, snapshot: string | undefined): numb
 export function createRecord(
   fields: Pick<
     VolumeRecord,
-    "name" | "id" | "pool" | "objectSize" | "size" | "transfer" | "historyMs"
+    "name" | "id" | "pool" | "objectSize" | "size" | "transfer" | "historyMs" | "rateLimit"
   >,
   wallMs: number,
 ): VolumeRecord {

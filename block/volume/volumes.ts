@@ -44,6 +44,7 @@ import {
   isRemoved,
   MAX_BRANCHES,
   MAX_GRANTS,
+  type RateLimit,
   requireSnapshot,
   type Snapshot,
   type VolumeRecord,
@@ -53,6 +54,7 @@ import {
 import { markSnapshotRemoved, markVolumeRemoved } from "./removal.ts";
 import { PageCache } from "./resolver.ts";
 import { addSnapshot } from "./snapshots.ts";
+import { Throttles } from "./throttle.ts";
 import { measureUsage, type Usage } from "./usage.ts";
 import { VolumeWriter, type WriteContext } from "./writer.ts";
 
@@ -65,6 +67,7 @@ export interface CreateOptions {
   readonly objectSize?: number | undefined;
   readonly transfer?: VolumeRecord["transfer"];
   readonly historyMs?: number | undefined;
+  readonly rateLimit?: RateLimit | undefined;
 }
 
 /** Runs after all other checks of a destructive operation have passed, and may throw to refuse it. */
@@ -86,6 +89,7 @@ export class Volumes {
       mayHaveReverted: environment.mayHaveReverted,
       cache: new PageCache(),
       copySlots: new Semaphore(MAX_COPY_UPS),
+      throttles: new Throttles(environment.clock),
     };
   }
 
@@ -126,14 +130,14 @@ export class Volumes {
   }
 
   async create(name: string, options: CreateOptions): Promise<VolumeRecord> {
-    const { size, objectSize = DEFAULT_OBJECT_SIZE, transfer, historyMs } = options;
+    const { size, objectSize = DEFAULT_OBJECT_SIZE, transfer, historyMs, rateLimit } = options;
     const { clock, newId } = this.#environment;
     const pool = options.pool ?? this.catalog.requirePool();
     checkName("volume", name);
     checkSize(size, objectSize);
     return await this.catalog.transact(async (transaction) => {
       await claimName(transaction, name);
-      const fields = { name, id: newId(), pool, objectSize, size, transfer, historyMs };
+      const fields = { name, id: newId(), pool, objectSize, size, transfer, historyMs, rateLimit };
       return transaction.put(createRecord(fields, clock.wallMs()));
     });
   }
@@ -280,6 +284,22 @@ export class Volumes {
       else grants.set(client, access);
       if (grants.size <= MAX_GRANTS) return { ...volume, grants };
       throw usageError(`volume ${name} already has ${MAX_GRANTS} grants; revoke one first`);
+    });
+    this.#environment.wakeups.send(name);
+    return changed;
+  }
+
+  /** In `change`, 0 removes a limit and an omitted limit is unchanged. Needs the feature "insight". */
+  async setRateLimit(name: string, change: RateLimit): Promise<VolumeRecord> {
+    const changed = await this.catalog.update({ name }, (volume) => {
+      checkNotRemoving(volume);
+      const merge = (key: keyof RateLimit) => (change[key] ?? volume.rateLimit?.[key]) || undefined;
+      const rates = {
+        requestsPerSecond: merge("requestsPerSecond"),
+        bytesPerSecond: merge("bytesPerSecond"),
+      };
+      const isLimited = rates.requestsPerSecond || rates.bytesPerSecond;
+      return { ...volume, rateLimit: isLimited ? rates : undefined };
     });
     this.#environment.wakeups.send(name);
     return changed;

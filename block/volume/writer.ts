@@ -24,6 +24,7 @@ import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
 import { mapRanges, VolumeReader } from "./reader.ts";
 import type { VolumeRecord, VolumeRef } from "./record.ts";
 import type { ReadContext, ResolvedPage } from "./resolver.ts";
+import type { Throttles } from "./throttle.ts";
 import { UnsettledError, WritableMap } from "./writable-map.ts";
 
 /** Runs of zeros are left as holes if they cover a whole block of this size. */
@@ -52,6 +53,7 @@ export function findNonZero(data: Uint8Array): ByteRange[] {
 export interface WriteContext extends ReadContext {
   /** Limits a process's memory: a copy-up holds a whole object, however small the write is. */
   readonly copySlots: Semaphore;
+  readonly throttles: Throttles;
   /** Starts, in the background, the work that a change to one volume has left on another. */
   queueWork?: (volume: VolumeRef) => void;
 }

@@ -1,8 +1,8 @@
 /** A worker's end of the channel to its primary (see workers.ts). Both run the same build. */
 import type { Socket } from "node:net";
 import type { ServiceOptions } from "../../cluster/coordination/service-daemon.ts";
+import type { RatePeers, RateUsage } from "../../cluster/net/rate-limiter.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
-import type { RatePeers, RateUsage } from "../http/rate-limiter.ts";
 import type { S3Server } from "../http/server.ts";
 import type { QuotaRequest, QuotaReservation, QuotaVerdict } from "../store/quota-accounts.ts";
 import type { Destination } from "./log-writer.ts";

@@ -18,6 +18,7 @@ import {
   addressPrincipal,
   userPrincipal,
 } from "../../cluster/net/ledger.ts";
+import { RateLimiter, type RatePeers } from "../../cluster/net/rate-limiter.ts";
 import { Turns } from "../../cluster/net/turns.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
@@ -25,7 +26,6 @@ import { ServiceError } from "../service-error.ts";
 import { MIN_TRANSFER_BYTES, type Ticket, type WorkKind } from "../ticket.ts";
 import type { User } from "../users/user.ts";
 import { abortConnection, tcpSocketOf } from "./https.ts";
-import { RateLimiter, type RatePeers } from "./rate-limiter.ts";
 import { isStreamed } from "./streamed-body.ts";
 
 const DEFAULT_MEMORY_BYTES = 96 << 20;

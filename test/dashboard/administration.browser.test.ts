@@ -483,6 +483,17 @@ describeInBrowser("the administration pages", () => {
     expect(await button(dialog, "Resize").isDisabled()).toBe(true);
     await dialog.getByLabel("all data beyond 2.0 GiB is lost").check();
     await submit(page, "Resize");
+    await button(page, "Edit rate limit").click();
+    await dialog.getByLabel("Requests per second").fill("-1");
+    expect(await button(dialog, "Save").isDisabled()).toBe(true);
+    await dialog.getByLabel("Requests per second").fill("2000");
+    await dialog.getByLabel("Bandwidth per second").fill("50 MiB");
+    await expectPresentable(page, "volume-rate-limit");
+    await submit(page, "Save");
+    await page.getByText("2,000 requests/s").waitFor();
+    expect(await json("volume", "info", "debian")).toMatchObject({
+      rateLimit: { requestsPerSecond: 2_000, bytesPerSecond: 50 << 20 },
+    });
     await button(page, "Take snapshot").click();
     await dialog.getByLabel("Name").fill("base");
     await submit(page, "Take snapshot");

@@ -84,7 +84,7 @@ function openSource(
   snapshot: string,
   cloned: readonly ClonedSnapshot[],
 ): Source {
-  const { name, objectSize, grants, branches } = volume;
+  const { name, objectSize, grants, branches, rateLimit } = volume;
   const { size, createdMs } = requireSnapshot(volume, snapshot);
   const reader = volumes.readSnapshot(volume, snapshot);
   // Before its repair, a reverted catalog may have allowed writes to a layer that had been frozen.
@@ -125,7 +125,7 @@ function openSource(
     });
   };
   const settings = { volume: { objectSize, grants }, shared: cloned.map((each) => each.name) };
-  return { name, size, createdMs, kind: "complete", ...settings, listChunks };
+  return { name, size, createdMs, kind: "complete", rateLimit, ...settings, listChunks };
 }
 
 function joinParts(parts: readonly ReadPart[]): Uint8Array {
@@ -137,6 +137,7 @@ export interface RestoreOptions extends TransferOptions {
   readonly pool?: PoolId | undefined;
   readonly owner?: string | undefined;
   readonly historyMs?: number | undefined;
+  readonly rateLimit?: VolumeRecord["rateLimit"];
   readonly restoresGrants?: boolean | undefined;
   /** A new volume becomes a clone of this one, and stores only what differs (invariant B34). */
   readonly cloneOf?: VolumeRecord | undefined;
@@ -159,7 +160,7 @@ export async function restoreVolume(
   manifest: Manifest,
   options: RestoreOptions,
 ): Promise<Snapshot | undefined> {
-  const { name, pool, owner, historyMs, signal, onDamage, cloneOf } = options;
+  const { name, pool, owner, historyMs, rateLimit, signal, onDamage, cloneOf } = options;
   checkHistoryPeriod(historyMs ?? 0);
   const { id, size } = manifest.backup;
   const input = { size, fingerprint: async () => series.directory + id };
@@ -169,6 +170,7 @@ export async function restoreVolume(
     size,
     pool,
     historyMs,
+    rateLimit,
     objectSize: manifest.volume?.objectSize,
     transfer: { source, offset: 0 },
   };
@@ -186,7 +188,7 @@ export async function restoreVolume(
   const restored = { transfer: layout.transfer, owner, origin: undefined };
   const create = () =>
     cloneOf
-      ? volumes.clone(cloneOf, undefined, name, { pool, historyMs, signal, restored })
+      ? volumes.clone(cloneOf, undefined, name, { pool, historyMs, rateLimit, signal, restored })
       : creator.create(name, layout);
   const resumed = await ImportRun.resume(context, name, source);
   const run = resumed ?? new ImportRun(context, await create());

@@ -101,6 +101,7 @@ export async function openVolumeBackups(
         ...{ name, owner, signal, replaces, onDamage, cloneOf },
         restoresGrants: rebuild && !isCopy,
         historyMs: features.has("history") ? manifest.historyMs : undefined,
+        rateLimit: features.has("insight") ? manifest.rateLimit : undefined,
         clock: context.session.client.clock,
         pool: await ensurePools(author, input.pool ?? choosePool(manifest)),
         onProgress: (done) => progress?.showFraction(`Restoring ${name}`, done / size),

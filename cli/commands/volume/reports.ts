@@ -16,7 +16,12 @@ import {
   visibleNameOf,
 } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
-import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatRateLimit,
+  formatTime,
+} from "../../../cluster/base/format.ts";
 import { type CommandContext, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -130,6 +135,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Pool", volume.pool],
       ["Provisioner", volume.owner ?? "-"],
       ["History", formatPeriod(volume.historyMs)],
+      ["Rate limit", volume.rateLimit ? formatRateLimit(volume.rateLimit) : "-"],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...listField("Parent", [

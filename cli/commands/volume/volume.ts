@@ -11,11 +11,17 @@ import {
   removeVolume,
   resizeVolume,
   rollBackVolume,
+  setVolumeRateLimit,
 } from "../../../admin/volumes/volumes.ts";
-import { formatSpec, parseSpec, requireSnapshot } from "../../../block/volume/record.ts";
-import { formatBytes } from "../../../cluster/base/format.ts";
+import {
+  formatSpec,
+  parseSpec,
+  type RateLimit,
+  requireSnapshot,
+} from "../../../block/volume/record.ts";
+import { formatBytes, formatRateLimit } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { parseSize } from "../../args/parsers.ts";
+import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
 import { printLine } from "../../output/output.ts";
@@ -63,15 +69,7 @@ function registerVolumes(volume: Command): void {
       );
       await printLine(flags, summary, `Created volume ${name} (${formatBytes(size)}).`);
     });
-  addBudgetOption(addHistoryOption(volumeCommand(volume, "set", "change a volume's history")))
-    .argument("<volume>", "volume name", parseVolumeName)
-    .action(async (name, flags) => {
-      if (!(await applyHistoryOption(`volume:${name}`, flags)))
-        throw usageError("nothing to change; pass --history or --history-budget");
-      const { history: periodMs, historyBudget: budgetBytes } = flags;
-      const line = `Set the history of volume ${name} to ${formatSettings({ periodMs, budgetBytes })}.`;
-      await printLine(flags, { name, historyMs: periodMs, budgetBytes }, line);
-    });
+  registerSet(volume);
   addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
     .argument("<volume>", "volume name", parseVolumeName)
     .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseSize)
@@ -97,6 +95,39 @@ function registerVolumes(volume: Command): void {
         historyMs && !snapshot ? ` To restore it, see kelp history volume:${volume}.` : "";
       const text = `Removed ${kind} ${formatSpec(spec)}.${note}`;
       await printLine(flags, { ...spec, removed: true }, text);
+    });
+}
+
+function registerSet(volume: Command): void {
+  const set = volumeCommand(volume, "set", "change a volume's history or rate limits");
+  addBudgetOption(addHistoryOption(set))
+    .argument("<volume>", "volume name", parseVolumeName)
+    .option("--request-rate <n>", "requests per second; 0 for no limit", parseCount)
+    .option("--bandwidth <size>", "bytes per second; 0 for no limit", parseSize)
+    .action(async (name, flags) => {
+      const { history: periodMs, historyBudget: budgetBytes } = flags;
+      const { requestRate: requestsPerSecond, bandwidth: bytesPerSecond } = flags;
+      const lines: string[] = [];
+      let rateLimit: RateLimit | undefined;
+      if (await applyHistoryOption(`volume:${name}`, flags))
+        lines.push(
+          `Set the history of volume ${name} to ${formatSettings({ periodMs, budgetBytes })}.`,
+        );
+      if ((requestsPerSecond ?? bytesPerSecond) !== undefined) {
+        const input = { volume: name, requestsPerSecond, bytesPerSecond };
+        const changed = await withInterrupt(flags, (context) =>
+          runOperation(context, setVolumeRateLimit, input),
+        );
+        rateLimit = changed.rateLimit;
+        const limit = rateLimit ? formatRateLimit(rateLimit) : "none";
+        lines.push(`Set the rate limit of volume ${name} to ${limit}.`);
+      }
+      if (lines.length === 0)
+        throw usageError(
+          "nothing to change; pass --history, --history-budget, --request-rate or --bandwidth",
+        );
+      const result = { name, historyMs: periodMs, budgetBytes, rateLimit };
+      await printLine(flags, result, lines.join("\n"));
     });
 }
 

@@ -10,7 +10,7 @@ import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { change, useConfirmation, useNameField } from "../../ui/forms.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { FormDialog, showToast } from "../../ui/overlays.tsx";
-import { formatExactSize } from "../../ui/quota.tsx";
+import { formatExactSize, useQuotaFields } from "../../ui/quota.tsx";
 
 export interface VolumeDialogProps {
   readonly volume: VolumeEntry;
@@ -86,6 +86,32 @@ export function ResizeDialog({ volume, onClose }: VolumeDialogProps) {
       ) : (
         <p class="muted">Clients see the new size when they next connect.</p>
       )}
+    </FormDialog>
+  );
+}
+
+export function RateLimitDialog({ volume: { name, rateLimit }, onClose }: VolumeDialogProps) {
+  const { fields, quota: rates } = useQuotaFields(
+    { bytesMax: rateLimit?.bytesPerSecond, objectsMax: rateLimit?.requestsPerSecond },
+    "Requests per second",
+    "Bandwidth per second",
+  );
+  const save = () =>
+    change(`Saved the rate limit of ${name}.`, "PATCH /volumes/:volume/rate-limit", {
+      volume: name,
+      bytesPerSecond: rates?.bytesMax ?? 0,
+      requestsPerSecond: rates?.objectsMax ?? 0,
+    });
+  return (
+    <FormDialog
+      title={`Rate limit of ${name}`}
+      submitLabel="Save"
+      canSubmit={rates !== undefined}
+      onSubmit={save}
+      onClose={onClose}
+    >
+      {fields}
+      <p class="muted">Reads and writes count together. Requests over a limit are delayed.</p>
     </FormDialog>
   );
 }

@@ -3,7 +3,7 @@ import { Camera, CopyPlus, RefreshCw, Trash2, Undo2 } from "lucide";
 import type { ComponentType } from "preact";
 import { formatSize, SIZE_LABELS, splitVolumeUsage } from "../../../admin/view/space.ts";
 import type { VolumeDetail, VolumeUsage } from "../../../admin/view/volume-schemas.ts";
-import { formatBytes } from "../../../cluster/base/format.ts";
+import { formatBytes, formatRateLimit } from "../../../cluster/base/format.ts";
 import { RequestError, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useApiListing } from "../../client/use-listing.ts";
@@ -26,6 +26,7 @@ import { HistoryButton } from "../buckets/history.tsx";
 import { GrantDialog, RevokeNbdDialog } from "./grant-dialogs.tsx";
 import {
   CloneDialog,
+  RateLimitDialog,
   RemoveSnapshotDialog,
   ResizeDialog,
   RevokeDialog,
@@ -94,16 +95,22 @@ function Cards({ volume }: VolumeProps) {
 }
 
 function PropertiesCard({ volume }: VolumeProps) {
-  const { size, objectSize, pool, createdMs } = volume;
+  const { size, objectSize, pool, createdMs, rateLimit } = volume;
   return (
     <Card
       title="Properties"
-      actions={<ChangeButton onClick={opener(ResizeDialog, volume)}>Resize</ChangeButton>}
+      actions={
+        <>
+          <ChangeButton onClick={opener(RateLimitDialog, volume)}>Edit rate limit</ChangeButton>
+          <ChangeButton onClick={opener(ResizeDialog, volume)}>Resize</ChangeButton>
+        </>
+      }
     >
       <Facts
         rows={[
           ["State", <VolumeState key="state" volume={volume} />],
           ["Size", formatBytes(size)],
+          ["Rate limit", rateLimit ? formatRateLimit(rateLimit) : NONE],
           ["Parent", <Parent key="parent" volume={volume} />],
           ["Pool", pool],
           ["Provisioner", volume.owner ?? NONE],

@@ -96,6 +96,14 @@ test("follows a volume from its creation to its removal", { timeout: TIMEOUT_MS 
   await registration.stop();
 
   expect(await request("PATCH /volumes/disk", { size: MIB })).toMatchObject({ status: 400 });
+  const limit = "PATCH /volumes/disk/rate-limit";
+  const rateLimit = { requestsPerSecond: 100, bytesPerSecond: MIB };
+  expect(await request(limit, rateLimit)).toMatchObject({ status: 200, rateLimit });
+  for (const bytesPerSecond of [-1, 0.5, 2 ** 53, "1M"]) {
+    const response = await request(limit, { requestsPerSecond: 1, bytesPerSecond });
+    expect(response, `${bytesPerSecond}`).toMatchObject({ status: 400, code: "INVALID" });
+  }
+  expect(await request("GET /volumes/disk")).toMatchObject({ rateLimit });
   const shrink = { size: MIB, allowShrink: true };
   expect(await request("PATCH /volumes/disk", shrink)).toMatchObject({ status: 200, size: MIB });
   expect(await request(rollback)).toMatchObject({ status: 200, size: disk.size });

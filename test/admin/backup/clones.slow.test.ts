@@ -336,6 +336,25 @@ describe("B34: a restored clone", () => {
     }));
 });
 
+test("a restore gives the saved rate limit only to a volume that it creates", () =>
+  withSite(async (site) => {
+    const { volumes } = site;
+    await volumes.setRateLimit("template", { requestsPerSecond: 1 });
+    await site.backUp("template");
+    const cloneOf = await volumes.setRateLimit("template", { requestsPerSecond: 2 });
+    const { rateLimit } = (await site.readSaved("template")).manifest;
+    const rates = [];
+    for (const options of [
+      { name: "a" },
+      { name: "b", cloneOf },
+      { name: "template", replaces: true },
+    ]) {
+      await site.restore(site, "template", { rateLimit, ...options });
+      rates.push((await volumes.catalog.read(options.name))?.rateLimit?.requestsPerSecond);
+    }
+    expect(rates).toEqual([1, 1, 2]);
+  }));
+
 test("the restore of a volume that is not a clone does not read its destination", () =>
   withSite(async (site) => {
     await site.backUp("template");

@@ -110,6 +110,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "history.restore": "restore volume:two --at now",
   "history.purge": "history purge volume:one --yes",
   "volume.resize": "volume resize one --size 2M",
+  "volume.rate-limit": "volume set one --request-rate 100 --bandwidth 10M",
   "volume.snapshot.create": "volume snapshot one@a",
   "volume.clone": "volume clone one@a one-copy",
   "volume.ensure": ["", { input: { volume: "one-put", source: "one" } }],

@@ -102,7 +102,9 @@ test("a volume that is in use can be restored only to another name", async () =>
   const initiators = new Map([["iqn.2026-01.test:a", { access: "write", secret: "" } as const]]);
   await volumes.catalog.update(ref, (volume) => ({ ...volume, initiators }));
   await expect(restore(1_000)).rejects.toMatchObject({ code: "BUSY" });
+  const { rateLimit } = await volumes.setRateLimit("a", { requestsPerSecond: 1 });
   await restore(1_000, { to: { name: "b", path: "" } });
+  expect(await volumes.catalog.require({ name: "b" })).toMatchObject({ rateLimit });
   expect(await site.readAll()).toEqual({ a: "A.c.e.", b: "abc.e." });
 });
 

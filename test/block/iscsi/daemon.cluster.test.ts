@@ -6,7 +6,7 @@ import type { IscsiAccess } from "../../../block/volume/initiators.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
-import { IscsiClient } from "./iscsi-client.ts";
+import { fromHex, IscsiClient } from "./iscsi-client.ts";
 import { HOST, NEW } from "./server-fixture.ts";
 
 const POLL = { timeout: 30_000 };
@@ -54,6 +54,17 @@ test("servers list each other's portals, and hand over on SIGTERM without fencin
   const active = await (await IscsiClient.connect(first)).open(access);
   const standby = await (await IscsiClient.connect(second)).open(access);
   expect([await active.write(0, NEW), await standby.write(0, NEW)]).toEqual(["good", "02/04/0b"]);
+
+  // A limit reaches an open session, and lifting it releases the waiting write.
+  await kelp("volume set disk --request-rate 500 --bandwidth 1");
+  const { rateLimit } = await kelp("volume info disk");
+  expect(rateLimit).toEqual({ requestsPerSecond: 500, bytesPerSecond: 1 });
+  await active.execute({ cdb: fromHex("25 00 00000000 0000 00 00"), readLength: 8 }); // Rereads the record.
+  const delayed = active.write(0, NEW);
+  expect(await Promise.race([delayed, kelp("volume ls")])).toHaveLength(1);
+  await kelp("volume set disk --request-rate 0 --bandwidth 0");
+  expect(await delayed).toBe("good");
+
   await stopFirst();
   await expect.poll(async () => (await standby.read(0)).data, POLL).toEqual(NEW);
   const objects = await cluster.openObjects(await cluster.connect("key"));

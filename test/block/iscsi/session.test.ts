@@ -5,7 +5,7 @@ import { MAX_SILENT_TICKS, PING_AFTER_TICKS, TICK_MS } from "../../../block/iscs
 import { MAX_STALL_MS } from "../../../cluster/net/budget.ts";
 import { PgOutage } from "../../harness/pg-outage.ts";
 import { until } from "../nbd/server-fixture.ts";
-import { BLOCK, type Pdu, TMF } from "./iscsi-client.ts";
+import { BLOCK, type Pdu, TMF, unmapCommand } from "./iscsi-client.ts";
 import { NEW, OTHER_HOST, startTarget, ZERO } from "./server-fixture.ts";
 
 const LARGE = randomBytes(256 * BLOCK);
@@ -153,5 +153,44 @@ describe("waiting commands", () => {
     expect(await withheld).toBe("closed");
     free();
     expect(await waiting).toBe("good");
+  });
+});
+
+describe("B35: a rate limit", () => {
+  /** At one byte per second, commands wait until the test lifts the limit. */
+  async function sendDelayed() {
+    const fixture = await startTarget();
+    const { volumes, budget } = fixture;
+    await volumes.setRateLimit("disk", { bytesPerSecond: 1 });
+    const client = await fixture.open();
+    const done = vi.fn();
+    const commands = Promise.all([
+      client.write(0, LARGE).finally(done),
+      client.read(0).finally(done),
+    ]);
+    const readTag = client.lastTag;
+    await client.ping();
+    await until(() => expect([budget.used, budget.parked]).toEqual([0, 0]));
+    const lift = () => volumes.setRateLimit("disk", { bytesPerSecond: 0 });
+    return { client, commands, done, readTag, lift };
+  }
+
+  test("delays reads and writes without memory, and answers everything else", async () => {
+    const { client, commands, done, lift } = await sendDelayed();
+    expect((await client.query("35 00 00000000 00 0000 00")).status).toBe("good");
+    expect((await client.execute(unmapCommand([1_024, 65_536]))).status).toBe("good");
+    expect(done).not.toHaveBeenCalled();
+    await lift();
+    expect(await commands).toMatchObject(["good", { data: LARGE.subarray(0, BLOCK) }]);
+  });
+
+  test("does not delay an abort, or answer an aborted command", async () => {
+    const { client, done, readTag, lift } = await sendDelayed();
+    for (const tag of [readTag - 1, readTag])
+      expect(await client.manage(TMF.abortTask, tag)).toBe(0);
+    await lift();
+    expect((await client.read(0)).status).toBe("good");
+    expect(done).not.toHaveBeenCalled();
+    expect(client.window).toBe(COMMAND_WINDOW);
   });
 });

@@ -102,6 +102,10 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminRemoveRemote: createDraft(`DELETE /v1/remotes/${name}`),
     AdminCreateVolume: json("POST /v1/volumes", { name, size: 1 << 20, objectSize: 1 << 20 }),
     AdminResizeVolume: json(`PATCH ${volume}`, { size: 4_096, allowShrink: true }),
+    AdminLimitVolume: json(`PATCH ${volume}/rate-limit`, {
+      requestsPerSecond: 100,
+      bytesPerSecond: 0,
+    }),
     AdminCreateSnapshot: json(`POST ${volume}/snapshots`, { name: "a" }),
     AdminRollBack: createDraft(`POST ${volume}/snapshots/a/rollback`),
     AdminRemoveSnapshot: createDraft(`DELETE ${volume}/snapshots/a`),

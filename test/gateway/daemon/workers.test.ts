@@ -4,6 +4,7 @@ import { Socket } from "node:net";
 import { setImmediate } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { RateLimiter } from "../../../cluster/net/rate-limiter.ts";
 import { gauge, Metrics } from "../../../cluster/runtime/metrics.ts";
 import { SHUTDOWN_TIMEOUT_MS } from "../../../cluster/runtime/shutdown.ts";
 import { CERTIFICATE_EXPIRY, GATEWAY_METRICS } from "../../../gateway/daemon/gateway-metrics.ts";
@@ -14,7 +15,6 @@ import {
   QUERY_TIMEOUT_MS,
   WorkerPool,
 } from "../../../gateway/daemon/workers.ts";
-import { RateLimiter } from "../../../gateway/http/rate-limiter.ts";
 import { QuotaAccounts } from "../../../gateway/store/quota-accounts.ts";
 import { FakeClock } from "../store/fake-cluster.ts";
 

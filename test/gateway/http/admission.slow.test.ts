@@ -5,6 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { parseIpRange } from "../../../cluster/net/ip-range.ts";
 import { userPrincipal } from "../../../cluster/net/ledger.ts";
+import { RateLimiter, type RateUsage } from "../../../cluster/net/rate-limiter.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import {
   Admission,
@@ -12,7 +13,6 @@ import {
   FLOOD_REQUESTS,
   MAX_WAIT_MS,
 } from "../../../gateway/http/admission.ts";
-import { RateLimiter, type RateUsage } from "../../../gateway/http/rate-limiter.ts";
 import { S3Server } from "../../../gateway/http/server.ts";
 import { httpRequest } from "../s3/auth/signer.ts";
 import { startFixture } from "../s3/handlers/gateway-fixture.ts";

@@ -239,6 +239,22 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     killedBy: inMemory("spares a volume in use"),
   },
   {
+    name: "volumes/rate-limit-unbounded",
+    invariant: "B35: A rate limit delays no request until its client times out.",
+    file: "block/volume/throttle.ts",
+    find: "Math.min(delayMs, deadlineMs - this.#clock.nowMs())",
+    replace: "Math.min(delayMs, deadlineMs + delayMs)",
+    killedBy: { test: "test/block/volume/throttle.test.ts", title: "beyond the maximum" },
+  },
+  {
+    name: "volumes/rate-limit-holds-memory",
+    invariant: "B35: A delayed request holds no request memory.",
+    file: "block/nbd/transmission.ts",
+    find: "this.#release(cost);\n    await delay;",
+    replace: "await delay;\nthis.#release(cost);",
+    killedBy: { test: "test/block/nbd/rate-limit.test.ts", title: "hold no memory" },
+  },
+  {
     name: "volumes/parent-pool-removed",
     invariant: "B14: A pool stays while a clone in another pool reads from it.",
     file: "cli/commands/pool/pool.ts",

@@ -1,10 +1,10 @@
 /**
- * Token buckets for the users' request and bandwidth limits, kept as in the generic cell rate
+ * Token buckets for the rate limits of users and volumes, kept as in the generic cell rate
  * algorithm: each use costs time, and a bucket is the instant at which all uses are paid for.
  */
-import type { Clock } from "../../cluster/base/clock.ts";
+import type { Clock } from "../base/clock.ts";
 
-/** An idle user may use this much of its rate at once. */
+/** An idle bucket allows this much of its rate at once. */
 const BURST_MS = 1_000;
 const REPORT_INTERVAL_MS = 100;
 
@@ -19,7 +19,7 @@ export interface RatePeers {
 export class RateLimiter {
   readonly #clock: Clock;
   readonly #peers: RatePeers | undefined;
-  /** Only users with a limit have buckets, so clients cannot grow this. */
+  /** Buckets exist only for configured limits, so clients cannot grow this. */
   readonly #paidAtMs = new Map<string, number>();
   readonly #unreportedMs = new Map<string, number>();
 
