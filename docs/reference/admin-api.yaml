@@ -1082,6 +1082,17 @@ components:
         historyMs:
           type: integer
           description: The history period, unless it is off.
+        rateLimit:
+          type: object
+          properties:
+            requestsPerSecond:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+            bytesPerSecond:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
         state:
           enum:
             - available
@@ -4207,6 +4218,17 @@ paths:
                   historyMs:
                     type: integer
                     description: The history period, unless it is off.
+                  rateLimit:
+                    type: object
+                    properties:
+                      requestsPerSecond:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      bytesPerSecond:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
                   state:
                     enum:
                       - available
@@ -4521,6 +4543,49 @@ paths:
                           minimum: 0
                           maximum: 9007199254740991
                     description: One entry per snapshot, followed by one for the volume itself.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/rate-limit:
+    patch:
+      summary: "Set a volume's rate limits: 0 removes a limit, and an omitted limit is
+        unchanged"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                requestsPerSecond:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                bytesPerSecond:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.rate-limit
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
         default:
           description: Default Response
           content:
