@@ -153,7 +153,7 @@ export const resizeVolume = defineOperation({
 
 export const setVolumeRateLimit = defineOperation({
   name: "volume.rate-limit",
-  summary: "Set a volume's rate limits: 0 removes a limit, and an omitted limit is unchanged",
+  summary: "Set a volume's rate limits; 0 removes one",
   ...common,
   input: { volume: name, ...rateLimitFields },
   async run(context, { volume, ...change }) {
@@ -162,7 +162,7 @@ export const setVolumeRateLimit = defineOperation({
     return await (await openVolumes(context)).volumes.setRateLimit(volume, change);
   },
   audit: ({ volume }, { rateLimit }) =>
-    `set the rate limit of volume ${volume} to ${rateLimit ? formatRateLimit(rateLimit) : "none"}`,
+    `set the rate limit of volume ${volume} to ${formatRateLimit(rateLimit)}`,
 });
 
 export const removeVolume = defineOperation({

@@ -94,8 +94,7 @@ export class Transmission implements BudgetAccount, Writer {
     this.#options = options;
     this.#requestOptions = { signal: channel.signal };
     this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
-    setMaxListeners(0, channel.signal); // Each parked request adds one.
-    setMaxListeners(0, this.#finishing.signal);
+    setMaxListeners(0, channel.signal, this.#finishing.signal); // Each waiting request adds one.
     channel.signal.addEventListener("abort", () => this.#onClosed());
     this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
     if (session.isReadOnly) this.#expectHeader();
@@ -233,10 +232,8 @@ export class Transmission implements BudgetAccount, Writer {
   }
 
   async #delayReply(request: Request, position: number, cost: number, reply: Reply): Promise<void> {
-    const delay = this.#beginDelay(
-      position,
-      request.command === COMMAND.write ? request.length : 0,
-    );
+    const byteCount = request.command === COMMAND.write ? request.length : 0;
+    const delay = this.#beginDelay(position, byteCount);
     this.#release(cost);
     await delay;
     this.#parked.delete(position);

@@ -99,16 +99,16 @@ export function truncate(text: string, width: number): string {
   return text.length <= width ? text : `${text.slice(0, Math.max(0, width - 3))}...`;
 }
 
-export function formatRateLimit(limit: {
+export function formatRateLimit(limit?: {
   requestsPerSecond?: number | undefined;
   bytesPerSecond?: number | undefined;
 }): string {
-  const { requestsPerSecond: requests, bytesPerSecond: bytes } = limit;
+  const { requestsPerSecond: requests, bytesPerSecond: bytes } = limit ?? {};
   const parts = [
     requests && `${formatCount(requests)} requests/s`,
     bytes && `${formatBytes(bytes)}/s`,
   ];
-  return parts.filter(Boolean).join(", ");
+  return parts.filter(Boolean).join(", ") || "none";
 }
 
 /** Quotes text as a single POSIX shell word. */

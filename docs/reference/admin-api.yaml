@@ -4551,8 +4551,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/volumes/{volume}/rate-limit:
     patch:
-      summary: "Set a volume's rate limits: 0 removes a limit, and an omitted limit is
-        unchanged"
+      summary: Set a volume's rate limits; 0 removes one
       requestBody:
         required: true
         content:

@@ -108,7 +108,7 @@ describeInBrowser("the administration pages", () => {
     await dialog.getByText("Enter a size").waitFor();
     expect(await button(dialog, "Save").isDisabled()).toBe(true);
     await dialog.getByLabel("Size limit").fill("1.5 KiB");
-    await dialog.getByLabel("Bandwidth per second").fill("50 MiB");
+    await dialog.getByLabel("Bytes per second").fill("50 MiB");
     await dialog.getByLabel("Requests per second").fill("200");
     await expectPresentable(page, "user-quota");
     await submit(page, "Save");
@@ -487,7 +487,7 @@ describeInBrowser("the administration pages", () => {
     await dialog.getByLabel("Requests per second").fill("-1");
     expect(await button(dialog, "Save").isDisabled()).toBe(true);
     await dialog.getByLabel("Requests per second").fill("2000");
-    await dialog.getByLabel("Bandwidth per second").fill("50 MiB");
+    await dialog.getByLabel("Bytes per second").fill("50 MiB");
     await expectPresentable(page, "volume-rate-limit");
     await submit(page, "Save");
     await page.getByText("2,000 requests/s").waitFor();

@@ -135,7 +135,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Pool", volume.pool],
       ["Provisioner", volume.owner ?? "-"],
       ["History", formatPeriod(volume.historyMs)],
-      ["Rate limit", volume.rateLimit ? formatRateLimit(volume.rateLimit) : "-"],
+      ["Rate limit", formatRateLimit(volume.rateLimit)],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...listField("Parent", [

@@ -13,12 +13,7 @@ import {
   rollBackVolume,
   setVolumeRateLimit,
 } from "../../../admin/volumes/volumes.ts";
-import {
-  formatSpec,
-  parseSpec,
-  type RateLimit,
-  requireSnapshot,
-} from "../../../block/volume/record.ts";
+import { formatSpec, parseSpec, requireSnapshot } from "../../../block/volume/record.ts";
 import { formatBytes, formatRateLimit } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
@@ -40,6 +35,7 @@ import {
 import { registerTransfers } from "./transfers.ts";
 
 const SIZE_HELP = "size, e.g. 512M or 10G; units are binary";
+const SET_OPTIONS = "--history, --history-budget, --request-rate or --bandwidth";
 const REMOVE_HELP = `
 Clones are not affected. The data that they share stays until the last of them
 is removed or flattened. To see it, run kelp volume du.`;
@@ -107,25 +103,19 @@ function registerSet(volume: Command): void {
     .action(async (name, flags) => {
       const { history: periodMs, historyBudget: budgetBytes } = flags;
       const { requestRate: requestsPerSecond, bandwidth: bytesPerSecond } = flags;
-      const lines: string[] = [];
-      let rateLimit: RateLimit | undefined;
+      const rates = { volume: name, requestsPerSecond, bytesPerSecond };
+      const setLimit = (context: CommandContext) =>
+        runOperation(context, setVolumeRateLimit, rates);
+      const hasRates = (requestsPerSecond ?? bytesPerSecond) !== undefined;
+      const rateLimit = hasRates ? (await withInterrupt(flags, setLimit)).rateLimit : undefined;
+      const lines = hasRates
+        ? [`Set the rate limit of volume ${name} to ${formatRateLimit(rateLimit)}.`]
+        : [];
       if (await applyHistoryOption(`volume:${name}`, flags))
         lines.push(
           `Set the history of volume ${name} to ${formatSettings({ periodMs, budgetBytes })}.`,
         );
-      if ((requestsPerSecond ?? bytesPerSecond) !== undefined) {
-        const input = { volume: name, requestsPerSecond, bytesPerSecond };
-        const changed = await withInterrupt(flags, (context) =>
-          runOperation(context, setVolumeRateLimit, input),
-        );
-        rateLimit = changed.rateLimit;
-        const limit = rateLimit ? formatRateLimit(rateLimit) : "none";
-        lines.push(`Set the rate limit of volume ${name} to ${limit}.`);
-      }
-      if (lines.length === 0)
-        throw usageError(
-          "nothing to change; pass --history, --history-budget, --request-rate or --bandwidth",
-        );
+      if (lines.length === 0) throw usageError(`nothing to change; pass ${SET_OPTIONS}`);
       const result = { name, historyMs: periodMs, budgetBytes, rateLimit };
       await printLine(flags, result, lines.join("\n"));
     });

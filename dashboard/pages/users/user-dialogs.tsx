@@ -193,7 +193,7 @@ export function QuotaDialog(props: UserDialogProps) {
   const { fields: rateFields, quota: rates } = useQuotaFields(
     { bytesMax: user.rateLimit?.bytesPerSecond, objectsMax: user.rateLimit?.requestsPerSecond },
     "Requests per second",
-    "Bandwidth per second",
+    "Bytes per second",
   );
   const buckets = useInput(String(user.bucketsMax));
   return (

@@ -94,7 +94,7 @@ export function RateLimitDialog({ volume: { name, rateLimit }, onClose }: Volume
   const { fields, quota: rates } = useQuotaFields(
     { bytesMax: rateLimit?.bytesPerSecond, objectsMax: rateLimit?.requestsPerSecond },
     "Requests per second",
-    "Bandwidth per second",
+    "Bytes per second",
   );
   const save = () =>
     change(`Saved the rate limit of ${name}.`, "PATCH /volumes/:volume/rate-limit", {
