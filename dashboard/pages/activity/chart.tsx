@@ -125,7 +125,9 @@ export function Chart({ spec, charts }: { spec: ChartSpec; charts: Charts }) {
   }, [spec, colors, palette, width, container]);
   useEffect(() => {
     const values = selectLines(spec, charts).map((line) => [...line.values]);
-    const times = (values[0] ?? []).map((_, step) => charts.fromMs + step * charts.stepMs);
+    // A value is drawn in the middle of its step, or at the present if that is earlier.
+    const { fromMs, stepMs, untilMs } = charts;
+    const times = (values[0] ?? []).map((_, at) => Math.min(fromMs + (at + 0.5) * stepMs, untilMs));
     if (plot?.series.length === values.length + 1) plot.setData([times, ...values]);
   }, [spec, plot, charts]);
   return (
