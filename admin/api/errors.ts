@@ -2,6 +2,7 @@
 
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
+import { FORCE_ADVICE } from "../../cluster/message/command.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { toS3Error } from "../../gateway/s3/error-mapping.ts";
 import { toServiceError } from "../../gateway/store/operation.ts";
@@ -34,7 +35,7 @@ export function toErrorResponse(
   const { message, statusCode: status = 500 } = error;
   if (isOperationError(error)) {
     const [status, code = error.code] = RESPONSES[error.code];
-    return { status, code: error.reason ?? code, message };
+    return { status, code: error.reason ?? code, message: message.replace(FORCE_ADVICE, "") };
   }
   if (isClusterError(error, "CONFIG_INVALID")) return { status: 400, code: "INVALID", message };
   if (isClusterError(error)) return { status: 503, code: error.code, message: error.explain() };

@@ -33,7 +33,7 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
-import type { Command, Impact } from "../../cluster/message/command.ts";
+import { type Command, FORCE_ADVICE, type Impact } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
@@ -42,6 +42,7 @@ import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../controller/commands/format.ts";
 import type { OperationContext, Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
 import { hostView } from "../view/schemas.ts";
 import { applyMapChange } from "./map-change.ts";
@@ -209,8 +210,7 @@ export const enterMaintenance = defineMapChange(
       const hint = "Reboot or shut it down. That is safe, but clients have no service meanwhile.";
       throw errorWithHint("REJECTED", problem, hint);
     }
-    const message = `host ${host} is not ok to stop: ${risk}; add --force to override`;
-    throw new OperationError("REJECTED", message);
+    throw new OperationError("REJECTED", `host ${host} is not ok to stop: ${risk}${FORCE_ADVICE}`);
   },
 );
 
@@ -239,6 +239,7 @@ function defineMapChange(
     input: { host: text, force: optionalFlag },
     output: json.object({ epoch: count, text }),
     async run(context, input) {
+      if (input.force) requireCli(context, "force a change");
       const command = await toCommand(context, input);
       const { epoch, text } = await context.execute(command, input);
       // Maintenance suppresses the alerts about a host, so an intruder could use it as a mute.

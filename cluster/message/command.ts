@@ -280,3 +280,6 @@ export const COMMAND_MESSAGES = {
   },
   impact: { id: 0x0343, body: extendedRecord({ impact: impactCodec }, { duration }) },
 } as const;
+
+/** Ends the message of a rejection. The admin API omits it, because it cannot force a change. */
+export const FORCE_ADVICE = "; nothing was changed, add --force to override";

@@ -8,7 +8,12 @@
 import { hasSameContent } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { validateMap } from "../../cluster/map/validate.ts";
-import type { Command, CommandName, CommandOf } from "../../cluster/message/command.ts";
+import {
+  type Command,
+  type CommandName,
+  type CommandOf,
+  FORCE_ADVICE,
+} from "../../cluster/message/command.ts";
 import { rejected } from "../edit/edit.ts";
 import { recordOverrides } from "../edit/pool-overrides.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
@@ -142,12 +147,7 @@ export function applyCommand(
     context.force || command.type === "osdPurge"
       ? []
       : findPoolHazards(pending, map, context.stats);
-  if (hazards.length > 0) {
-    return rejected(
-      "UNSAFE",
-      `${formatList(hazards)}; nothing was changed, add --force to override`,
-    );
-  }
+  if (hazards.length > 0) return rejected("UNSAFE", formatList(hazards) + FORCE_ADVICE);
   return { ...result, map: hasSameContent(pending, map) ? pending : map };
 }
 

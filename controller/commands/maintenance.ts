@@ -1,7 +1,7 @@
 /** Host maintenance. The OSDs of a host in maintenance may stop, and are not marked out. */
 import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { CommandOf } from "../../cluster/message/command.ts";
+import { type CommandOf, FORCE_ADVICE } from "../../cluster/message/command.ts";
 import { edit, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { assessStop, collectCurrentReports, formatStopEffect } from "./osd-safety.ts";
@@ -29,7 +29,7 @@ export function maintenanceEnter(
   if (typeof effect === "string") {
     // Reports lag behind every remapping, including the balancer's, so the client waits for them.
     const isUnknown = typeof collectCurrentReports(pending, osds, stats) === "string";
-    const message = `host ${host} is not ok to stop: ${effect}; add --force to override`;
+    const message = `host ${host} is not ok to stop: ${effect}${FORCE_ADVICE}`;
     return rejected(isUnknown ? "LATER" : "UNSAFE", message);
   }
   return edit(

@@ -12,8 +12,6 @@ import { Store } from "./store.ts";
 /** Names the half of the session token that, unlike a cookie, only this origin can read. */
 const SECRET_ITEM = "session-secret";
 const SEED_ITEM = "oidc-seed";
-/** Only the CLI has this option. */
-const FORCE_ADVICE = /; (?:nothing was changed, )?add --force to override/;
 
 /** Undefined until the server has responded once. */
 export const session = new Store<SessionView | undefined>(undefined);
@@ -120,7 +118,7 @@ export async function signOut(): Promise<void> {
 
 /** Returns the error's message as sentences. The cluster's messages start in lower case. */
 export function describeError(error: unknown): string {
-  const text = (error instanceof Error ? error.message : String(error)).replace(FORCE_ADVICE, "");
+  const text = error instanceof Error ? error.message : String(error);
   // A hint follows its message on a new line.
   const sentences = text.split("\n").map((line) => (/[^.?:]$/.test(line) ? `${line}.` : line));
   return capitalize(sentences.join(" "));

@@ -142,7 +142,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "data.loss.refill": "check --refill --yes",
   "data.repair": "check --repair --yes",
   "fs.remove": "fs rm one --yes",
-  "host.maintenance.enter": [ENTER, { undo: "host maintenance exit HOST" }],
+  "host.maintenance.enter": [ENTER, { refusal: 403 }],
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
   "demo.run": ["", { input: { action: "stop-load" } }],

@@ -1,11 +1,12 @@
 /** The changes that need the cluster key or an admin credential (invariant A5). */
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { createAlert, removeAlert } from "../../../admin/alerts/operations.ts";
+import { toErrorResponse } from "../../../admin/api/errors.ts";
 import { changeMap } from "../../../admin/cluster/cluster.ts";
-import { drainHost } from "../../../admin/cluster/hosts.ts";
+import { drainHost, enterMaintenance } from "../../../admin/cluster/hosts.ts";
 import { removeOsd } from "../../../admin/cluster/osds.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
-import { type Operation, runOperation } from "../../../admin/core/operation.ts";
+import { type Operation, previewOperation, runOperation } from "../../../admin/core/operation.ts";
 import { removeSetting, setSetting } from "../../../admin/s3/config.ts";
 import { createUser } from "../../../admin/s3/users.ts";
 import type { Fields, Shape } from "../../../admin/view/json-schema.ts";
@@ -121,6 +122,20 @@ test("the admin API cannot lower redundancy, directly or indirectly", async () =
   const reweighted = JSON.parse(await cluster.out("osd", "reweight", "0", "0.9", "--json"));
   await send({ type: "undo", epoch: reweighted.epoch });
   expect(cluster.map.reweights).toEqual(reweights);
+});
+
+test("the admin API cannot force a host into maintenance, and does not suggest it", async () => {
+  const [first = "", second = ""] = [0, 1].map((osd) => cluster.map.osds.get(osdId(osd))?.host);
+  const forced = callApi(enterMaintenance, { host: first, force: true });
+  await expect(forced).rejects.toMatchObject(DENIED);
+  expect(cluster.map.maintenance.size).toBe(0);
+  await cluster.out("host", "maintenance", "enter", first, "--force");
+  onTestFinished(async () => void (await cluster.out("host", "maintenance", "exit", first)));
+  const error = await withContext({}, (context) =>
+    previewOperation(context, enterMaintenance, { host: second }).catch((thrown) => thrown),
+  );
+  expect(error).toMatchObject({ code: "REJECTED", message: expect.stringContaining("--force") });
+  expect(toErrorResponse(error).message).not.toContain("--force");
 });
 
 test("the admin API cannot take further OSDs from PGs that are already undersized", async () => {

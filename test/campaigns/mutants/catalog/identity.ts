@@ -75,6 +75,14 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/core/safeguards.slow.test.ts", title: "cannot unprotect" },
   },
   {
+    name: "identity/forces-maintenance",
+    invariant: "A5: the admin API cannot force a host into maintenance.",
+    file: "admin/cluster/hosts.ts",
+    find: "if (input.force) requireCli",
+    replace: "if (input.force === false) requireCli",
+    killedBy: { test: "test/admin/core/safeguards.slow.test.ts", title: "cannot force a host" },
+  },
+  {
     name: "identity/removes-needed-osd",
     invariant: "A5: the admin API cannot give up an OSD's data.",
     file: "admin/cluster/osds.ts",
