@@ -244,9 +244,9 @@ function formatEntries(entries: readonly FileSystemEntry[], options: TableOption
   if (entries.length === 0) return ["No file systems. To add one, run kelp fs create.\n"];
   return tabulate(entries, options, [
     textColumn("NAME", (fs) => fs.name),
-    numberColumn("USED", (fs) => (fs.usage ? formatBytes(fs.usage.bytes) : "?")),
+    numberColumn("LIVE DATA", (fs) => (fs.usage ? formatBytes(fs.usage.bytes) : "?")),
     numberColumn("QUOTA", (fs) => (fs.maxBytes > 0 ? formatBytes(fs.maxBytes) : "none")),
-    numberColumn("SNAPSHOTS", formatSnapshotUsage),
+    numberColumn("SNAPSHOTS+HISTORY", formatSnapshotUsage),
     numberColumn("FILES", (fs) => (fs.usage ? formatCount(fs.usage.files) : "?")),
     textColumn("STATE", (fs) => fs.state),
     textColumn("GROUP", (fs) => fs.group),
@@ -274,9 +274,9 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Name", entry.name],
       ["ID", entry.id],
       ["State", entry.state],
-      ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
+      ["Live data", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
-      ["Snapshots", formatSnapshotUsage(entry)],
+      ["Snapshots and history", formatSnapshotUsage(entry)],
       ["History", formatPeriod(entry.historyMs)],
       ["Pool", entry.pool],
       ["Provisioner", entry.owner ?? "-"],

@@ -34,10 +34,10 @@ import { parseVolumeName, volumeCommand, withVolumes } from "./session.ts";
 const TASKS = { flatten: "flattening", collect: "freeing space" };
 
 const DU_HELP = `
-USED is the data that a volume or snapshot refers to, and EXCLUSIVE is the part
-that nothing else refers to. Both are before replication, and exclude the data
-that a clone reads from its parent. USED counts whole objects. For a large
-volume, EXCLUSIVE is estimated from a sample.
+LIVE DATA is what a volume or snapshot refers to, in whole objects. EXCLUSIVE is
+what nothing else refers to; for a large volume, it is estimated from a sample.
+TOTAL includes the snapshots and the history. All are before replication, and
+exclude the data that a clone reads from its parent.
 
 "for clones" marks old data that only clones still need, and "removed" marks a
 removed volume. Both are freed when their last clone is removed or flattened.`;
@@ -158,7 +158,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
 function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): string[] {
   const columns = [
     { title: "NAME" },
-    ...["SIZE", "USED", "EXCLUSIVE"].map((title) => ({ title, ...RIGHT })),
+    ...["SIZE", "LIVE DATA", "EXCLUSIVE", "TOTAL"].map((title) => ({ title, ...RIGHT })),
   ];
   const rows = usages.flatMap(({ name, size, views, isRemoved, historyBytes, ...usage }) => {
     const visible = views.map(({ snapshot, referencedBytes, exclusiveBytes }) => [
@@ -166,13 +166,15 @@ function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): str
       snapshot === undefined ? formatBytes(size) : "",
       formatBytes(referencedBytes),
       formatBytes(exclusiveBytes),
+      snapshot === undefined ? formatBytes(usage.totalBytes) : "",
     ]);
-    if (historyBytes > 0) visible.push([`${name} (history)`, "", formatBytes(historyBytes)]);
+    if (historyBytes > 0) visible.push([`${name} (history)`, "", "", formatBytes(historyBytes)]);
     const note = isRemoved ? "removed" : "for clones";
     const bytes = isRemoved ? usage.totalBytes - historyBytes : usage.retainedBytes;
-    return bytes === 0 ? visible : [...visible, [`${name} (${note})`, "", formatBytes(bytes)]];
+    return bytes === 0 ? visible : [...visible, [`${name} (${note})`, "", "", formatBytes(bytes)]];
   });
   const sum = (key: "size" | "totalBytes") =>
     formatBytes(usages.reduce((total, usage) => total + usage[key], 0));
-  return formatTable(columns, [...rows, ["TOTAL", sum("size"), sum("totalBytes")]], options);
+  rows.push(["(all)", sum("size"), "", "", sum("totalBytes")]);
+  return formatTable(columns, rows, options);
 }
