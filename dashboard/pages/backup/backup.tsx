@@ -13,9 +13,9 @@ import { linkTo } from "../../client/route.ts";
 import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { Button, ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
+import { printable } from "../../ui/key-name.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
-import { printable } from "../buckets/names.tsx";
 import { showBackups } from "./kept-backups.tsx";
 import { RemotesCard } from "./remotes.tsx";
 

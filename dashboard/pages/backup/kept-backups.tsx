@@ -5,9 +5,9 @@ import { formatBytes } from "../../../cluster/base/format.ts";
 import { capitalize } from "../../client/api.ts";
 import { useApi } from "../../client/use-query.ts";
 import { Copyable } from "../../ui/controls.tsx";
+import { printable } from "../../ui/key-name.tsx";
 import { Badge, type Column, Loaded, Notice, Table, Time } from "../../ui/layout.tsx";
 import { Dialog, openDialog } from "../../ui/overlays.tsx";
-import { printable } from "../buckets/names.tsx";
 
 const COMMAND_HELP = "Run this on a server. It restores a copy, and changes no existing data.";
 const NO_COMMAND_HELP = "The remote has lost this backup or its date. See kelp backup ls.";

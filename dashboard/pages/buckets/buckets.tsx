@@ -2,6 +2,7 @@
 import { FolderPlus, UserX } from "lucide";
 import { useRef } from "preact/hooks";
 import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
+import { formatTarget, parseTarget } from "../../../admin/view/history.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { isReadOnly, request, session } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
@@ -11,6 +12,7 @@ import { useQuery } from "../../client/use-query.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
 import { Card, Empty, Loaded, Page, Tabs } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
+import { SpaceScan } from "../../ui/space-scan.tsx";
 import { BucketList } from "./bucket-list.tsx";
 import { HistoryButton } from "./history.tsx";
 import { Breadcrumbs, folderOf, linkToBucket } from "./names.tsx";
@@ -22,7 +24,6 @@ import { ReplicationCard } from "./replication.tsx";
 import { type Bucket, hasCode, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
 import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
-import { SpaceScan } from "./space-scan.tsx";
 import { StorageClassCard } from "./storage-class.tsx";
 import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
 import "./buckets.css";
@@ -152,12 +153,13 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
 }
 
 function SpaceTab({ bucket, prefix }: { bucket: Bucket; prefix: string }) {
-  const root = `s3://${fullNameOf(bucket).replace(/^:/, "")}/`;
+  const name = fullNameOf(bucket).replace(/^:/, "");
+  const folder = formatTarget({ kind: "bucket", name, path: prefix });
   const linkTo = (target: string) =>
-    linkToBucket(bucket, { view: "space", prefix: target.slice(root.length) });
+    linkToBucket(bucket, { view: "space", prefix: parseTarget(target).path });
   return (
     <Card>
-      <SpaceScan key={prefix} target={root + prefix} linkTo={linkTo} />
+      <SpaceScan key={prefix} target={folder} linkTo={linkTo} />
     </Card>
   );
 }

@@ -3,9 +3,10 @@ import { useEffect, useState } from "preact/hooks";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { refreshListings } from "../../client/use-listing.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { KeyName } from "../../ui/key-name.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showToast } from "../../ui/overlays.tsx";
-import { KeyName, linkToBucketList } from "./names.tsx";
+import { linkToBucketList } from "./names.tsx";
 import { type DeleteTarget, deleteAll } from "./objects.ts";
 import { type Bucket, changeBucket, hasCode } from "./s3.ts";
 

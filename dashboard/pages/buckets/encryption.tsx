@@ -2,9 +2,9 @@
 
 import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
+import { printable } from "../../ui/key-name.tsx";
 import { Badge, Card, Facts, Loaded } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
-import { printable } from "./names.tsx";
 import { copyOntoKey, type Encryption, type ObjectHead } from "./objects.ts";
 import { useBucketOptions } from "./queries.tsx";
 import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";

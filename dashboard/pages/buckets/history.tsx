@@ -7,10 +7,11 @@ import { request, session } from "../../client/api.ts";
 import { refreshListings } from "../../client/use-listing.ts";
 import { useApi } from "../../client/use-query.ts";
 import { Button, ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { KeyName, printable } from "../../ui/key-name.tsx";
 import { Badge, type Column, Loaded, Meter, Notice, Table, Time } from "../../ui/layout.tsx";
 import { Dialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
-import { folderOf, KeyName, printable } from "./names.tsx";
+import { folderOf } from "./names.tsx";
 import { Timeline } from "./timeline.tsx";
 
 /** Without a name, the dialog offers everything of the kind that has been removed. */

@@ -7,9 +7,9 @@ import { useState } from "preact/hooks";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Checkbox, Field, Menu, useInput } from "../../ui/controls.tsx";
+import { KeyName, printable } from "../../ui/key-name.tsx";
 import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
-import { KeyName, printable } from "./names.tsx";
 import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";
 import { element, serialize, textOf } from "./xml.ts";
 

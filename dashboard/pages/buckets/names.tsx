@@ -1,21 +1,7 @@
-/** Displays object keys, which can contain any character, and links to them. */
+/** Splits object keys, and links to them. */
 import { linkTo } from "../../client/route.ts";
+import { KeyName } from "../../ui/key-name.tsx";
 import { actingUser, type Bucket } from "./s3.ts";
-
-/** Control, bidi and other invisible characters, except the joiners that emoji and Persian use. */
-const INVISIBLE = /(?!\u200c|\u200d)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
-
-/** Spells out the characters that could make one key look like another. */
-export function printable(text: string): string {
-  return text.replaceAll(INVISIBLE, (found) => {
-    const hex = (found.codePointAt(0) ?? 0).toString(16).toUpperCase();
-    return `[U+${hex.padStart(4, "0")}]`;
-  });
-}
-
-export function KeyName({ text }: { text: string }) {
-  return <bdi class="buckets-key">{printable(text)}</bdi>;
-}
 
 /** Returns the key up to and including its last slash. */
 export function folderOf(key: string): string {

@@ -1,9 +1,9 @@
 /** Downloads and shares an object. */
 import { useQuery } from "../../client/use-query.ts";
 import { Copyable, Field, useInput } from "../../ui/controls.tsx";
+import { KeyName } from "../../ui/key-name.tsx";
 import { Loaded } from "../../ui/layout.tsx";
 import { Dialog, openDialog, showError } from "../../ui/overlays.tsx";
-import { KeyName } from "./names.tsx";
 import { type ObjectId, presignDownload, readRequest } from "./objects.ts";
 import { type Bucket, presign } from "./s3.ts";
 import { isUploading } from "./upload-queue.ts";

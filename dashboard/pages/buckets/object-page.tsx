@@ -3,6 +3,7 @@ import { Download, Link, Pencil, RotateCcw, Trash } from "lucide";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Menu } from "../../ui/controls.tsx";
+import { KeyName, printable } from "../../ui/key-name.tsx";
 import {
   Badge,
   Card,
@@ -18,7 +19,7 @@ import { showError, showToast } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDelete } from "./delete-dialogs.tsx";
 import { changeStorage, describeEncryption } from "./encryption.tsx";
-import { Breadcrumbs, baseName, folderOf, KeyName, linkToBucket, printable } from "./names.tsx";
+import { Breadcrumbs, baseName, folderOf, linkToBucket } from "./names.tsx";
 import { download, share } from "./object-actions.tsx";
 import { readBucketLock, VersionLockCard } from "./object-lock.tsx";
 import { ObjectPlacement } from "./object-placement.tsx";

@@ -1,7 +1,8 @@
 /** Lists, reads, restores and deletes objects. */
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { RequestError } from "../../client/api.ts";
-import { baseName, printable } from "./names.tsx";
+import { printable } from "../../ui/key-name.tsx";
+import { baseName } from "./names.tsx";
 import {
   type Bucket,
   BYPASS_GOVERNANCE,

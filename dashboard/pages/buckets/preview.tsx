@@ -6,8 +6,8 @@ import { EyeOff } from "lucide";
 import { useState } from "preact/hooks";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { useQuery } from "../../client/use-query.ts";
+import { printable } from "../../ui/key-name.tsx";
 import { Empty, Loaded } from "../../ui/layout.tsx";
-import { printable } from "./names.tsx";
 import { type ObjectHead, readRequest } from "./objects.ts";
 import { type Bucket, CUSTOMER_KEY_MESSAGE, presign, send } from "./s3.ts";
 

@@ -5,10 +5,10 @@ import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { session } from "../../client/api.ts";
 import { Button, ChangeButton, Field, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
+import { KeyName } from "../../ui/key-name.tsx";
 import { Card, type Column, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 import { describeQuota, UsageMeter, useQuotaFields } from "../../ui/quota.tsx";
-import { KeyName } from "./names.tsx";
 import { fullNameOf } from "./queries.tsx";
 import type { SettingsDialogProps, SettingsProps } from "./sharing.tsx";
 

@@ -5,9 +5,9 @@ import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/ba
 import { useApiListing } from "../../client/use-listing.ts";
 import { ChangeButton, Checkbox } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
+import { printable } from "../../ui/key-name.tsx";
 import { Card, Facts, Loaded, Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
-import { printable } from "./names.tsx";
 import { fullNameOf } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 

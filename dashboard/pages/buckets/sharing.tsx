@@ -9,9 +9,10 @@ import type {
 import { createCorsRule } from "../../../admin/view/buckets.ts";
 import { ChangeButton, Field, Icon, useInput } from "../../ui/controls.tsx";
 import { ACCESS_LABELS, change, useAccessFields } from "../../ui/forms.tsx";
+import { KeyName } from "../../ui/key-name.tsx";
 import { Badge, Card, type Column, Empty, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
-import { KeyName, linkToBucket } from "./names.tsx";
+import { linkToBucket } from "./names.tsx";
 import { fullNameOf } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 

@@ -4,9 +4,9 @@ import { formatConversion } from "../../../admin/view/buckets.ts";
 import { useApi, usePolling } from "../../client/use-query.ts";
 import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
+import { printable } from "../../ui/key-name.tsx";
 import { Badge, Card, Loaded, Meter, Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
-import { printable } from "./names.tsx";
 import { fullNameOf, useBucketOptions } from "./queries.tsx";
 import type { SettingsDialogProps, SettingsProps } from "./sharing.tsx";
 

@@ -1,8 +1,8 @@
 /** The times to which a bucket, a volume or a file system can be restored, newest first. */
 import type { HistoryKind, RestorePoint, TimelineView } from "../../../admin/view/history.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { KeyName } from "../../ui/key-name.tsx";
 import { type Column, Table, Time } from "../../ui/layout.tsx";
-import { KeyName } from "./names.tsx";
 
 interface TimelineProps extends TimelineView {
   readonly kind: HistoryKind;
@@ -39,11 +39,7 @@ export function Timeline({ points, isComplete, kind, path, chosenMs, onChoose }:
           <Table label="Timeline" columns={columns} rows={points} keyOf={({ atMs }) => atMs} />
         </div>
       )}
-      {!isComplete && (
-        <p class="muted">
-          This list is incomplete. Choose a folder or an object below, or enter a time.
-        </p>
-      )}
+      {!isComplete && <p class="muted">This list is incomplete. You can enter any time below.</p>}
     </>
   );
 }

@@ -2,8 +2,8 @@
 import { CloudUpload, FolderUp, Upload } from "lucide";
 import { useEffect, useState } from "preact/hooks";
 import { Icon } from "../../ui/controls.tsx";
+import { KeyName } from "../../ui/key-name.tsx";
 import { showError, showToast } from "../../ui/overlays.tsx";
-import { KeyName } from "./names.tsx";
 import type { Bucket } from "./s3.ts";
 import type { UploadSource } from "./upload-file.ts";
 import { MAX_UPLOADS, tooManyFiles } from "./upload-queue.ts";

@@ -10,9 +10,10 @@ import {
 import { describeError } from "../../client/api.ts";
 import { useStore } from "../../client/store.ts";
 import { Button, Icon } from "../../ui/controls.tsx";
+import { KeyName, printable } from "../../ui/key-name.tsx";
 import { Meter, TONE_ICONS } from "../../ui/layout.tsx";
 import { tray } from "../../ui/overlays.tsx";
-import { baseName, folderOf, KeyName, linkToBucket, printable } from "./names.tsx";
+import { baseName, folderOf, linkToBucket } from "./names.tsx";
 import type { Bucket } from "./s3.ts";
 import type { UploadSource } from "./upload-file.ts";
 import { cancel, enqueue, isPending, retry, type Upload, uploads } from "./upload-queue.ts";

@@ -2,9 +2,9 @@
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { refreshListings, useListing } from "../../client/use-listing.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
+import { KeyName } from "../../ui/key-name.tsx";
 import { Badge, Card, Facts, Loaded } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
-import { KeyName } from "./names.tsx";
 import { useBucketOptions } from "./queries.tsx";
 import { type Bucket, readXmlSetting, writeSetting } from "./s3.ts";
 import { element, serialize, textOf } from "./xml.ts";

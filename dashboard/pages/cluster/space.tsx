@@ -10,9 +10,9 @@ import { isReadOnly } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useApi } from "../../client/use-query.ts";
+import { printable } from "../../ui/key-name.tsx";
 import { Card, type Column, Loaded, Notice, Table } from "../../ui/layout.tsx";
-import { printable } from "../buckets/names.tsx";
-import { BreakdownTable, SpaceScan } from "../buckets/space-scan.tsx";
+import { BreakdownTable, SpaceScan } from "../../ui/space-scan.tsx";
 
 const SUBJECTS_TITLE = "Buckets, volumes and file systems";
 const SIZES_NOTE = "Without redundancy. Shared data counts once, and ~ marks an estimate.";

@@ -1,18 +1,19 @@
 /** A table of what uses space, and the scan that fills it. */
 import { useEffect, useState } from "preact/hooks";
-import { formatRequest } from "../../../admin/api/requests.ts";
+import { formatRequest } from "../../admin/api/requests.ts";
+import { parseTarget } from "../../admin/view/history.ts";
 import {
   type Breakdown,
   formatSize,
   layOutBreakdown,
   SIZE_LABELS,
   type SpaceEntry,
-} from "../../../admin/view/space.ts";
-import { describeError, isReadOnly, RequestError } from "../../client/api.ts";
-import { readEvents } from "../../client/live.ts";
-import { Button } from "../../ui/controls.tsx";
-import { type Column, Meter, Notice, Table } from "../../ui/layout.tsx";
-import { KeyName } from "./names.tsx";
+} from "../../admin/view/space.ts";
+import { describeError, isReadOnly, RequestError } from "../client/api.ts";
+import { readEvents } from "../client/live.ts";
+import { Button } from "./controls.tsx";
+import { KeyName } from "./key-name.tsx";
+import { type Column, Meter, Notice, Table } from "./layout.tsx";
 
 /** Returns the address of the page that scans a target. */
 type LinkTo = (target: string) => string;
@@ -20,9 +21,12 @@ type LinkTo = (target: string) => string;
 export function BreakdownTable({ breakdown, linkTo }: { breakdown: Breakdown; linkTo: LinkTo }) {
   const { columns, rows } = layOutBreakdown(breakdown);
   if (rows.length === 0) return <p class="muted">No data.</p>;
-  const nameCell = ({ target, isRemoved }: SpaceEntry) => {
+  const nameCell = (row: SpaceEntry) => {
+    const { target, isRemoved } = row;
+    if (!breakdown.entries.includes(row)) return target;
+    const { kind, path } = parseTarget(target);
     const name = <KeyName text={isRemoved ? `${target} (removed)` : target} />;
-    const hasFolders = /^(?:s3:\/\/|fs:)[^/]+$/.test(target) ? !isRemoved : target.endsWith("/");
+    const hasFolders = path === "" ? kind !== "volume" && !isRemoved : path.endsWith("/");
     return hasFolders && !isReadOnly() ? <a href={linkTo(target)}>{name}</a> : name;
   };
   const sizeColumns = columns.map(
