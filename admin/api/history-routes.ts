@@ -3,7 +3,6 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { listKeptBackups } from "../backup/kept-backups.ts";
-import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
 import {
   browseHistory,
@@ -60,7 +59,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
     }),
     "GET /history/entries": defineRoute({ ...serve(browseHistory, { respond }), config }),
     "GET /history/timeline": defineRoute({
-      ...serve(getTimeline, { respond: limitOperations(MAX_TIMELINE_SCANS) }),
+      ...serve(getTimeline, { respond: limitOperations(MAX_TIMELINE_SCANS), isCancellable: true }),
       config,
     }),
     "POST /restores": defineRoute({
@@ -68,12 +67,9 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
       output,
       status: 202,
       async handle(input, { request, access, contextOf }) {
-        const { session, caller } = contextOf(request);
         const id = randomUUID();
         const job = { starter: identify(access.callerOf(request)), fraction: 0 };
-        const showFraction = (_: string, fraction: number) => Object.assign(job, { fraction });
-        const progress = { showFraction, printLine: () => {} };
-        const context = new OperationContext(session, { ...caller, progress });
+        const context = contextOf(request).withProgress(job);
         const run = () => volumes.admit(() => runOperation(context, restore, input));
         const done = limitRestore(run, job.starter).finally(() => {
           if (finished.push(id) > MAX_FINISHED_RESTORES) jobs.delete(finished.shift() ?? id);

@@ -1,8 +1,9 @@
 /** The routes for the account of space. A scan lasts as long as its response, and keeps no state. */
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { OperationContext } from "../core/context.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { runOperation } from "../core/operation.ts";
-import { getSpace } from "../space/account.ts";
+import { getSpace, type SpaceAccount } from "../space/account.ts";
 import { scanSpace } from "../space/scan.ts";
 import { json } from "../view/json-schema.ts";
 import { identify } from "./access.ts";
@@ -10,6 +11,7 @@ import { toErrorResponse } from "./errors.ts";
 import { formatEvent, startEventStream } from "./live-feed.ts";
 import { abortOnClose, defineRoute, describeOperation, limitOperations, serve } from "./routing.ts";
 
+const ACCOUNT_CACHE = { ttlMs: 10_000, maxSize: 1 };
 const MAX_SCANS = 8;
 const PROGRESS_INTERVAL_MS = 500;
 
@@ -17,9 +19,10 @@ const DESCRIPTION =
   "Sends `progress` events with a `fraction`, and then a `result` (as `subjects` in /v1/space) or an `error`. Disconnect to cancel the scan.";
 
 export function createSpaceRoutes() {
+  const accounts = new PromiseCache<SpaceAccount>(realClock, ACCOUNT_CACHE);
   const limitScan = limitOperations(MAX_SCANS);
   return {
-    "GET /space": serve(getSpace),
+    "GET /space": serve(getSpace, { respond: (run) => accounts.get("", run) }),
     "GET /space/scan": defineRoute({
       ...describeOperation(scanSpace),
       openApi: { description: DESCRIPTION },
@@ -27,12 +30,9 @@ export function createSpaceRoutes() {
       options: { exposeHeadRoute: false },
       output: json.raw<void>({ content: { "text/event-stream": { schema: json.string() } } }),
       async handle(input, { access, request, reply, contextOf }) {
-        const { session, caller } = contextOf(request, abortOnClose(reply));
         const starter = identify(access.callerOf(request));
         const state = { fraction: 0 };
-        const showFraction = (_: string, fraction: number) => Object.assign(state, { fraction });
-        const progress = { showFraction, printLine: () => {} };
-        const context = new OperationContext(session, { ...caller, progress });
+        const context = contextOf(request, abortOnClose(reply)).withProgress(state);
         // The stream starts with its first event, so that an early error has its HTTP status.
         const send = (topic: string, value: object) =>
           (reply.sent ? reply.raw : startEventStream(reply)).write(formatEvent(topic, value));
@@ -40,7 +40,7 @@ export function createSpaceRoutes() {
         const timer = setInterval(sendProgress, PROGRESS_INTERVAL_MS);
         try {
           const scan = () => runOperation(context, scanSpace, input);
-          const result = await limitScan(scan, caller.userId ?? "");
+          const result = await limitScan(scan, context.caller.userId ?? "");
           // The caller may have lost its key, its session or its role during a long scan.
           await access.authorize(request);
           if (identify(access.callerOf(request)) !== starter)

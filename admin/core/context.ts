@@ -162,6 +162,13 @@ export class OperationContext<
     return readLatestMap(this.session.client);
   }
 
+  /** Returns a context whose operations store their progress in `state`. */
+  withProgress(state: { fraction: number }): OperationContext {
+    const showFraction = (_: string, fraction: number) => Object.assign(state, { fraction });
+    const progress = { showFraction, printLine: () => {} };
+    return new OperationContext(this.session, { ...this.caller, progress });
+  }
+
   /** Sends a request to the controller. Throws unless the response has the given type. */
   async request<Type extends ControllerMessage["type"]>(
     request: ControllerMessage,

@@ -13,7 +13,6 @@ import type { VisibleBuckets } from "./visible-buckets.ts";
 const MAX_SCANNED_CHANGES = 10_000;
 /** Each shard takes a request, even if it has no changes. */
 const MAX_SCANNED_PAGES = 100;
-const MAX_POINTS = 100;
 /** A folder's changes that follow each other within this time are undone together. */
 const BURST_GAP_MS = 10_000;
 
@@ -25,11 +24,13 @@ interface Change {
 export async function readBucketTimeline(
   visible: Pick<VisibleBuckets, "require" | "has">,
   target: HistoryTarget,
+  signal?: AbortSignal,
 ): Promise<TimelineView> {
   const changes: Change[] = [];
   const buckets = (await visible.require(target)).reverse();
   let [pageCount, changeCount, isScanned] = [0, 0, true];
   for await (const { bucket, items, sinceMs = Infinity, nowMs } of scan(buckets, target.path)) {
+    signal?.throwIfAborted();
     isScanned = pageCount < MAX_SCANNED_PAGES && changeCount < MAX_SCANNED_CHANGES;
     if (!isScanned) break;
     pageCount += 1;
@@ -42,10 +43,7 @@ export async function readBucketTimeline(
     }
   }
   const bursts = groupBursts(changes, isPrefix(target.path) ? BURST_GAP_MS : 0);
-  return {
-    points: bursts.slice(-MAX_POINTS).map(toRestorePoint).reverse(),
-    isComplete: isScanned && bursts.length <= MAX_POINTS,
-  };
+  return { points: bursts.map(toRestorePoint).reverse(), isComplete: isScanned };
 }
 
 async function* scan(buckets: readonly Bucket[], path: string) {

@@ -39,7 +39,7 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       for (const bucket of await visible.require(target))
         yield* listStates(bucket, target.path, (await describe(store, bucket)).sinceMs);
     },
-    readTimeline: (target) => readBucketTimeline(visible, target),
+    readTimeline: (target) => readBucketTimeline(visible, target, signal),
     async browse(target, atMs, after) {
       const { source } = await visible.findAt(target, atMs);
       return await listFolder(source, target.path, atMs, after);

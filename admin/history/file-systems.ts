@@ -66,7 +66,8 @@ export class FileHistory implements HistoryProvider {
   }
 
   async #measure(record: FileSystemRecord, isKept?: (snapshot: Snapshot) => boolean) {
-    return { bytes: (await measureFileHistory(this.#fileSystems, record, isKept)).bytes };
+    const { signal } = this.#context.caller;
+    return { bytes: (await measureFileHistory(this.#fileSystems, record, signal, isKept)).bytes };
   }
 
   async *listEntries({ name, path }: HistoryTarget) {
@@ -75,6 +76,7 @@ export class FileHistory implements HistoryProvider {
       .sort((left, right) => left.atMs - right.atMs);
     let last: { entry: HistoryEntry; state: string | undefined } | undefined;
     for (const { timeline, atMs, snapshot: taken } of points) {
+      this.#context.caller.signal?.throwIfAborted();
       const snapshot = taken ?? (await timeline.take(nameSnapshot("last", atMs)));
       const inode = await this.#findInode(timeline, snapshot, path);
       // A directory's inode does not show the changes below it, so each snapshot counts.

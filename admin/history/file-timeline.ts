@@ -70,6 +70,7 @@ export async function isUnchangedSince({ source }: FileTimeline, snapshot: Snaps
 export async function measureFileHistory(
   fileSystems: FileSystems,
   record: FileSystemRecord,
+  signal: AbortSignal | undefined,
   isKept?: (snapshot: Snapshot) => boolean,
 ) {
   const { usedBytes, snapshotBytes = 0 } = await fileSystems.measure(record);
@@ -78,7 +79,8 @@ export async function measureFileHistory(
   const source = await fileSystems.openSnapshots(record);
   const all = await source.listSnapshots();
   const kept = all.filter((each) => isKept?.(each) ?? !isHistorySnapshot(each));
-  return { bytes: await measureReleased(source, kept, snapshotBytes), liveBytes: usedBytes };
+  const bytes = await measureReleased(source, kept, snapshotBytes, signal);
+  return { bytes, liveBytes: usedBytes };
 }
 
 export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
@@ -115,9 +117,10 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
     if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
     return undefined;
   };
-  const measure: HistoryAdapter["measure"] = async (subject) => {
+  const measure: HistoryAdapter["measure"] = async (subject, signal) => {
     const record = await fileSystems.catalog.find(subject);
-    return record?.isRemoving === false ? await measureFileHistory(fileSystems, record) : undefined;
+    if (record?.isRemoving !== false) return undefined;
+    return await measureFileHistory(fileSystems, record, signal);
   };
   return { connection, maintain, measure };
 }

@@ -25,6 +25,7 @@ import { accountForLosses } from "./losses.ts";
 import { mayUseBackups, restoreLatest } from "./restore-source.ts";
 
 const CLI_HINT = "Use the kelp command with the cluster key or an admin credential.";
+const MAX_POINTS = 100;
 const allow = ["apiAdmin", "apiUser"] as const;
 const target = json.string({ maxLength: 16_384, description: views.TARGET_SYNTAX });
 const budget = json.integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
@@ -71,11 +72,13 @@ export const getTimeline = defineOperation({
   output: views.timelineView,
   async run(context, { target }) {
     const { provider, ...source } = await openTarget(context, target);
-    if (provider.readTimeline) return await provider.readTimeline(source);
-    const points: views.RestorePoint[] = [];
-    for await (const { fromMs, size } of provider.listEntries(source))
-      points.unshift({ atMs: fromMs, size });
-    return { points, isComplete: true };
+    const timeline = await provider.readTimeline?.(source);
+    const all = [...(timeline?.points ?? [])];
+    if (timeline === undefined)
+      for await (const { fromMs, size } of provider.listEntries(source))
+        all.unshift({ atMs: fromMs, size });
+    const isComplete = timeline?.isComplete !== false && all.length <= MAX_POINTS;
+    return { points: all.slice(0, MAX_POINTS), isComplete };
   },
   // Names are user data, so this is not declared read-only (invariant A4).
   audit: () => undefined,

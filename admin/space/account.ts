@@ -1,5 +1,5 @@
 /** The account of space. It reads counters, and scans only within a small budget. */
-import { coalesce } from "../../cluster/base/concurrency.ts";
+import { coalesce, waitForAll } from "../../cluster/base/concurrency.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { type OsdDfRow, poolDfRow } from "../../cluster/message/query.ts";
 import { withDeadline } from "../../cluster/runtime/real-clock.ts";
@@ -10,16 +10,17 @@ import { OperationContext, perSession } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { APPLICATIONS, readServiceUsage } from "../history/usage.ts";
 import { openIndex } from "../s3/gateway.ts";
-import { HISTORY_KINDS } from "../view/history.ts";
+import { HISTORY_KINDS, type HistoryKind } from "../view/history.ts";
 import { count, json, type View } from "../view/json-schema.ts";
 import { breakdownView, partView, type SpacePart } from "../view/space.ts";
-import { measureSubjects, toUnknown } from "./subjects.ts";
+import { logUnknown, measureSubjects } from "./subjects.ts";
 import { Tally } from "./tally.ts";
 
 /** How long the account waits for the OSDs. The controller's figures do not need them. */
 const READ_TIMEOUT_MS = 10_000;
-/** The limits apply to buckets, volumes and file systems separately. */
-const MAX_SUBJECTS = 100;
+/** The shares of that time after which scans are cancelled, and no more counters are read. */
+const [SCAN_SHARE, COUNTER_SHARE] = [0.5, 0.8];
+/** Limits the scans of buckets, volumes and file systems separately. */
 const MAX_READS = 2_000;
 
 const accountView = json.object({
@@ -29,12 +30,12 @@ const accountView = json.object({
   silentOsds: json.integer({ description: "OSDs that `diskBytes` lacks, for want of a report." }),
   parts: json.array(partView),
   subjects: breakdownView,
-  storedBytes: json.integer({ description: "Without history, garbage and redundancy." }),
+  storedBytes: json.optional(json.integer({ description: "Without history and garbage." })),
   historyBytes: count,
-  isHistoryPartial: json.boolean({ description: "Some history is part of `storedBytes`." }),
+  isHistoryPartial: json.boolean({ description: "`historyBytes` is only a lower bound." }),
   rawUsedBytes: json.integer({ description: "`diskBytes` without the ballast." }),
   pendingGcBytes: json.optional(count),
-  pendingCompactionBytes: count,
+  pendingCompactionBytes: json.optional(count),
   pools: json.array(json.fromCodec(poolDfRow)),
 });
 export type SpaceAccount = View<typeof accountView>;
@@ -76,10 +77,10 @@ async function divideStoredData(context: OperationContext) {
     poolSettings.get(pool)?.application === APPLICATIONS.bucket ? storedBytes : 0,
   );
   const nonS3Bytes = sumBy(pools, (pool) => pool.storedBytes) - s3Bytes;
-  const sampledHistoryBytes = volumes.historyBytes + files.historyBytes;
-  const historyBytes = sampledHistoryBytes + (buckets?.historyBytes ?? 0);
+  const sampledBytes = volumes.historyBytes + files.historyBytes;
+  const historyBytes = sampledBytes + (buckets?.historyBytes ?? 0);
   const isHistoryPartial = !(buckets && volumes.isComplete && files.isComplete);
-  const isEstimate = isHistoryPartial || sampledHistoryBytes > 0;
+  const isEstimate = isHistoryPartial || sampledBytes > 0;
   // The index pool also holds small objects, which already count for their buckets.
   const indexPoolBytes = pools.find(({ pool }) => pool === buckets?.indexPool)?.storedBytes ?? 0;
   const indexBytes =
@@ -98,14 +99,16 @@ async function divideStoredData(context: OperationContext) {
     { name: "otherPools", bytes: nonS3Bytes - volumes.storedBytes - files.storedBytes },
     { name: "redundancy", bytes: redundantBytes, isEstimate: true },
   ];
-  const storedBytes = (buckets?.bytes ?? s3Bytes) + nonS3Bytes - sampledHistoryBytes;
+  const storedBytes = isHistoryPartial ? undefined : buckets.bytes + nonS3Bytes - sampledBytes;
   const totals = { storedBytes, historyBytes, isHistoryPartial, pendingGcBytes: garbageBytes };
   return { parts, subjects, ...totals, pools };
 }
 
 export function measureOsds(osds: readonly OsdDfRow[]) {
   const stores = osds.filter(({ storeBytes }) => storeBytes !== undefined);
-  const pendingCompactionBytes = sumBy(stores, (osd) => osd.garbageBytes ?? 0);
+  const pendingCompactionBytes = stores.every((osd) => osd.garbageBytes !== undefined)
+    ? sumBy(stores, (osd) => osd.garbageBytes ?? 0)
+    : undefined;
   // The size of a store excludes its metadata device, which holds the journal.
   const journalBytes = sumBy(stores, ({ metadata }) => (metadata ? 0 : JOURNAL_BYTES));
   const ballastBytes = sumBy(stores, (osd) =>
@@ -130,14 +133,14 @@ function sumBy<T>(items: readonly T[], measure: (item: T) => number): number {
  * Returns a function that resolves with undefined if `read` fails or is slow. A session runs one
  * `read` at a time, so that they do not accumulate while OSDs are unavailable.
  */
-function shareRead<T>(read: (context: OperationContext) => Promise<T>) {
+function shareRead<T>(name: string, read: (context: OperationContext) => Promise<T>) {
   const open = perSession(async (session) =>
     coalesce(() => read(new OperationContext(session, { role: "admin", author: session.label }))),
   );
   return async (context: OperationContext): Promise<T | undefined> => {
     const { timeoutMs = READ_TIMEOUT_MS } = context.session;
     const run = await open(context);
-    return await withDeadline(run(), timeoutMs, context.clock).catch(toUnknown);
+    return await withDeadline(run(), timeoutMs, context.clock).catch(logUnknown(context, name));
   };
 }
 
@@ -145,27 +148,30 @@ function ignoreNoGateway(error: unknown): undefined {
   if (!isOperationError(error, "NO_GATEWAY")) throw error;
 }
 
-const readBucketUsage = shareRead(async (context) => {
+const readBucketUsage = shareRead("all buckets", async (context) => {
   const index = await openIndex(context).catch(ignoreNoGateway);
   const { bytes = 0, historyBytes = 0 } = (await index?.buckets.totalUsage()) ?? {};
   return { bytes, historyBytes, indexPool: index?.pools.index };
 });
 
-const readGarbage = shareRead(async (context) => {
+const readGarbage = shareRead("the garbage", async (context) => {
   const index = await openIndex(context).catch(ignoreNoGateway);
   return index ? await measureGarbage(index.collector) : 0;
 });
 
-const readSubjects = shareRead(async (context) => {
-  const tally = new Tally();
-  let isComplete = true;
-  for (const kind of HISTORY_KINDS) {
-    let count = 0;
+const readSubjects = shareRead("the largest users of space", async ({ session, caller, clock }) => {
+  const { timeoutMs = READ_TIMEOUT_MS } = session;
+  const [tally, scans] = [new Tally(), new AbortController()];
+  const context = new OperationContext(session, { ...caller, signal: scans.signal });
+  const timer = clock.after(timeoutMs * SCAN_SHARE, () => scans.abort());
+  const endMs = clock.nowMs() + timeoutMs * COUNTER_SHARE;
+  const addAll = async (kind: HistoryKind) => {
     for await (const entry of measureSubjects(context, kind, MAX_READS)) {
-      if (++count > MAX_SUBJECTS) break;
       tally.add(entry);
+      if (clock.nowMs() > endMs) return false;
     }
-    isComplete &&= count <= MAX_SUBJECTS;
-  }
-  return tally.finish(isComplete);
+    return true;
+  };
+  const completed = await waitForAll(HISTORY_KINDS.map(addAll)).finally(() => timer.cancel());
+  return tally.finish(completed.every(Boolean));
 });

@@ -25,15 +25,10 @@ export interface SizedItem {
   readonly bytes: number;
 }
 
-export async function* listVersions(
-  bucket: Bucket,
-  prefix: string,
-  signal?: AbortSignal,
-): AsyncGenerator<SizedItem> {
+export async function* listVersions(bucket: Bucket, prefix: string): AsyncGenerator<SizedItem> {
   const fetchPage = (query: PageQuery) =>
     bucket.index.listPage(indexClass.listWithExtras, { hasAllVersions: true, ...query });
   for await (const item of listIndex(bucket, prefix, fetchPage)) {
-    signal?.throwIfAborted();
     if (item.type !== "version") continue;
     const kind = item.isCurrent ? "liveBytes" : "versionBytes";
     yield { path: item.key, kind, bytes: item.version.summary.size };
@@ -44,10 +39,8 @@ export async function* listUploads(
   buckets: Buckets,
   bucket: Bucket,
   prefix: string,
-  signal?: AbortSignal,
 ): AsyncGenerator<SizedItem> {
   for await (const item of listIndex(bucket, prefix, buckets.createUploadPager(bucket))) {
-    signal?.throwIfAborted();
     if (item.type !== "upload") continue;
     const partBytes = await sumParts(bucket, item.key, item.upload);
     const bytes = usageOfUpload(item.record.details).bytes + partBytes;

@@ -73,7 +73,7 @@ async function scanBucket(context: OperationContext, folder: Folder, add: AddEnt
     const { bytes, historyBytes = 0 } = await buckets.usage(bucket);
     const listings = buckets.hasHistory ? [listRetained(visible, bucket, path, signal)] : [];
     if (readHistory(bucket).deletedAtMs === undefined)
-      listings.push(listVersions(bucket, path, signal), listUploads(buckets, bucket, path, signal));
+      listings.push(listVersions(bucket, path), listUploads(buckets, bucket, path));
     for (const items of listings) await add(groupByFolder(folder, items), bytes + historyBytes);
   }
 }

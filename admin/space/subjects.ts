@@ -1,16 +1,16 @@
 /**
  * Measures each bucket, volume and file system. Counters give most totals, but the other sizes take
- * a scan, and stay unknown once the budget of reads is spent.
+ * a scan, and stay unknown once the budget of reads is spent or the caller's signal has aborted.
  */
 import { isRemoved, visibleNameOf } from "../../block/volume/record.ts";
 import { estimateUsageReads } from "../../block/volume/usage.ts";
-import { AssertionError } from "../../cluster/base/assert.ts";
 import { formerNameOf } from "../../fs/catalog/record.ts";
 import { OBJECT_SIZE } from "../../fs/store/schema.ts";
 import { readHistory } from "../../gateway/store/bucket-history.ts";
 import type { OperationContext } from "../core/context.ts";
 import { openFileSystems } from "../files/file-systems.ts";
 import { measureFileHistory } from "../history/file-timeline.ts";
+import { toProblem } from "../history/provider.ts";
 import { APPLICATIONS, readSavedUsage } from "../history/usage.ts";
 import { openVisibleBuckets } from "../history/visible-buckets.ts";
 import { formatBucketName } from "../view/buckets.ts";
@@ -22,12 +22,14 @@ import { listUploads, listVersions } from "./listings.ts";
 /** Listing this many versions costs about as much as one small read. */
 const VERSIONS_PER_READ = 100;
 
-/** Takes the reads from the budget, or returns false if it has fewer. */
+/** Takes the reads from the budget, or returns false if it has fewer or the scan is cancelled. */
 type TrySpend = (reads: number) => boolean;
+/** Records sizes as soon as they are known, so that a failed scan does not lose the counters. */
+type Report = (sizes: Sizes) => void;
 
 const LISTERS = { bucket: listBuckets, volume: listVolumes, fs: listFileSystems };
 
-/** An unreadable subject gets an entry without sizes. */
+/** An entry lacks the sizes that could not be read. */
 export async function* measureSubjects(
   context: OperationContext,
   kind: HistoryKind,
@@ -37,51 +39,51 @@ export async function* measureSubjects(
   if (!pools.some(({ application }) => application === APPLICATIONS[kind])) return;
   let spentReads = 0;
   const trySpend: TrySpend = (reads) => {
-    const isAffordable = spentReads + reads <= maxReads;
+    const isAffordable = spentReads + reads <= maxReads && !context.caller.signal?.aborted;
     if (isAffordable) spentReads += reads;
     return isAffordable;
   };
-  for await (const { name, isRemoved, measure } of LISTERS[kind](context, trySpend))
-    yield {
-      target: formatTarget({ kind, name }),
-      isRemoved,
-      ...(await measure().catch(toUnknown)),
-    };
+  for await (const { name, isRemoved, measure } of LISTERS[kind](context, trySpend)) {
+    const target = formatTarget({ kind, name });
+    const entry = { target, isRemoved };
+    await measure((sizes) => Object.assign(entry, sizes)).catch(logUnknown(context, target));
+    yield entry;
+  }
 }
 
-/** Health checks report why a size cannot be read. */
-export function toUnknown(error: unknown): undefined {
-  if (error instanceof AssertionError) throw error;
-  return undefined;
+/** Returns an error handler that makes a size unknown. */
+export function logUnknown({ session, caller }: OperationContext, name: string) {
+  return (error: unknown): undefined => {
+    const { problem } = toProblem(error);
+    if (!caller.signal?.aborted) session.log.warn(`cannot measure ${name}: ${problem}`);
+  };
 }
 
 async function* listBuckets(context: OperationContext, trySpend: TrySpend) {
-  const { signal } = context.caller;
   const visible = await openVisibleBuckets(context);
   const { buckets } = visible.store;
   for await (const bucket of visible.list()) {
     const isDeleted = readHistory(bucket).deletedAtMs !== undefined;
-    const measure = async (): Promise<Sizes> => {
+    const measure = async (report: Report) => {
       const { bytes, objects, historyBytes = 0 } = await buckets.usage(bucket);
-      if (isDeleted) return { ...NO_SIZES, historyBytes, totalBytes: historyBytes };
-      const counted = { snapshotBytes: 0, historyBytes, totalBytes: bytes + historyBytes };
+      if (isDeleted) return report({ ...NO_SIZES, historyBytes, totalBytes: historyBytes });
+      report({ snapshotBytes: 0, historyBytes, totalBytes: bytes + historyBytes });
       let [uploadBytes, versionBytes] = [0, 0];
-      for await (const upload of listUploads(buckets, bucket, "", signal)) {
-        if (!trySpend(1)) return counted;
+      for await (const upload of listUploads(buckets, bucket, "")) {
+        if (!trySpend(1)) return;
         uploadBytes += upload.bytes;
       }
+      report({ uploadBytes });
       if (bucket.versioning !== "off") {
-        if (!trySpend(objects / VERSIONS_PER_READ)) return { ...counted, uploadBytes };
+        if (!trySpend(objects / VERSIONS_PER_READ)) return;
         let count = 0;
-        for await (const version of listVersions(bucket, "", signal)) {
+        for await (const version of listVersions(bucket, "")) {
           // The count of objects omits delete markers.
-          if (++count > objects && !trySpend(1 / VERSIONS_PER_READ))
-            return { ...counted, uploadBytes };
+          if (!trySpend(++count > objects ? 1 / VERSIONS_PER_READ : 0)) return;
           if (version.kind === "versionBytes") versionBytes += version.bytes;
         }
       }
-      const liveBytes = Math.max(0, bytes - uploadBytes - versionBytes);
-      return { ...counted, liveBytes, versionBytes, uploadBytes };
+      report({ liveBytes: Math.max(0, bytes - uploadBytes - versionBytes), versionBytes });
     };
     yield { name: formatBucketName(bucket), isRemoved: isDeleted, measure };
   }
@@ -91,15 +93,15 @@ async function* listVolumes(context: OperationContext, trySpend: TrySpend) {
   const { volumes } = await openVolumes(context);
   const checkSignal = () => context.caller.signal?.throwIfAborted();
   for await (const volume of volumes.catalog.list()) {
-    const measure = async (): Promise<Sizes> => {
+    const measure = async (report: Report) => {
       if (trySpend(estimateUsageReads(volume)))
-        return splitVolumeUsage(await volumes.measure(volume, checkSignal));
+        return report(splitVolumeUsage(await volumes.measure(volume, checkSignal)));
       // The controller measures volumes with history, but not their other snapshots.
       const { measured } =
         (await readSavedUsage(context.session.client, "volume", volume.id)) ?? {};
       const liveBytes = isRemoved(volume) ? 0 : measured?.liveBytes;
       const historyBytes = volume.historyMs ? measured?.bytes : 0;
-      return { liveBytes, versionBytes: 0, historyBytes, uploadBytes: 0, isEstimate: true };
+      report({ liveBytes, versionBytes: 0, historyBytes, uploadBytes: 0, isEstimate: true });
     };
     yield { name: visibleNameOf(volume), isRemoved: isRemoved(volume), measure };
   }
@@ -108,21 +110,16 @@ async function* listVolumes(context: OperationContext, trySpend: TrySpend) {
 async function* listFileSystems(context: OperationContext, trySpend: TrySpend) {
   const { fileSystems } = await openFileSystems(context);
   for await (const record of fileSystems.catalog.list()) {
-    const measure = async (): Promise<Sizes> => {
+    const measure = async (report: Report) => {
       const { usedBytes, snapshotBytes: retainedBytes = 0 } = await fileSystems.measure(record);
       const totalBytes = usedBytes + retainedBytes;
-      if (record.removedAtMs) return { ...NO_SIZES, historyBytes: totalBytes, totalBytes };
-      const counted = {
-        ...NO_SIZES,
-        liveBytes: usedBytes,
-        totalBytes,
-        isEstimate: retainedBytes > 0,
-      };
-      if (!record.historyMs) return { ...counted, snapshotBytes: retainedBytes };
-      if (!trySpend(retainedBytes / OBJECT_SIZE))
-        return { ...counted, snapshotBytes: undefined, historyBytes: undefined };
-      const { bytes: historyBytes } = await measureFileHistory(fileSystems, record);
-      return { ...counted, snapshotBytes: Math.max(0, retainedBytes - historyBytes), historyBytes };
+      if (record.removedAtMs) return report({ ...NO_SIZES, historyBytes: totalBytes, totalBytes });
+      const isEstimate = retainedBytes > 0;
+      report({ liveBytes: usedBytes, versionBytes: 0, uploadBytes: 0, totalBytes, isEstimate });
+      if (!record.historyMs) return report({ snapshotBytes: retainedBytes, historyBytes: 0 });
+      if (!trySpend(retainedBytes / OBJECT_SIZE)) return;
+      const { bytes } = await measureFileHistory(fileSystems, record, context.caller.signal);
+      report({ snapshotBytes: Math.max(0, retainedBytes - bytes), historyBytes: bytes });
     };
     yield { name: formerNameOf(record), isRemoved: Boolean(record.removedAtMs), measure };
   }

@@ -6256,11 +6256,9 @@ paths:
                   - silentOsds
                   - parts
                   - subjects
-                  - storedBytes
                   - historyBytes
                   - isHistoryPartial
                   - rawUsedBytes
-                  - pendingCompactionBytes
                   - pools
                 properties:
                   totalBytes:
@@ -6380,14 +6378,14 @@ paths:
                         description: False if even the total lacks some entries.
                   storedBytes:
                     type: integer
-                    description: Without history, garbage and redundancy.
+                    description: Without history and garbage.
                   historyBytes:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
                   isHistoryPartial:
                     type: boolean
-                    description: Some history is part of `storedBytes`.
+                    description: "`historyBytes` is only a lower bound."
                   rawUsedBytes:
                     type: integer
                     description: "`diskBytes` without the ballast."

@@ -40,19 +40,23 @@ export async function measureReleased(
   source: SnapshotSource,
   kept: readonly Snapshot[],
   retainedBytes: number,
+  signal?: AbortSignal,
 ) {
   if (kept.length === 0) return retainedBytes;
   const sample = new StrideSample<{ ino: number; key: number; end: number }>(MAX_MEASURED_EXTENTS);
   for await (const [shard] of scanTable(source, CHANGED_SHARD_TABLE))
     for await (const [end, { table, key, endedStamp }] of scanTable(source, changeTable(shard))) {
+      signal?.throwIfAborted();
       if (endedStamp === undefined || kindOf(table) !== "extents") continue;
       const ino = inoOf(table, key);
       if (kept.some((each) => contains(each, ino, { stamp: endedStamp }, end))) continue;
       sample.add({ ino, key, end });
     }
   let bytes = 0;
-  for (const { ino, key, end } of sample.items)
+  for (const { ino, key, end } of sample.items) {
+    signal?.throwIfAborted();
     bytes += ((await measureVersion(source, ino, key, end)) * sample.count) / sample.items.length;
+  }
   return Math.min(Math.round(bytes), retainedBytes);
 }
 

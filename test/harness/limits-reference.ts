@@ -103,9 +103,9 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
 | Import | ${count("admin/s3/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
 | Scans of space through the admin API per monitor | ${count("admin/api/space-routes.ts", "MAX_SCANS")}, and half of that for one user |
-| Buckets, volumes or file systems that \`kelp df\` measures without \`--scan\` | The first ${count("admin/space/account.ts", "MAX_SUBJECTS")} of each kind. It lists the ${count("admin/space/tally.ts", "MAX_LISTED_ENTRIES")} largest. |
+| Buckets, volumes and file systems in \`kelp df\` | Without \`--scan\`, as many as it can measure in 8 seconds. It lists the ${count("admin/space/tally.ts", "MAX_LISTED_ENTRIES")} largest. |
 | Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")}, and half of that for one user |
-| A bucket's timeline in the dashboard | The newest ${count("admin/history/bucket-timeline.ts", "MAX_POINTS")} times, among the first ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_CHANGES")} changes of a folder in key order, or ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_PAGES")} index shards |
+| A timeline in the dashboard | The newest ${count("admin/restore/operations.ts", "MAX_POINTS")} times. For a bucket, these are among the first ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_CHANGES")} changes of a folder in key order, or ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_PAGES")} index shards |
 | Dashboard transfers per user and monitor | ${count("admin/api/s3-relay.ts", "MAX_RELAYS_PER_USER")} |
 | Connections per gateway process | ${count("gateway/http/admission.ts", "CONNECTIONS.capacity")} |
 | Request memory per gateway process | ${bytes("gateway/http/admission.ts", "DEFAULT_MEMORY_BYTES")}; then requests wait or get \`SlowDown\` |

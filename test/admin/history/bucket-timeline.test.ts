@@ -9,12 +9,12 @@ function replace(key: string, atMs: number, fields: object = {}) {
 }
 
 /** Reads the timeline of an index that responds with `items`, once or for ever. */
-async function read(path: string, items: object[], isEndless = false) {
+async function read(path: string, items: object[], isEndless = false, signal?: AbortSignal) {
   const end = isEndless ? Uint8Array.of(1) : undefined;
   const callAt = vi.fn(async () => ({ items, sinceMs: SINCE_MS, nowMs: NOW_MS, end }));
   const bucket = { id: "id", index: { callAt } } as unknown as Bucket;
   const visible = { require: async () => [bucket], has: () => true };
-  const timeline = await readBucketTimeline(visible, { name: "photos", path });
+  const timeline = await readBucketTimeline(visible, { name: "photos", path }, signal);
   return { ...timeline, requestCount: callAt.mock.calls.length };
 }
 
@@ -49,10 +49,12 @@ test("omits changes that replaced no object, and times that a restore would refu
   expect(points).toEqual([]);
 });
 
-test("bounds its requests and its result, and then reports an incomplete list", async () => {
+test("bounds its requests, and then reports an incomplete list", async () => {
   const page = Array.from({ length: 1_000 }, (_, index) => replace("a", 2_000 + index));
   expect(await read("", [], true)).toMatchObject({ isComplete: false, requestCount: 101 });
   expect(await read("", page, true)).toMatchObject({ isComplete: false, requestCount: 11 });
-  const { points, isComplete } = await read("a", page);
-  expect([points.length, points[0]?.atMs, isComplete]).toEqual([100, 2_998, false]);
+});
+
+test("stops when it is cancelled", async () => {
+  await expect(read("", [], true, AbortSignal.abort("stop"))).rejects.toBe("stop");
 });

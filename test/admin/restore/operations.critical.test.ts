@@ -282,6 +282,15 @@ describe("authorization", () => {
     await expectText("/rescued/a", "old");
   });
 
+  test("a timeline has only the newest 100 times", async () => {
+    const atMs = await fill("busy");
+    for (let count = 0; count < 101; count++) await s3().put("/busy/a", `${await mark()}`);
+    const { points, isComplete } = await readTimelineAs(api("ann"), "s3://busy/a");
+    expect([points.length, isComplete]).toEqual([100, false]);
+    expect(points[0].atMs).toBeGreaterThan(points.at(-1).atMs);
+    expect(points.at(-1).atMs).toBeGreaterThan(atMs);
+  });
+
   test("a later user with the same ID inherits no history", async () => {
     await createUser(cluster, "dan");
     await fill("gone", ["a"], "dan");

@@ -22,6 +22,12 @@ test("the overhead of OSDs omits a journal on another device, and an OSD without
   });
 });
 
+test("the data that awaits compaction is unknown if one store does not report it", () => {
+  const osd = { isHeard: true, totalBytes: GIB, usedBytes: MIB, storeBytes: MIB } as OsdDfRow;
+  const { parts } = measureOsds([osd, { ...osd, garbageBytes: MIB }]);
+  expect(parts[0]).toEqual({ name: "compaction", isEstimate: true });
+});
+
 describe("a tally", () => {
   const entry = (target: string, bytes: number) => ({
     target,

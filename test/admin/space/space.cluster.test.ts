@@ -4,19 +4,20 @@ import { randomBytes } from "node:crypto";
 import { readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
-import type { SpaceAccount } from "../../../admin/space/account.ts";
+import { getSpace, type SpaceAccount } from "../../../admin/space/account.ts";
 import { scanSpace } from "../../../admin/space/scan.ts";
 import { measureSubjects } from "../../../admin/space/subjects.ts";
 import type { Breakdown, SpaceEntry } from "../../../admin/view/space.ts";
 import { withVolumes } from "../../../cli/commands/volume/session.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
+import { Buckets } from "../../../gateway/store/buckets.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { ENABLE_VERSIONING } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
-import { apiClient, createUser, signingClient } from "../api/api-client.ts";
+import { apiClient, apiKeyOf, basicHeader, createUser, signingClient } from "../api/api-client.ts";
 
 const { KELP_LONG } = process.env;
 const MIB = 2 ** 20;
@@ -148,6 +149,37 @@ test("without a budget of reads, counters give the totals and the rest is unknow
   expect(found["volume:base"]).not.toHaveProperty("totalBytes");
 });
 
+test("a failed scan is logged, and leaves the counters", async () => {
+  const pager = vi.spyOn(Buckets.prototype, "createUploadPager");
+  onTestFinished(() => pager.mockRestore());
+  pager.mockReturnValue(() => Promise.reject(new Error("unreadable")));
+  await withContext({ dir: cluster.directory }, async (context) => {
+    const warn = vi.spyOn(context.session.log, "warn").mockReturnValue();
+    const { subjects } = await runOperation(context, getSpace, {});
+    const sizes = { totalBytes: 2 * UNIT, liveBytes: undefined };
+    expect(byTarget(subjects.entries)["s3://reports"]).toMatchObject(sizes);
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining("s3://reports"));
+  });
+});
+
+test("out of time, the account stops reading and returns what it has measured", async () => {
+  const { listAll } = Buckets.prototype;
+  const listing = vi.spyOn(Buckets.prototype, "listAll");
+  const reads = vi.spyOn(Buckets.prototype, "usage");
+  onTestFinished(() => void [listing, reads].map((spy) => spy.mockRestore()));
+  listing.mockImplementation(async function* (this: Buckets) {
+    for (;;) yield* listAll.call(this);
+  });
+  await withContext({ dir: cluster.directory, timeout: 4_000 }, async (context) => {
+    const { subjects } = await runOperation(context, getSpace, {});
+    expect(subjects.isComplete).toBe(false);
+    expect(byTarget(subjects.entries)).toHaveProperty(["s3://reports", "totalBytes"]);
+    reads.mockClear();
+    await query("pool ls");
+    expect(reads).not.toHaveBeenCalled();
+  });
+});
+
 test("delete markers count against the budget of reads", async () => {
   const ann = signingClient(cluster.info.s3.endpoint, "ann");
   await ann.put("/markers");
@@ -199,9 +231,25 @@ test("a user can scan only their own buckets", async () => {
     expect(await get("ann", path)).toContain('"code":"AccessDenied"');
 });
 
+test("a scan withholds its result if the caller's role has changed meanwhile", LONG, async () => {
+  await createUser(cluster, "eve", "--admin");
+  await kelp("cluster flag set pause");
+  const url = new URL("/v1/space/scan?target=s3://photos", cluster.info.dashboard);
+  const response = await fetch(url, { headers: basicHeader(apiKeyOf("eve")) });
+  await kelp("user set eve --role user");
+  const readStatus = async () =>
+    (await apiClient(cluster.info.dashboard, "eve").get("/v1/status")).status;
+  await expect.poll(readStatus, { timeout: 30_000 }).toBe(403);
+  await kelp("cluster flag unset pause");
+  const events = await response.text();
+  expect(events).toMatch(/event: error\n.*"code":"AccessDenied"/);
+  expect(events).not.toContain("event: result");
+});
+
 test("the account is unknown, and not zero, while the OSDs do not respond", LONG, async () => {
   await kelp("cluster flag set pause");
-  const { parts, subjects } = await query<SpaceAccount>("df --timeout 10s");
+  const { parts, subjects, storedBytes } = await query<SpaceAccount>("df --timeout 10s");
+  expect(storedBytes).toBeUndefined();
   expect(parts).toContainEqual({ name: "buckets" });
   expect(parts).toContainEqual({ name: "garbage" });
   expect(subjects.isComplete).toBe(false);

@@ -15,4 +15,6 @@ test("many small changes do not hide later large ones from a measurement", async
   const { source } = await f.fs.snapshots.open((await f.take()).id);
   await f.fs.deallocate(ROOT, ino, { offset: 0, length: lengths.length * OBJECT_SIZE });
   expect((await measureReleased(source, [kept], Infinity)) / (100 * BLOCK)).toBeCloseTo(1, 1);
+  const cancelled = measureReleased(source, [kept], Infinity, AbortSignal.abort("stop"));
+  await expect(cancelled).rejects.toBe("stop");
 });

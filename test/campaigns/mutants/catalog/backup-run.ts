@@ -71,6 +71,17 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: ORDER, title: "first backups get a turn" },
   },
   {
+    name: "backup/run-ignores-empty-items",
+    invariant: "B30: A tree of many empty objects or files does not count as small.",
+    file: "admin/backup/subjects/provider.ts",
+    find: "Math.max(bytes, itemCount * MIN_ITEM_BYTES)",
+    replace: "Math.min(bytes, itemCount * MIN_ITEM_BYTES)",
+    killedBy: {
+      test: "test/admin/backup/buckets/buckets.slow.test.ts",
+      title: "counts its empty objects",
+    },
+  },
+  {
     name: "backup/run-opens-everything",
     invariant: "B30: The number of open backups is bounded.",
     file: "admin/backup/run-order.ts",

@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const test = "test/admin/restore/operations.critical.test.ts";
+const SCAN = "test/admin/space/scan.test.ts";
 const OPERATIONS = "admin/restore/operations.ts";
 
 export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
@@ -27,6 +28,22 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     find: " && visible.has(bucket, atMs - 1)",
     replace: "",
     killedBy: { test, title: "inherits no history" },
+  },
+  {
+    name: "history-access/scan-shows-earlier-keys",
+    invariant: "H13: a later user with the same ID sees no earlier keys in a scan of space.",
+    file: "admin/space/listings.ts",
+    find: "visible.has(bucket, change.atMs)",
+    replace: "visible.has(bucket, Infinity)",
+    killedBy: { test: SCAN, title: "finds no earlier keys" },
+  },
+  {
+    name: "history-access/scan-admits-users",
+    invariant: "H13: only admins scan the space of file systems and of the cluster.",
+    file: "admin/space/scan.ts",
+    find: 'role === "apiUser"',
+    replace: 'role === "apiProvisioner"',
+    killedBy: { test: SCAN, title: "a user cannot scan" },
   },
   {
     name: "history-access/users-restore-volumes",
