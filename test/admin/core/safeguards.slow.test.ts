@@ -125,6 +125,7 @@ test("the admin API cannot lower redundancy, directly or indirectly", async () =
 });
 
 test("the admin API cannot force a host into maintenance, and does not suggest it", async () => {
+  await cluster.out("pool", "create", "spread", "--size", "3");
   const [first = "", second = ""] = [0, 1].map((osd) => cluster.map.osds.get(osdId(osd))?.host);
   const forced = callApi(enterMaintenance, { host: first, force: true });
   await expect(forced).rejects.toMatchObject(DENIED);
