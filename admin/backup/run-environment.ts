@@ -1,5 +1,4 @@
 /** What a backup run needs from the OSDs and the remote. The simulator supplies models of both. */
-
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { requireConfirmedMove } from "../../cluster/coordination/host-moves.ts";
 import { LoadMeter } from "../../cluster/coordination/load-meter.ts";

@@ -4,6 +4,7 @@ import type { ClusterClient } from "../../client/cluster-client.ts";
 import { formatSubject } from "../../client/damage.ts";
 import { isRotatedKey } from "../../cluster/auth/secrets.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import type { PeerName } from "../../cluster/base/ids.ts";
 import { pause } from "../../cluster/base/waiters.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import {
@@ -15,6 +16,7 @@ import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
+import { LOAD_INTERVAL_MS } from "../../cluster/message/load.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext, LoadRequest } from "../../controller/daemon/controller-process.ts";
 import { startAlerts } from "../alerts/controller-alerts.ts";
@@ -49,12 +51,13 @@ export class LeaderJobs {
     return this.#backups.protectedMs;
   }
 
-  serveLoad(from: string, request: LoadRequest): ControllerMessage {
-    // The sender retries until the recorder has started.
-    if (this.#load === undefined) return { type: "notController" };
-    return request.type === "queryLoad"
-      ? this.#load.query(request.track)
-      : this.#load.record(from, request);
+  /** Until the recorder has started, reports are dropped and queries are retried. */
+  serveLoad(from: PeerName, request: LoadRequest): ControllerMessage {
+    if (request.type === "queryLoad")
+      return this.#load?.query(request.track) ?? { type: "notController" };
+    return (
+      this.#load?.record(from, request) ?? { type: "loadRecorded", nextInMs: LOAD_INTERVAL_MS }
+    );
   }
 
   stop(): void {

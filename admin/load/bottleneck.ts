@@ -15,7 +15,8 @@ const MIN_LOAD = 1 << 20;
 const SATURATED = 0.85;
 /** An interface that exceeds its speed is virtual, and has no real one. */
 const MAX_LINK_USAGE = 1.05;
-const MIN_QUEUE_DELAY_MS = 15;
+/** Busy CPUs also delay heartbeats, so they call for stronger evidence. */
+const MIN_QUEUE_DELAY_MS = { idleCpus: 15, busyCpus: 50 };
 /** A queue is blamed on the link only if the host has this much traffic, in bytes per second. */
 const MIN_QUEUED_TRAFFIC = 256 << 10;
 /** Several seeks of a hard disk. */
@@ -33,29 +34,35 @@ export interface SlowDisk {
 export interface Evidence {
   readonly frame: Frame;
   readonly daemons: readonly DaemonLoad[];
-  readonly slowDisk: SlowDisk | undefined;
+  readonly slowDisk?: SlowDisk | undefined;
+  /** An OSD that is up, but has not reported. The absence of a bottleneck is then unproven. */
+  readonly silentOsd?: string | undefined;
 }
 
 export type Finding = Pick<Mark, "id" | "text" | "advice" | "weight">;
 type Cause = Omit<Finding, "weight">;
 
-/** Returns undefined for an idle cluster without a slow disk or a saturated link. */
-export function findBottleneck({ frame, daemons, slowDisk }: Evidence): Finding | undefined {
-  if (slowDisk !== undefined) return describeSlowDisk(slowDisk);
+/** Returns undefined for an idle cluster without a slow disk, a saturated link or a silent OSD. */
+export function findBottleneck(evidence: Evidence): Finding | undefined {
+  const { frame, daemons, slowDisk, silentOsd } = evidence;
   const weight = totalCostOf(frame) / frame.seconds;
   const { readBytes = 0, writtenBytes = 0 } = frame.storage ?? {};
   // Other programs can keep the CPU of an idle cluster busy.
   const isActive = Math.max(weight, readBytes + writtenBytes) >= MIN_LOAD;
   const resource =
+    (slowDisk && describeSlowDisk(slowDisk)) ??
     findSaturatedLink(daemons) ??
-    (isActive ? (findBusyCpu(daemons) ?? findBusyDisk(daemons)) : undefined);
+    (isActive ? (findBusyCpu(daemons) ?? findBusyDisk(daemons)) : undefined) ??
+    (silentOsd
+      ? { id: "unknown", text: `The bottleneck is unknown: ${silentOsd} does not report its load` }
+      : undefined);
   const consumer = weight >= MIN_LOAD ? findBusiest(frame) : undefined;
   if (resource === undefined && consumer === undefined) return undefined;
   const clauses = [resource?.text ?? "No disk, link or CPU is saturated", consumer?.text];
   return {
     id: [resource?.id, consumer?.id].filter(Boolean).join(" "),
     text: `${clauses.filter(Boolean).join("; ")}.`,
-    advice: consumer?.advice,
+    advice: resource?.advice ?? consumer?.advice,
     weight,
   };
 }
@@ -66,13 +73,12 @@ export function totalCostOf({ protocols, consumers }: Frame): number {
   return [...protocols, ...background].reduce((sum, usage) => sum + costOf(usage), 0);
 }
 
-function describeSlowDisk({ name, host, serviceMs, typicalMs }: SlowDisk): Finding {
+function describeSlowDisk({ name, host, serviceMs, typicalMs }: SlowDisk): Cause {
   const evidence = `a write takes ${formatLatency(serviceMs)}, against ${formatLatency(typicalMs)} on similar disks`;
   return {
     id: `disk:${name}`,
-    text: `The disk of ${name} on ${host} is slow: ${evidence}.`,
+    text: `The disk of ${name} on ${host} is slow: ${evidence}`,
     advice: "To check the drive, run kelp disk ls.",
-    weight: serviceMs,
   };
 }
 
@@ -91,9 +97,10 @@ function findSaturatedLink(daemons: readonly DaemonLoad[]): Cause | undefined {
       return describe(`${formatPercent(usage)} of its speed`);
     // This finds a limit that the host cannot see, as in a switch or a cloud. A full queue delays
     // all of the host's heartbeats, whereas a busy process delays only its own.
+    const minMs = MIN_QUEUE_DELAY_MS[(machine?.cpu ?? 0) < SATURATED ? "idleCpus" : "busyCpus"];
     const isDelayed = (other: DaemonLoad) =>
-      other.host !== host || (other.delayMs ?? Infinity) >= MIN_QUEUE_DELAY_MS;
-    const isQueued = delayMs >= MIN_QUEUE_DELAY_MS && daemon.utilization < SATURATED;
+      other.host !== host || (other.delayMs ?? minMs) >= minMs;
+    const isQueued = delayMs >= minMs && daemon.utilization < SATURATED;
     if (isQueued && traffic >= MIN_QUEUED_TRAFFIC && daemons.every(isDelayed))
       return describe(`and heartbeats are ${formatLatency(delayMs)} late`);
   }
@@ -115,7 +122,7 @@ function findBusyDisk(daemons: readonly DaemonLoad[]): Cause | undefined {
     disk !== undefined && disk.requests >= MIN_DISK_REQUESTS ? disk.durationMs / disk.requests : 0;
   const [daemon] = keepLargest(daemons, latencyOf, 1);
   if (daemon === undefined || latencyOf(daemon) < BUSY_DISK_MS) return undefined;
-  const text = `The disk of ${daemon.name} on ${daemon.host} is saturated: an operation takes ${formatLatency(latencyOf(daemon))}`;
+  const text = `Disks are saturated: on ${daemon.name} of ${daemon.host}, a read or write takes ${formatLatency(latencyOf(daemon))}`;
   return { id: "disks", text };
 }
 

@@ -22,7 +22,7 @@ import { addFrame, type Track } from "./frames.ts";
 /** The prefix keeps the names of users and clients from the servers that share the pool. */
 export const LOAD_OBJECT = `${SNAPSHOT_OBJECT_PREFIX}load`;
 /** This many frames of the largest size fit in one operation. */
-export const FRAMES_PER_OPERATION = 16;
+export const FRAMES_PER_OPERATION = 24;
 const TIMEOUT_MS = 5_000;
 const POOL_NAMES: readonly string[] = [GATEWAY_POOL_NAMES.index, BLOCK_POOL_NAME, FS_POOL_NAME];
 
@@ -52,10 +52,10 @@ export class FrameStore {
 
   /** Omits the frames that are missing or damaged, or belong to another turn of the ring. */
   async read(slots: readonly Slot[]): Promise<Frame[]> {
-    const batches = [];
+    const frames: Frame[] = [];
     for (let at = 0; at < slots.length; at += FRAMES_PER_OPERATION)
-      batches.push(this.#readBatch(slots.slice(at, at + FRAMES_PER_OPERATION)));
-    return (await Promise.all(batches)).flatMap(({ frames }) => frames);
+      frames.push(...(await this.#readBatch(slots.slice(at, at + FRAMES_PER_OPERATION))).frames);
+    return frames;
   }
 
   /** Adds to the stored frames, so that a new controller continues the steps of its predecessor. */

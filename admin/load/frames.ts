@@ -8,7 +8,7 @@ import {
   type HostLoad,
   MAX_AMOUNT,
   MAX_CONSUMERS_PER_KIND,
-  MAX_DISKS_PER_HOST,
+  MAX_DISKS,
   MAX_HOSTS,
   MAX_MARKS,
   type Mark,
@@ -107,7 +107,7 @@ export function addFrame(frame: Frame, added: Partial<Frame>): Frame {
     consumers: mergeConsumers([...frame.consumers, ...consumers]),
     storage:
       frame.storage && storage ? addNumbers(frame.storage, storage) : (storage ?? frame.storage),
-    hosts: keepLargest(allHosts, ({ samples }) => samples, MAX_HOSTS),
+    hosts: limitDisks(keepLargest(allHosts, ({ samples }) => samples, MAX_HOSTS)),
     marks: keepLargest(allMarks, (mark) => mark.seconds, MAX_MARKS),
   };
 }
@@ -116,7 +116,7 @@ const nameOf = ({ name }: { readonly name: string }): string => name;
 const add = (left: number, right: number): number => Math.min(left + right, MAX_AMOUNT);
 
 /** Adds the numeric fields. The others are those of `left`. */
-function addNumbers<T extends object>(left: T, right: T): T {
+export function addNumbers<T extends object>(left: T, right: T): T {
   const sum = { ...left };
   for (const field of Object.keys(left) as (keyof T)[]) {
     if (typeof left[field] === "number")
@@ -131,15 +131,24 @@ function addProtocol(left: ProtocolLoad, right: ProtocolLoad): ProtocolLoad {
 }
 
 function addHost(left: HostLoad, right: HostLoad): HostLoad {
-  const all = mergeBy([...left.disks, ...right.disks], nameOf, addNumbers);
-  const disks = keepLargest(all, ({ requests }) => requests, MAX_DISKS_PER_HOST);
+  const disks = mergeBy([...left.disks, ...right.disks], nameOf, addNumbers);
   return { ...addNumbers(left, right), disks };
+}
+
+function limitDisks(hosts: readonly HostLoad[]): HostLoad[] {
+  let room = MAX_DISKS;
+  return hosts.map((host) => {
+    const disks = host.disks.slice(0, room);
+    room -= disks.length;
+    return { ...host, disks };
+  });
 }
 
 function addMark(left: Mark, right: Mark): Mark {
   const fromMs = Math.min(left.fromMs, right.fromMs);
+  const untilMs = Math.max(left.untilMs, right.untilMs);
   const seconds = add(left.seconds, right.seconds);
-  return { ...(right.weight > left.weight ? right : left), fromMs, seconds };
+  return { ...(right.weight > left.weight ? right : left), fromMs, untilMs, seconds };
 }
 
 function mergeConsumers(consumers: readonly Consumer[]): Consumer[] {

@@ -6,6 +6,7 @@ import {
   CONSUMER_KINDS,
   costOf,
   type Frame,
+  LOAD_INTERVAL_MS,
   type ProtocolLoad,
   type Usage,
 } from "../../cluster/message/load.ts";
@@ -49,7 +50,10 @@ export const getTop = defineOperation({
       seconds: Math.round(seconds),
       findings: marks
         .filter(({ kind }) => kind === "bottleneck")
-        .map(({ kind, weight, ...mark }) => ({ ...mark, seconds: Math.round(mark.seconds) })),
+        .map(({ kind, weight, untilMs, ...mark }) => ({
+          ...mark,
+          seconds: Math.round(mark.seconds),
+        })),
       protocols: protocols
         .filter((load) => costOf(load) > 0)
         .map((load) => ({ name: load.name, ...measureProtocol(load, seconds) })),
@@ -96,7 +100,7 @@ export const getCharts = defineOperation({
     return {
       ...period,
       series: [...series.values()],
-      marks: joinMarks(frames, stepMs),
+      marks: joinMarks(frames),
       hosts,
       problem,
     };
@@ -108,7 +112,7 @@ async function queryLoad(context: OperationContext, track: string) {
   if (!(await context.map()).features.has("insight"))
     throw errorWithHint(
       "REJECTED",
-      "the load record needs a finished upgrade",
+      "kelp top and the charts need a finished upgrade",
       "See kelp versions.",
     );
   return await context.request({ type: "queryLoad", track }, "load");
@@ -132,7 +136,7 @@ async function readHour(context: OperationContext, atMs: number) {
 
 /**
  * Returns the frames of `count` steps, oldest first. A frame that is saved meanwhile counts twice,
- * as does its duration, so no rate changes.
+ * which lengthens the reported durations but hardly changes a rate.
  */
 async function readFrames(
   context: OperationContext,
@@ -202,19 +206,18 @@ function estimatePercentile(buckets: readonly number[], rank: number): number | 
   return undefined;
 }
 
-/** Joins the marks of adjacent steps that have the same cause. Returns the latest spans. */
-function joinMarks(frames: readonly Frame[], stepMs: number): Span[] {
+/** Joins the marks that continue each other. Returns the latest spans. */
+function joinMarks(frames: readonly Frame[]): Span[] {
   const spans: Span[] = [];
-  const open = new Map<string, { span: { untilMs: number }; startMs: number }>();
-  for (const { startMs, marks } of frames) {
-    for (const { id, kind, text, fromMs, seconds } of marks) {
-      const untilMs = Math.round(fromMs + 1_000 * seconds);
-      const previous = open.get(id);
-      const span =
-        previous?.startMs === startMs - stepMs ? previous.span : { kind, text, fromMs, untilMs };
-      if (span !== previous?.span) spans.push(span as Span);
-      span.untilMs = untilMs;
-      open.set(id, { span, startMs });
+  const latest = new Map<string, { untilMs: number }>();
+  for (const { id, kind, text, fromMs, untilMs } of frames.flatMap(({ marks }) => marks)) {
+    const previous = latest.get(id);
+    if (previous !== undefined && fromMs - previous.untilMs <= 2 * LOAD_INTERVAL_MS) {
+      previous.untilMs = untilMs;
+    } else {
+      const span = { kind, text, fromMs, untilMs };
+      spans.push(span);
+      latest.set(id, span);
     }
   }
   return spans.slice(-MAX_SPANS);

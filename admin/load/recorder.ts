@@ -5,7 +5,9 @@
  * recorder holds only what it has not saved yet, so a failover loses at most SAVE_INTERVAL_MS.
  */
 import type { ClusterClient } from "../../client/cluster-client.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import type { PeerName } from "../../cluster/base/ids.ts";
+import { osdIdOfPeer } from "../../cluster/map/osd-info.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import {
   type DaemonLoad,
@@ -14,7 +16,7 @@ import {
   LOAD_INTERVAL_MS,
   type LoadReport,
   MAX_AMOUNT,
-  MAX_DISKS_PER_HOST,
+  MAX_SENTENCE_BYTES,
   MAX_UNSAVED_FRAMES,
   type Mark,
   toLoadText,
@@ -22,12 +24,18 @@ import {
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { deviceClassOf } from "../../controller/stats/osd-df.ts";
-import { clusterCapacity, clusterRates, findDiskSample } from "../../controller/stats/osd-stats.ts";
+import {
+  clusterCapacity,
+  clusterRates,
+  findDiskSample,
+  isOsdIn,
+} from "../../controller/stats/osd-stats.ts";
 import type { Incident } from "../view/incidents.ts";
 import { type Finding, findBottleneck, type SlowDisk } from "./bottleneck.ts";
 import { FRAMES_PER_OPERATION, FrameStore, findLoadPool } from "./frame-store.ts";
 import {
   addFrame,
+  addNumbers,
   EMPTY_FRAME,
   mergeFrames,
   NOW,
@@ -39,7 +47,9 @@ import {
 const SAVE_INTERVAL_MS = 30_000;
 /** Daemons report this long before the end of an interval. */
 const REPORT_LEAD_MS = 1_000;
-const MAX_DAEMONS = 8_192;
+const MAX_DAEMONS = 16_384;
+/** One report can be late, and a new OSD needs time for its first. */
+const MAX_SILENT_INTERVALS = 2;
 
 export interface RecorderOptions
   extends Pick<LeaderJobContext, "client" | "controller" | "jobs" | "log" | "map"> {
@@ -54,6 +64,9 @@ export class LoadRecorder {
   readonly #daemons = new Map<string, DaemonLoad>();
   #startedAtMs: number;
   #latest: Frame | undefined;
+  /** The number of consecutive intervals without a report, by OSD. */
+  #silences = new Map<string, number>();
+  #saveProblem: string | undefined;
   readonly #unsaved = new Map<Track, Frame[]>(TRACKS.map((track) => [track, []]));
   /** The unsaved frames that are being written. Nothing is added to them meanwhile. */
   #saving = new Set<Frame>();
@@ -68,14 +81,23 @@ export class LoadRecorder {
     jobs.start({ ...save, run: () => this.#save() }, SAVE_INTERVAL_MS);
   }
 
-  record(from: string, { protocols, consumers, daemon }: LoadReport): ControllerMessage {
+  record(from: PeerName, { protocols, consumers, daemon }: LoadReport): ControllerMessage {
     this.#reported = addFrame(this.#reported, { protocols, consumers });
-    if (daemon !== undefined && this.#daemons.size < MAX_DAEMONS) this.#daemons.set(from, daemon);
+    if (daemon !== undefined && this.#daemons.size < MAX_DAEMONS) {
+      // A report that has missed its interval shares this one with its successor.
+      const { disk: late } = this.#daemons.get(from) ?? {};
+      const disk = late && daemon.disk ? addNumbers(late, daemon.disk) : daemon.disk;
+      const isOsd = osdIdOfPeer(from) !== undefined;
+      this.#daemons.set(from, {
+        ...daemon,
+        ...(isOsd ? { name: from, disk } : { disk: undefined }),
+      });
+    }
     const elapsedMs = this.#options.client.clock.nowMs() - this.#startedAtMs;
-    // A daemon that reports early in this interval must not report again before the next one.
-    const nextInMs = 2 * LOAD_INTERVAL_MS - REPORT_LEAD_MS - (elapsedMs % LOAD_INTERVAL_MS);
-    const isEarly = nextInMs >= 1.5 * LOAD_INTERVAL_MS;
-    return { type: "loadRecorded", nextInMs: isEarly ? nextInMs - LOAD_INTERVAL_MS : nextInMs };
+    const dueInMs = LOAD_INTERVAL_MS - REPORT_LEAD_MS - (elapsedMs % LOAD_INTERVAL_MS);
+    // A report covers at least half an interval.
+    const nextInMs = dueInMs < LOAD_INTERVAL_MS / 2 ? dueInMs + LOAD_INTERVAL_MS : dueInMs;
+    return { type: "loadRecorded", nextInMs };
   }
 
   query(name: string): ControllerMessage {
@@ -95,6 +117,7 @@ export class LoadRecorder {
     const seconds = (nowMs - this.#startedAtMs) / 1_000;
     const startMs = Math.floor(client.clock.wallMs() - 1_000 * seconds);
     const daemons = [...this.#daemons.values()];
+    const silentOsd = leader && this.#findSilentOsd(leader);
     const reported = { ...this.#reported, startMs, seconds };
     this.#startedAtMs = nowMs;
     this.#reported = EMPTY_FRAME;
@@ -104,29 +127,39 @@ export class LoadRecorder {
     const storage = measureStorage(leader, nowMs);
     const measured = addFrame(reported, { storage, hosts: summarizeHosts(daemons) });
     const slowDisk = findSlowDisk(leader, nowMs);
-    const finding = findBottleneck({ frame: measured, daemons, slowDisk });
-    const incidents = leader.health.checks.length > 0 ? await readIncidents() : [];
-    const toMark = (kind: Mark["kind"], { id, text, advice, weight }: Finding): Mark => {
-      const texts = {
-        id: toLoadText(id),
-        text: toLoadText(text),
-        advice: advice && toLoadText(advice),
-      };
-      return { kind, ...texts, weight: Math.min(weight, MAX_AMOUNT), fromMs: startMs, seconds };
-    };
-    const marks = listEvents(measured, incidents).map(({ kind, ...event }) =>
-      toMark(kind, { ...event, weight: 0 }),
-    );
-    if (finding !== undefined) marks.unshift(toMark("bottleneck", finding));
+    const finding = findBottleneck({ frame: measured, daemons, slowDisk, silentOsd });
+    // The query fails only while the controller steps down or is overloaded.
+    const incidents = leader.health.checks.length > 0 ? await readIncidents().catch(() => []) : [];
+    const events = listEvents(measured, incidents);
+    if (finding !== undefined) events.unshift({ ...finding, kind: "bottleneck" });
+    const marks = events.map(({ kind, id, text, advice, weight = 0 }) => ({
+      kind,
+      id: toLoadText(id),
+      text: toLoadText(text, MAX_SENTENCE_BYTES),
+      advice: advice && toLoadText(advice, MAX_SENTENCE_BYTES),
+      weight: Math.min(weight, MAX_AMOUNT),
+      fromMs: startMs,
+      untilMs: startMs + Math.round(1_000 * seconds),
+      seconds,
+    }));
     const frame = addFrame(measured, { marks });
-    const silence = finding === undefined ? describeSilence(leader, daemons) : undefined;
-    this.#latest = silence ? { ...frame, marks: [toMark("bottleneck", silence)] } : frame;
+    this.#latest = frame;
     for (const [track, frames] of this.#unsaved) {
       const sealed = frames.filter((each) => this.#saving.has(each));
       const open = frames.filter((each) => !this.#saving.has(each));
       const merged = mergeFrames([...open, toTrackFrame(track, frame)]);
       this.#unsaved.set(track, [...sealed, ...merged].slice(-MAX_UNSAVED_FRAMES));
     }
+  }
+
+  #findSilentOsd({ pipeline }: LeaderState): string | undefined {
+    const before = this.#silences;
+    this.#silences = new Map();
+    for (const [osd, { up }] of pipeline.published.osds) {
+      const name = `osd.${osd}`;
+      if (up && !this.#daemons.has(name)) this.#silences.set(name, (before.get(name) ?? 0) + 1);
+    }
+    return [...this.#silences].find(([, count]) => count > MAX_SILENT_INTERVALS)?.[0];
   }
 
   async #save(): Promise<void> {
@@ -149,10 +182,11 @@ export class LoadRecorder {
           );
         isFull = batch.length === FRAMES_PER_OPERATION;
       }
+      this.#saveProblem = undefined;
     } catch (error) {
       // A full or unavailable pool has its own incident, and a gap in the charts needs none.
-      if (!isClusterError(error)) throw error;
-      log.debug("cannot save the load", { error });
+      if (messageOf(error) !== this.#saveProblem) log.warn("cannot save the charts", { error });
+      this.#saveProblem = messageOf(error);
     } finally {
       this.#saving = new Set();
     }
@@ -182,7 +216,7 @@ function summarizeHosts(daemons: readonly DaemonLoad[]): HostLoad[] {
       memory: peak("memory"),
       receivedBytes: peak("receivedBytes"),
       sentBytes: peak("sentBytes"),
-      disks: disks.slice(0, MAX_DISKS_PER_HOST),
+      disks,
     });
   }
   return [...hosts.values()];
@@ -192,7 +226,7 @@ function summarizeHosts(daemons: readonly DaemonLoad[]): HostLoad[] {
 function findSlowDisk({ osds, pipeline }: LeaderState, nowMs: number): SlowDisk | undefined {
   const map = pipeline.published;
   const samples = [...map.osds]
-    .flatMap(([osd, { up }]) => (up && findDiskSample(osds, osd, nowMs)) || [])
+    .flatMap(([osd, { up }]) => (up && isOsdIn(map, osd) && findDiskSample(osds, osd, nowMs)) || [])
     .sort((left, right) => right.serviceMs - left.serviceMs);
   const slowest = samples.find(({ slowSinceMs }) => slowSinceMs !== undefined);
   if (slowest === undefined) return undefined;
@@ -206,22 +240,11 @@ function findSlowDisk({ osds, pipeline }: LeaderState, nowMs: number): SlowDisk 
 function listEvents({ consumers }: Frame, incidents: readonly Incident[]) {
   const isRunning = (work: string) =>
     consumers.some(({ kind, name }) => kind === "background" && name === work);
-  const events: Pick<Mark, "kind" | "id" | "text">[] = incidents
+  const events: (Pick<Mark, "kind" | "id" | "text"> & Partial<Finding>)[] = incidents
     .filter(({ isExpected }) => !isExpected)
     .map(({ id, headline }) => ({ kind: "incident", id: `incident:${id}`, text: headline }));
   if (isRunning("recovery"))
     events.push({ kind: "rebuild", id: "rebuild", text: "Rebuild or rebalancing" });
   if (isRunning("backup")) events.push({ kind: "backup", id: "backup", text: "Off-site backup" });
   return events;
-}
-
-/** The absence of a bottleneck is proven only if every OSD has reported. */
-function describeSilence(leader: LeaderState, daemons: readonly DaemonLoad[]): Finding | undefined {
-  const reported = new Set(daemons.map(({ name }) => name));
-  for (const [osd, { up, host }] of leader.pipeline.published.osds) {
-    if (!up || reported.has(`osd.${osd}`)) continue;
-    const text = `The bottleneck is unknown: osd.${osd} on ${host} has not reported its load.`;
-    return { id: "unknown", text, weight: 0 };
-  }
-  return undefined;
 }

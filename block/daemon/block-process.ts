@@ -1,5 +1,4 @@
 /** Assembles and starts a block server process. It keeps no local state. */
-
 import { randomBytes } from "node:crypto";
 import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
 import { processIo } from "../../client/service-connection.ts";
@@ -84,7 +83,8 @@ export async function runBlockServer(options: RunBlockServerOptions): Promise<Ru
   jobs.start(createConversionJob("CHAP secret encryption", seal, reseal));
   const metrics = new Metrics();
   const meter = new LoadMeter("nbd", "iscsi");
-  reportServiceLoad("nbd", options, zookeeper, { meter, map: () => connection.client.map });
+  const map = () => connection.client.map;
+  reportServiceLoad(options, zookeeper, { name: "a block server", meter, map });
   const observeAdmission = addAdmissionMetrics(metrics);
   const server = new NbdServer({
     volumes,

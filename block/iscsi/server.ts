@@ -1,5 +1,4 @@
 /** The iSCSI server: accepts connections, and takes each through its login to a session. */
-
 import type { Socket } from "node:net";
 import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { assert } from "../../cluster/base/assert.ts";

@@ -1,5 +1,4 @@
 /** The NBD server: accepts connections, and takes each through negotiation to transmission. */
-
 import type { Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { configError, messageOf } from "../../cluster/base/error.ts";

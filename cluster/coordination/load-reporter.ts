@@ -1,10 +1,13 @@
 /** Sends a process's load to the active controller. A report that fails leaves a gap in the charts. */
+
+import { performance } from "node:perf_hooks";
 import type { Clock } from "../base/clock.ts";
 import type { Log } from "../base/log.ts";
 import { pause } from "../base/waiters.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import { type DaemonLoad, LOAD_INTERVAL_MS, toLoadText } from "../message/load.ts";
 import { createMachineGauge } from "../runtime/machine-load.ts";
+import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ControllerClient } from "./controller-client.ts";
 import type { LoadMeter } from "./load-meter.ts";
 
@@ -62,13 +65,24 @@ export class LoadReporter {
   }
 }
 
-/** Returns a function that measures this process and its machine since its previous call. */
-export function createDaemonGauge(name: string, host: string): () => Promise<DaemonLoad> {
+export interface DaemonLoadOptions extends Omit<LoadReporterOptions, "measureDaemon"> {
+  readonly name: string;
+  readonly host: string;
+  readonly shutdown: Shutdown;
+  readonly measureOsd?: () => Pick<DaemonLoad, "disk" | "delayMs">;
+}
+
+/** Reports the meter, this process and its machine until the daemon shuts down. */
+export function reportDaemonLoad(options: DaemonLoadOptions): void {
+  const { name, host, shutdown, measureOsd } = options;
   const measureMachine = createMachineGauge();
   let previous = performance.eventLoopUtilization();
-  return async () => {
+  const measureDaemon = async () => {
     const { utilization } = performance.eventLoopUtilization(previous);
     previous = performance.eventLoopUtilization();
-    return { name, host: toLoadText(host), utilization, machine: await measureMachine() };
+    const machine = await measureMachine();
+    return { name, host: toLoadText(host), utilization, machine, ...measureOsd?.() };
   };
+  const reporter = new LoadReporter({ ...options, measureDaemon });
+  shutdown.register({ name: "load", phase: "stop accepting", close: () => reporter.stop() });
 }

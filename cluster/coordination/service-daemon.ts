@@ -1,10 +1,8 @@
 /** Startup steps of gateways, block and NFS servers. OSDs and controllers share the first one. */
-
 import { randomInt } from "node:crypto";
 import { toCertificateHosts } from "../auth/https-certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import type { Log } from "../base/log.ts";
-import type { OsdMap } from "../map/osd-map.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
@@ -14,8 +12,7 @@ import { openControllerClient } from "./client-messenger.ts";
 import { waitForCluster } from "./cluster-node.ts";
 import { startCredentialRenewal } from "./credential-renewal.ts";
 import { openCoordinator } from "./identity.ts";
-import type { LoadMeter } from "./load-meter.ts";
-import { createDaemonGauge, LoadReporter } from "./load-reporter.ts";
+import { type DaemonLoadOptions, reportDaemonLoad } from "./load-reporter.ts";
 import { advertiseMetrics } from "./metrics-targets.ts";
 import { encodeRegistration, type RegisteredDaemon, registerDaemon } from "./registration.ts";
 
@@ -121,29 +118,15 @@ export function announceService(
   return { update: (state) => registration.update(encodeRegistration({ ...daemon, ...state })) };
 }
 
-const SERVICE_LABELS = { gateway: "a gateway", nbd: "a block server", nfs: "an NFS server" };
-
-/** Reports the meter's load to the controller until the daemon shuts down. */
+/** Reports the load of a server that has no connection to the controller yet. */
 export function reportServiceLoad(
-  kind: ServiceKind,
-  { keyring, network = DEFAULT_MACHINE.network, host, log, shutdown }: ServiceOptions,
+  options: ServiceOptions,
   client: ZooKeeperClient,
-  source: { readonly meter: LoadMeter; readonly map: () => OsdMap | undefined },
+  source: Pick<DaemonLoadOptions, "name" | "meter" | "map">,
 ): void {
+  const { keyring, network = DEFAULT_MACHINE.network, shutdown } = options;
   const machine = { ...DEFAULT_MACHINE, network };
   const { controller, close } = openControllerClient({ client, keyring, machine });
-  const measureDaemon = createDaemonGauge(SERVICE_LABELS[kind], host);
-  const reporter = new LoadReporter({
-    ...source,
-    controller,
-    clock: machine.clock,
-    log,
-    measureDaemon,
-  });
-  shutdown.register({
-    name: "load reports",
-    phase: "stop accepting",
-    close: () => reporter.stop(),
-  });
   shutdown.register({ name: "load connection", phase: "drain", close });
+  reportDaemonLoad({ ...options, ...source, controller, clock: machine.clock });
 }

@@ -1,5 +1,4 @@
 /** The registry of all messages to and from the controller. */
-
 import { isFenceable } from "../base/ids.ts";
 import { type Principal, pinnedOsd } from "../base/principal.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../map/pool-info.ts";

@@ -1,4 +1,5 @@
 /** The load that daemons report to the controller, and its record. Needs the feature "insight". */
+import { utf8Size } from "../base/bytes.ts";
 import { sanitize } from "../base/format.ts";
 import { poolIdCodec } from "../map/pool-info.ts";
 import { checked, f64, list, oneOf, optional, record, str, type TypeOf } from "../wire/codec.ts";
@@ -15,20 +16,25 @@ export const MARK_KINDS = ["incident", "rebuild", "backup", "bottleneck"] as con
 
 /** Latency bucket i counts requests that took less than 2^i quarters of a millisecond. */
 export const LATENCY_BUCKETS = 20;
+/** With these limits, the largest unsaved frames of a track fit in one message. */
+export const MAX_UNSAVED_FRAMES = 30;
 export const MAX_CONSUMERS_PER_KIND = 50;
 export const MAX_HOSTS = 256;
-export const MAX_DISKS_PER_HOST = 64;
+export const MAX_DISKS = 1_024;
 export const MAX_MARKS = 24;
-export const MAX_UNSAVED_FRAMES = 60;
+export const MAX_NAME_BYTES = 256;
+export const MAX_SENTENCE_BYTES = 512;
 export const MAX_AMOUNT = 1e30;
-const MAX_TEXT_LENGTH = 400;
 
 const amount = checked(f64, (value) => (value >= 0 && value <= MAX_AMOUNT ? value : undefined));
-const text = checked(str, (value) => (toLoadText(value) === value ? value : undefined));
+const textOf = (maxBytes: number) =>
+  checked(str, (value) => (toLoadText(value, maxBytes) === value ? value : undefined));
+const [text, sentence] = [textOf(MAX_NAME_BYTES), textOf(MAX_SENTENCE_BYTES)];
 
 /** Removes control characters, and truncates between code points. */
-export function toLoadText(value: string): string {
-  return sanitize([...value].slice(0, MAX_TEXT_LENGTH).join(""));
+export function toLoadText(value: string, maxBytes = MAX_NAME_BYTES): string {
+  const fits = utf8Size(value) <= maxBytes;
+  return sanitize(fits ? value : [...value].slice(0, maxBytes / 4).join(""));
 }
 
 const usage = { requests: amount, bytes: amount };
@@ -81,7 +87,7 @@ const hostLoad = record({
   name: text,
   samples: amount,
   ...hostUsage,
-  disks: list(record({ name: text, ...diskUsage }), { max: MAX_DISKS_PER_HOST }),
+  disks: list(record({ name: text, ...diskUsage }), { max: MAX_DISKS }),
 });
 export type HostLoad = TypeOf<typeof hostLoad>;
 
@@ -89,9 +95,11 @@ const mark = record({
   kind: oneOf(...MARK_KINDS),
   /** Equal for as long as the cause is the same, such as "disk:osd.3" or "cpu user:alice". */
   id: text,
-  text,
-  advice: optional(text),
+  text: sentence,
+  advice: optional(sentence),
   fromMs: amount,
+  untilMs: amount,
+  /** The time between `fromMs` and `untilMs` in which the cause was present. */
   seconds: amount,
   /** Of two marks with the same ID, the one with the greater weight supplies the text. */
   weight: amount,
@@ -127,7 +135,7 @@ export type Frame = TypeOf<typeof loadFrame>;
 export const LOAD_MESSAGES = {
   /** The load since the sender's previous report. */
   reportLoad: { id: 0x03a0, body: loadReport },
-  /** Following `nextInMs` makes each daemon report once in each of the controller's intervals. */
+  /** Following `nextInMs` makes a daemon report shortly before the controller's interval ends. */
   loadRecorded: { id: 0x03a1, body: messageBody({ nextInMs: amount }) },
   queryLoad: { id: 0x03a2, body: messageBody({ track: str }) },
   /** The track's frames that are not yet stored in `pool`, and the controller's time. */

@@ -2,7 +2,6 @@
  * Starts a controller: its coordinator session, request port, central configuration watch and
  * balancer thread. The controller is an election candidate for as long as it runs.
  */
-
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";

@@ -81,7 +81,8 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
   const meter = new LoadMeter("nfs");
-  reportServiceLoad("nfs", options, zookeeper, { meter, map: () => connection.client.map });
+  const map = () => connection.client.map;
+  reportServiceLoad(options, zookeeper, { name: "an NFS server", meter, map });
   const { observe, onTenureFailure } = addNfsMetrics(metrics, state, meter);
   let member: GroupMember | undefined;
   const httpAddress = await serveMetrics(options, {

@@ -1,5 +1,4 @@
 /** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
-
 import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";

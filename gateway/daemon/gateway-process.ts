@@ -17,12 +17,12 @@ import { ControllerClient } from "../../cluster/coordination/controller-client.t
 import { FloatingIpWatch, openClientRecord } from "../../cluster/coordination/floating-address.ts";
 import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
 import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
+import { reportDaemonLoad } from "../../cluster/coordination/load-reporter.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
   joinCluster,
-  reportServiceLoad,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
@@ -206,7 +206,8 @@ async function openParts(options: RunGatewayOptions, zookeeper: ZooKeeperClient)
   const users = await openUsers(options, zookeeper);
   const metrics = new Metrics();
   const meter = new LoadMeter("s3", "swift");
-  reportServiceLoad("gateway", options, zookeeper, { meter, map: () => client.map });
+  const load = { name: "a gateway", meter, controller, map: () => client.map, clock: realClock };
+  reportDaemonLoad({ ...options, ...load });
   const served = await watchEndpoint(options, zookeeper);
   const dashboard = watchDashboards(options, zookeeper, served);
   const roots = {

@@ -8,7 +8,6 @@
  * new ones wait, and new ones wait before running ones fail. Small objects reserve nothing: the
  * connection limit bounds their memory.
  */
-
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";

@@ -2,7 +2,6 @@
  * Measures an OSD's client and recovery activity for the background scheduler, the slow-operation
  * list, the statistics sent to the controller, and Prometheus.
  */
-
 import type { Clock } from "../../cluster/base/clock.ts";
 import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import type { DaemonLoad } from "../../cluster/message/load.ts";

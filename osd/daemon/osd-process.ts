@@ -12,7 +12,7 @@ import { describePrincipal, mayUseName, pinnedOsd } from "../../cluster/base/pri
 import type { Config } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { createDaemonGauge, LoadReporter } from "../../cluster/coordination/load-reporter.ts";
+import { reportDaemonLoad } from "../../cluster/coordination/load-reporter.ts";
 import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
@@ -237,23 +237,11 @@ function advertisedAddress(address: string, advertise: string | undefined): stri
   );
 }
 
-function reportLoad(running: Osd, name: string, options: RunOsdOptions): void {
-  const { machine = DEFAULT_MACHINE, host, log, shutdown } = options;
-  const { activity, membership } = running;
-  const measureProcess = createDaemonGauge(name, host);
-  const reporter = new LoadReporter({
-    meter: activity.meter,
-    controller: membership.controller,
-    map: () => membership.map,
-    clock: machine.clock,
-    log,
-    measureDaemon: async () => ({ ...(await measureProcess()), ...activity.takeLoad() }),
-  });
-  shutdown.register({
-    name: "load reports",
-    phase: "stop accepting",
-    close: () => reporter.stop(),
-  });
+function reportLoad({ activity, membership }: Osd, name: string, options: RunOsdOptions): void {
+  const { clock } = options.machine ?? DEFAULT_MACHINE;
+  const source = { name, meter: activity.meter, measureOsd: () => activity.takeLoad() };
+  const { controller } = membership;
+  reportDaemonLoad({ ...options, ...source, controller, map: () => membership.map, clock });
 }
 
 function createRecoveryProbe(running: Osd, osd: OsdId): RecoveryProbe {

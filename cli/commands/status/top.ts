@@ -12,7 +12,8 @@ import {
 } from "../../../admin/view/load.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
-import { Wakeup } from "../../../cluster/base/waiters.ts";
+import { pause } from "../../../cluster/base/waiters.ts";
+import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
 import { parseTime } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -27,6 +28,7 @@ import { wrapHanging } from "../../output/text.ts";
 import { CTRL_C, canDraw, Terminal } from "./watch.ts";
 
 const POLL_INTERVAL_MS = 1_000;
+const STALE_AFTER_MS = 3_000;
 
 export function registerTop(program: Command): void {
   addControllerOptions(subcommand(program, "top", "show the bottleneck and who causes the load"))
@@ -46,7 +48,7 @@ function showLive(flags: ControllerFlags): Promise<void> {
     const read = () => runOperation(context, getTop, {});
     let top = await read();
     const { stdin: input, stdout: output } = process;
-    const [quit, wakeup] = [new AbortController(), new Wakeup(context.clock)];
+    const quit = new AbortController();
     const signal = AbortSignal.any([quit.signal, interrupted]);
     const draw = (): void => {
       const lines = fitTop(top, terminalOptions(), (output.rows || 24) - 2);
@@ -54,20 +56,14 @@ function showLive(flags: ControllerFlags): Promise<void> {
     };
     const onKey = (key: string) => (key === "q" || key === CTRL_C) && quit.abort();
     const terminal = new Terminal({ input, output, onKey, onResize: draw });
-    const poll = async (): Promise<void> => {
-      top = await read().catch((error: unknown) => ({ ...top, problem: messageOf(error) }));
-      wakeup.set();
-    };
-    try {
-      while (!signal.aborted) {
-        draw();
-        // The poll is not awaited, so that q works while the controller does not respond.
-        const timer = context.clock.after(POLL_INTERVAL_MS, () => void poll());
-        await wakeup.wait(Infinity, signal);
-        timer.cancel();
-      }
-    } finally {
-      terminal.close();
+    signal.addEventListener("abort", terminal.close);
+    draw();
+    while (!signal.aborted) {
+      const next = await withDeadline(read().catch(messageOf), STALE_AFTER_MS);
+      const problem = `These figures are not current: ${next ?? "the cluster does not respond"}`;
+      top = typeof next === "object" ? next : { ...top, problem };
+      draw();
+      await pause(context.clock, POLL_INTERVAL_MS, signal);
     }
   });
 }

@@ -64,6 +64,8 @@ export class Terminal {
     this.#options = options;
     const { input, output, onResize } = options;
     output.write(ENTER);
+    // Leave the alternate screen first, so that a crash message stays visible.
+    process.once("uncaughtExceptionMonitor", this.close).once("exit", this.close);
     output.on("resize", onResize);
     if (!input.isTTY) return;
     input.setRawMode(true);
@@ -88,6 +90,7 @@ export class Terminal {
   readonly close = (): void => {
     if (!this.#isOpen) return;
     this.#isOpen = false;
+    process.off("uncaughtExceptionMonitor", this.close).off("exit", this.close);
     const { input, output, onResize } = this.#options;
     output.off("resize", onResize);
     output.write(LEAVE);
@@ -232,10 +235,6 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
     process.exitCode = EXIT_CODE.interrupted;
     quit();
   };
-  const close = (): void => terminal?.close();
-  // Leave the alternate screen first, so that a crash message stays visible.
-  process.once("uncaughtExceptionMonitor", close);
-  process.once("exit", close);
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, onInterrupt);
   const onSnapshot = (cluster: WatchedCluster): void => {
     terminal ??= new Terminal({ input: stdin, output: stdout, onKey, onResize: draw });
@@ -248,7 +247,7 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
     });
   } finally {
     clearInterval(timer);
-    close();
+    terminal?.close();
   }
 }
 

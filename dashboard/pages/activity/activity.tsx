@@ -32,10 +32,10 @@ import {
 import {
   Chart,
   type ChartSpec,
+  chartOf,
   LATENCY,
   MARK_TONES,
   THROUGHPUT,
-  UNITS,
   useCharts,
 } from "./chart.tsx";
 
@@ -45,34 +45,27 @@ const HOUR = new Intl.DateTimeFormat(undefined, {
   minute: "2-digit",
 });
 
-const chart = (
-  title: string,
-  description: string,
-  unit: keyof typeof UNITS,
-  metrics: ChartSpec["metrics"],
-): ChartSpec => ({ title, description, unit: UNITS[unit], metrics });
-
 const CLUSTER_CHARTS = [
-  chart("Requests", "By protocol", "rate", { requestsPerSecond: "" }),
-  chart("Data", "Sent and received, by protocol", "byteRate", { bytesPerSecond: "" }),
-  chart("Median latency", "Half of the requests were faster", "latency", { p50Ms: "" }),
+  chartOf("Requests", "By protocol", "rate", { requestsPerSecond: "" }),
+  chartOf("Data", "Sent and received, by protocol", "byteRate", { bytesPerSecond: "" }),
+  chartOf("Median latency", "Half of the requests were faster", "latency", { p50Ms: "" }),
   LATENCY,
-  chart("Errors", "Requests that Kelp failed or throttled", "rate", { errorsPerSecond: "" }),
+  chartOf("Errors", "Requests that failed in Kelp", "rate", { errorsPerSecond: "" }),
   THROUGHPUT,
-  chart("Capacity", "All disks, with redundancy", "bytes", {
+  chartOf("Capacity", "All disks, with redundancy", "bytes", {
     usedBytes: "Used",
     totalBytes: "Total",
   }),
 ];
 
 const HOST_CHARTS = [
-  chart("CPU and memory", "Used by all programs", "fraction", { cpu: "CPU", memory: "Memory" }),
-  chart("Network", "The busiest interface", "byteRate", {
+  chartOf("CPU and memory", "Used by all programs", "fraction", { cpu: "CPU", memory: "Memory" }),
+  chartOf("Network", "The busiest interface", "byteRate", {
     receivedBytes: "Received",
     sentBytes: "Sent",
   }),
-  chart("Disk operations", "Reads and writes for clients", "rate", { requestsPerSecond: "" }),
-  chart("Disk latency", "Mean time of a read or write", "latency", { meanMs: "" }),
+  chartOf("Disk operations", "Reads and writes for clients", "rate", { requestsPerSecond: "" }),
+  chartOf("Disk latency", "Mean time of a read or write", "latency", { meanMs: "" }),
 ];
 
 function linkWith(name: string, value: string): string {

@@ -41,7 +41,7 @@ interface Unit {
 }
 
 const BYTE_AXIS = { minRange: 1 << 20, incrs: Array.from({ length: 60 }, (_, at) => 2 ** at) };
-export const UNITS = {
+const UNITS = {
   bytes: { format: formatBytes, ...BYTE_AXIS },
   byteRate: { format: formatByteRate, ...BYTE_AXIS },
   rate: { format: formatRate, minRange: 4 },
@@ -52,27 +52,30 @@ export const UNITS = {
 export interface ChartSpec {
   readonly title: string;
   readonly description: string;
-  readonly unit: Unit;
+  readonly unit: keyof typeof UNITS;
   /** The label of each metric. An empty label stands for the protocol or the OSD. */
   readonly metrics: Readonly<Record<string, string>>;
 }
 
-export const THROUGHPUT: ChartSpec = {
-  title: "Throughput",
-  description: "Clients and recovery, across all OSDs",
-  unit: UNITS.byteRate,
-  metrics: { readBytes: "Read", writtenBytes: "Write", recoveredBytes: "Recovery" },
-};
+export const chartOf = (
+  title: string,
+  description: string,
+  unit: ChartSpec["unit"],
+  metrics: ChartSpec["metrics"],
+): ChartSpec => ({ title, description, unit, metrics });
 
-export const LATENCY: ChartSpec = {
-  title: "Latency",
-  description: "99% of the requests were faster",
-  unit: UNITS.latency,
-  metrics: { p99Ms: "" },
-};
+export const THROUGHPUT = chartOf(
+  "Throughput",
+  "Clients and recovery, across all OSDs",
+  "byteRate",
+  { readBytes: "Read", writtenBytes: "Write", recoveredBytes: "Recovery" },
+);
+export const LATENCY = chartOf("Latency", "99% of the requests were faster", "latency", {
+  p99Ms: "",
+});
 
 export function useCharts(range: ChartRange, of: "cluster" | "host", host?: string) {
-  const tick = usePolling(range === "hour" && of === "cluster" ? 5_000 : 30_000);
+  const tick = usePolling(range === "hour" && of === "cluster" ? 10_000 : 30_000);
   return useApi("GET /load/charts", { range, of, host }, tick);
 }
 
@@ -114,7 +117,7 @@ export function Chart({ spec, charts }: { spec: ChartSpec; charts: Charts }) {
       drawClear: [(drawn: UPlot) => drawMarks(drawn, latest.current.marks, palette)],
     };
     const strokes = colors.split(" ").filter(Boolean).map(palette);
-    const options = createOptions(spec.unit, strokes, palette, () => latest.current);
+    const options = createOptions(UNITS[spec.unit], strokes, palette, () => latest.current);
     const created = new UPlot(
       { ...options, width, height: HEIGHT, hooks },
       undefined,
@@ -140,7 +143,8 @@ export function Chart({ spec, charts }: { spec: ChartSpec; charts: Charts }) {
             hoveredIndex === undefined ? (values.at(-1) ?? values.at(-2)) : values[hoveredIndex];
           return (
             <li key={label} style={{ "--line": `var(${color})` }}>
-              {label} <strong>{typeof value === "number" ? spec.unit.format(value) : "–"}</strong>
+              {label}{" "}
+              <strong>{typeof value === "number" ? UNITS[spec.unit].format(value) : "–"}</strong>
             </li>
           );
         })}

@@ -45,7 +45,7 @@ export function OverviewPage() {
   );
 }
 
-/** The page Activity explains why the charts cannot be loaded. */
+/** The Activity page explains why the charts cannot be loaded. */
 function Charts() {
   const { data } = useCharts("hour", "cluster");
   if (data === undefined) return null;

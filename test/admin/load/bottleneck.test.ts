@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findBottleneck } from "../../../admin/load/bottleneck.ts";
+import { type Evidence, findBottleneck } from "../../../admin/load/bottleneck.ts";
 import { addFrame, EMPTY_FRAME } from "../../../admin/load/frames.ts";
 import { LoadMeter, type LoadSource } from "../../../cluster/coordination/load-meter.ts";
 import type { DaemonLoad } from "../../../cluster/message/load.ts";
@@ -14,14 +14,18 @@ function osd(id: number, host: string, load: Partial<DaemonLoad> = {}): DaemonLo
 const onMachine = (machine: object) => [osd(0, "a", { machine: { ...MACHINE, ...machine } })];
 
 /** Each source transfers its number of megabytes in one second. */
-function judge(sources: [LoadSource | "recovery", number][], daemons = [osd(0, "a")]) {
+function judge(
+  sources: [LoadSource | "recovery", number][],
+  daemons = [osd(0, "a")],
+  more: Partial<Evidence> = {},
+) {
   const meter = new LoadMeter();
   for (const [source, megabytes] of sources) {
     if (source === "recovery") meter.recordBackground(source, 1, megabytes * 1e6);
     else meter.recordRequest(source, megabytes * 1e6, 1, false);
   }
   const frame = addFrame(EMPTY_FRAME, { seconds: 1, ...meter.take() });
-  return findBottleneck({ frame, daemons, slowDisk: undefined });
+  return findBottleneck({ frame, daemons, ...more });
 }
 
 test("sees nothing on an idle cluster, even if other programs use its CPUs", () => {
@@ -50,6 +54,13 @@ test("names the largest consumer, and advises a limit only if that would help", 
   ).toBe("background:recovery");
 });
 
+test("a slow disk does not hide the consumer, and a silent OSD gives no all-clear", () => {
+  const slowDisk = { name: "osd.1", host: "b", serviceMs: 300, typicalMs: 8 };
+  expect(judge([[ALICE, 5]], [], { slowDisk })?.id).toBe("disk:osd.1 user:alice");
+  expect(judge([[ALICE, 5]], [], { silentOsd: "osd.1" })?.id).toBe("unknown user:alice");
+  expect(judge([], [], { silentOsd: "osd.1" })?.id).toBe("unknown");
+});
+
 test("does not blame a user for a flood of anonymous requests", () => {
   const anonymous = { protocol: "s3", client: "203.0.113.7" } as const;
   expect(
@@ -66,6 +77,11 @@ test.each<[string, DaemonLoad[], string]>([
   ["a queue in a switch", [osd(0, "a"), osd(1, "b", { delayMs: 60 })], "link:b "],
   ["one stalled OSD of two", [osd(0, "b"), osd(1, "b", { delayMs: 60 })], ""],
   ["a busy process with late heartbeats", [osd(0, "a", { delayMs: 60, utilization: 1 })], "cpu "],
+  [
+    "late heartbeats on busy CPUs",
+    [osd(0, "a", { delayMs: 20, machine: { ...MACHINE, cpu: 1 } })],
+    "cpu ",
+  ],
   ["busy CPUs", onMachine({ cpu: 0.95 }), "cpu "],
   ["a queue on a disk", [osd(0, "a", { disk: { requests: 80, durationMs: 20_000 } })], "disks "],
   ["one slow request", [osd(0, "a", { disk: { requests: 1, durationMs: 500 } })], ""],

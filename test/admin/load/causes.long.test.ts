@@ -133,13 +133,13 @@ test.skipIf(checkNamespaceSupport())(
     await stop();
 
     model.setTiming({ ...COUNT_ONLY, delayUs: 200_000 });
-    await expectFinding("a slow disk", /^disk:osd\.3$/);
+    await expectFinding("a slow disk", /^disk:osd\.3\b/);
     model.setTiming(COUNT_ONLY);
     await expectFinding("nothing", undefined);
 
     const shape = (qdisc: string) =>
       execFileSync("tc", `qdisc replace dev ${net.host(3).namespace} root ${qdisc}`.split(" "));
-    shape("tbf rate 20mbit burst 32k latency 100ms");
+    shape("tbf rate 20mbit burst 32k latency 200ms");
     stop = keepBusy(Array(4).fill(alice(1 << 20)));
     await expectFinding("a link", /^link:host3 user:alice$/);
     shape("noqueue");

@@ -13,6 +13,7 @@ import {
 } from "../../../admin/load/frames.ts";
 import { LoadRecorder, type RecorderOptions } from "../../../admin/load/recorder.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
+import { peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { HOUR_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
 import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
@@ -24,11 +25,15 @@ import {
   LOAD_MESSAGES,
   MAX_AMOUNT,
   MAX_CONSUMERS_PER_KIND,
-  MAX_DISKS_PER_HOST,
+  MAX_DISKS,
   MAX_HOSTS,
+  MAX_MARKS,
+  MAX_NAME_BYTES,
+  MAX_SENTENCE_BYTES,
   MAX_UNSAVED_FRAMES,
   PROTOCOLS,
 } from "../../../cluster/message/load.ts";
+import { MESSAGE_LIMITS } from "../../../cluster/net/transport.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { createOsdStats } from "../../../controller/stats/osd-stats.ts";
 import {
@@ -67,7 +72,7 @@ function createCluster() {
       const meter = new LoadMeter("s3");
       for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += LOAD_INTERVAL_MS) {
         meter.recordRequest({ protocol: "s3", user }, 1e7, 3, false);
-        recorder.record("gateway.a", meter.take());
+        recorder.record(peerName("gateway.a"), meter.take());
         clock.advance(LOAD_INTERVAL_MS);
         await nextTurn();
       }
@@ -157,15 +162,16 @@ test("a damaged frame is a gap, and is replaced", async () => {
 test("a server that forges the largest reports cannot grow or break the record", async () => {
   const { elect, read } = createCluster();
   const { recorder, run } = elect();
+  const longName = (count: number) => `${count}`.padEnd(MAX_NAME_BYTES, "x");
   const huge = { requests: MAX_AMOUNT, bytes: MAX_AMOUNT };
-  for (let count = 0; count < 1_000; count++) {
-    const consumers = CONSUMER_KINDS.map((kind) => ({ kind, name: `${count % 99}`, ...huge }));
+  for (let count = 0; count < 1_200; count++) {
+    const consumers = CONSUMER_KINDS.map((kind) => ({ kind, name: longName(count % 99), ...huge }));
     const machine = { cpu: MAX_AMOUNT, memory: 0, receivedBytes: 0, sentBytes: 0 };
     const disk = { requests: MAX_AMOUNT, durationMs: MAX_AMOUNT };
-    const host = count % 2 ? `${count}` : "shared";
+    const host = longName(count % 4 ? 0 : count);
     const daemon = { name: `${count}`, host, utilization: 0, machine, disk };
     const protocols = PROTOCOLS.map((name) => ({ name, ...huge, errors: 0, latencies: [] }));
-    recorder.record(`gateway.${count}`, { protocols, consumers, daemon });
+    recorder.record(peerName(`osd.${count}`), { protocols, consumers, daemon });
   }
   await run(LOAD_INTERVAL_MS);
   const latest = recorder.query("now");
@@ -173,9 +179,16 @@ test("a server that forges the largest reports cannot grow or break the record",
   await run(MINUTE_MS);
   const [top] = await read(TOP_TRACK, 1);
   expect(top?.consumers).toHaveLength(CONSUMER_KINDS.length * MAX_CONSUMERS_PER_KIND);
-  const [{ hosts } = EMPTY_FRAME] = await read(chartTrack("host", "day"), 1);
-  expect(hosts).toHaveLength(MAX_HOSTS);
-  expect(hosts.find(({ name }) => name === "shared")?.disks).toHaveLength(MAX_DISKS_PER_HOST);
+  const [day] = await read(chartTrack("host", "day"), 1);
+  expect(day?.hosts).toHaveLength(MAX_HOSTS);
+  expect(day?.hosts.flatMap(({ disks }) => disks)).toHaveLength(MAX_DISKS);
+  const markBytes = MAX_MARKS * (MAX_NAME_BYTES + 2 * MAX_SENTENCE_BYTES);
+  const [topBytes = 0, dayBytes = 0] = [top, day].map(
+    (each) => each && encode(storedFrame, each).length,
+  );
+  expect(MAX_UNSAVED_FRAMES * Math.max(topBytes + markBytes, dayBytes)).toBeLessThan(
+    MESSAGE_LIMITS.maxControlSize,
+  );
 });
 
 test("a year of 100 disks on 25 hosts takes less than 100 MiB, with three replicas", () => {
@@ -188,7 +201,15 @@ test("a year of 100 disks on 25 hosts takes less than 100 MiB, with three replic
   }));
   const marks = Array.from({ length: 100 }, (_, at) => {
     const text = "An incident with a long headline. ".repeat(3);
-    return { kind: "incident", id: `${at}`, text, fromMs: 0, seconds: 1, weight: 0 } as const;
+    return {
+      kind: "incident",
+      id: `${at}`,
+      text,
+      fromMs: 0,
+      untilMs: 0,
+      seconds: 1,
+      weight: 0,
+    } as const;
   });
   const frame = addFrame(EMPTY_FRAME, { ...meter.take(), hosts, marks });
   const sizeOf = (track: Track) =>

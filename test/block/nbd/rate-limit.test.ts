@@ -10,7 +10,7 @@ const [OLD, NEW] = [Buffer.alloc(4_096, "old"), Buffer.alloc(4_096, "new")];
 
 async function setUp() {
   const latencies: number[] = [];
-  const fixture = await startServer({ observe: (_, latencyMs) => latencies.push(latencyMs) });
+  const fixture = await startServer({ observe: () => (_, latencyMs) => latencies.push(latencyMs) });
   const setLimit = (bytesPerSecond: number) =>
     fixture.volumes.setRateLimit("disk", { bytesPerSecond });
   await setLimit(1);

@@ -32,7 +32,7 @@ test("a report of any name can be sent, and has no control characters", () => {
   meter.recordRequest({ protocol: "swift", bucket }, 0, 1e12, true);
   const { body } = LOAD_MESSAGES.reportLoad;
   const [consumer] = decode(body, encode(body, meter.take())).consumers;
-  expect(consumer?.name).toBe(`?[2J${"😀".repeat(396)}`);
+  expect(consumer?.name).toBe(`?[2J${"😀".repeat(60)}`);
 });
 
 test("reports only once the feature is enabled, and goes on after a failure", async () => {
