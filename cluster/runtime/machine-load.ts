@@ -49,8 +49,12 @@ function readCounters() {
   const times = stat.slice(0, stat.indexOf("\n")).split(/ +/).slice(1, 9).map(Number);
   const [, , , idle = 0, iowait = 0] = times;
   const links = new Map<string, { received: number; sent: number }>();
-  for (const [, name = "", received, sent] of devices.matchAll(/(\S+): *(\d+)(?: +(\d+)){8}/g))
-    if (name !== "lo") links.set(name, { received: Number(received), sent: Number(sent) });
+  // Two lines of titles precede the name and eight counters for each direction.
+  for (const line of devices.trim().split("\n").slice(2)) {
+    const [name = "", ...counters] = line.trim().split(/[: ]+/);
+    if (name !== "lo")
+      links.set(name, { received: Number(counters[0]), sent: Number(counters[8]) });
+  }
   const ticks = times.reduce((sum, each) => sum + each, 0);
   return { atMs: performance.now(), ticks, idleTicks: idle + iowait, links };
 }
