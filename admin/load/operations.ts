@@ -30,7 +30,7 @@ const MAX_LISTED_PER_KIND = 10;
 const MAX_SPANS = 200;
 
 export const getTop = defineOperation({
-  name: "load.top",
+  name: "load.top.get",
   summary: "Get the bottleneck and the busiest consumers, now or in one hour of the last day",
   allow: ["apiAdmin"],
   input: {
@@ -68,7 +68,7 @@ export const getTop = defineOperation({
 });
 
 export const getCharts = defineOperation({
-  name: "load.charts",
+  name: "load.charts.get",
   summary: "Get the charts of the cluster, or of one host and its disks",
   allow: ["apiAdmin"],
   input: {
