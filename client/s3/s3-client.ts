@@ -46,6 +46,8 @@ export interface S3ClientOptions {
   readonly maxAttempts?: number;
   /** Limits request and response bodies together. */
   readonly bytesPerSecond?: number | undefined;
+  /** Called while request and response bodies are transferred. */
+  readonly onBytes?: (count: number) => void;
 }
 
 /** A body that is not held in memory. It is unsigned, so send a Content-MD5 header with it. */
@@ -83,7 +85,7 @@ export class S3Client {
   /** Called at most once, when a request keeps failing and is being retried. */
   onRetry: (error: S3ClientError) => void = () => {};
   readonly #endpoint: Required<S3Endpoint>;
-  readonly #options: Required<Omit<S3ClientOptions, "bytesPerSecond">>;
+  readonly #options: Required<Omit<S3ClientOptions, "bytesPerSecond" | "onBytes">>;
   readonly #throttle: Throttle | undefined;
   readonly #interrupt = new AbortController();
   readonly #cleanup = new AbortController();
@@ -101,8 +103,11 @@ export class S3Client {
     this.region = endpoint.region;
     this.#endpoint = endpoint;
     const { clock = realClock, random = Math.random, maxAttempts = MAX_ATTEMPTS } = options;
-    const { transport = createHttpTransport(endpoint), bytesPerSecond } = options;
-    this.#throttle = bytesPerSecond ? createThrottle(clock, bytesPerSecond) : options.throttle;
+    const { transport = createHttpTransport(endpoint), bytesPerSecond, onBytes } = options;
+    this.#throttle =
+      bytesPerSecond || onBytes
+        ? createThrottle(clock, bytesPerSecond || Infinity, onBytes)
+        : options.throttle;
     this.#options = { transport, clock, random, maxAttempts };
     setMaxListeners(0, this.#interrupt.signal, this.#cleanup.signal);
   }

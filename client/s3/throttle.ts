@@ -5,7 +5,11 @@ import { type Clock, sleep } from "../../cluster/base/clock.ts";
 const SLICE_MS = 20;
 const BURST_MS = 250;
 
-export function createThrottle(clock: Clock, bytesPerSecond: number) {
+export function createThrottle(
+  clock: Clock,
+  bytesPerSecond: number,
+  onBytes?: (count: number) => void,
+) {
   const sliceBytes = Math.ceil((bytesPerSecond * SLICE_MS) / 1_000);
   let paidAtMs = -Infinity;
   return async function* (chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>) {
@@ -15,6 +19,7 @@ export function createThrottle(clock: Clock, bytesPerSecond: number) {
         const nowMs = clock.nowMs();
         paidAtMs = Math.max(paidAtMs, nowMs - BURST_MS) + (1_000 * size) / bytesPerSecond;
         if (paidAtMs > nowMs) await sleep(clock, paidAtMs - nowMs);
+        onBytes?.(size);
         yield Buffer.from(chunk.buffer, chunk.byteOffset + offset, size);
       }
     }

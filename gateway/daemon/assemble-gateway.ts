@@ -187,15 +187,16 @@ export function createReplicationJob(
   zookeeper: ZooKeeperClient,
 ): GatewayJob {
   const observe = addReplicationMetrics(metrics, () => replicator.reports);
+  const onBytes = (count: number) => meter.recordBackground("replication", 0, count);
   const replicator: Replicator = new Replicator({
     ...gateway,
     client: { ...withRequestTimeout(client), list: client.list.bind(client) },
     pool: pools.index,
     // The second attempt covers a stale connection. The replicator retries everything else.
-    connect: (remote) => connectRemote(remote, { maxAttempts: 2 }),
+    connect: (remote) => connectRemote(remote, { maxAttempts: 2, onBytes }),
     onReplicated(event) {
       observe(event);
-      meter.recordBackground("replication", 1, event.bytes);
+      meter.recordBackground("replication", 1, 0);
     },
   });
   return {
