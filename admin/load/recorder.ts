@@ -127,7 +127,8 @@ export class LoadRecorder {
     const storage = measureStorage(leader, nowMs);
     const measured = addFrame(reported, { storage, hosts: summarizeHosts(daemons) });
     const slowDisk = findSlowDisk(leader, nowMs);
-    const finding = findBottleneck({ frame: measured, daemons, slowDisk, silentOsd });
+    const finding =
+      describeOutage(leader) ?? findBottleneck({ frame: measured, daemons, slowDisk, silentOsd });
     // The query fails only while the controller steps down or is overloaded.
     const incidents = leader.health.checks.length > 0 ? await readIncidents().catch(() => []) : [];
     const events = listEvents(measured, incidents);
@@ -247,4 +248,13 @@ function listEvents({ consumers }: Frame, incidents: readonly Incident[]) {
     events.push({ kind: "rebuild", id: "rebuild", text: "Rebuild or rebalancing" });
   if (isRunning("backup")) events.push({ kind: "backup", id: "backup", text: "Off-site backup" });
   return events;
+}
+
+/** Requests that wait for a PG cause no load, so the cluster would appear idle. */
+function describeOutage({ health }: LeaderState): Finding | undefined {
+  const check = health.checks.find(({ code }) => code === "PG_AVAILABILITY");
+  // The check is only a warning while a new controller waits for the first PG reports.
+  if (check?.severity !== "HEALTH_ERR") return undefined;
+  const text = "Some data is unavailable, so requests for it wait or fail.";
+  return { id: "unavailable", text, advice: "To see why, run kelp health.", weight: 0 };
 }

@@ -55,7 +55,8 @@ function createCluster() {
   const clock = new FakeClock();
   const objects = new FakeCluster(clock);
   const osds = new FakeClient(objects);
-  const leader = { pipeline: { published: MAP }, osds: createOsdStats(), health: { checks: [] } };
+  const health = { checks: [] as object[] };
+  const leader = { pipeline: { published: MAP }, osds: createOsdStats(), health };
   const elect = () => {
     const jobs = new JobRunner({ clock, log: SILENT_LOG, label: "controller" });
     onTestFinished(() => jobs.stop());
@@ -87,7 +88,7 @@ function createCluster() {
         startMs: alignToStep(track, fromMs) + step * track.stepMs,
       })),
     );
-  return { clock, objects, osds, elect, read, startMs };
+  return { clock, objects, osds, health, elect, read, startMs };
 }
 
 test("a new controller continues the open steps, and its absence is a gap", async () => {
@@ -145,6 +146,25 @@ test("intervals that end during a slow write are saved exactly once", async () =
     ...(unsaved.type === "load" ? unsaved.frames : []),
   ];
   expect(frames.reduce((sum, { seconds }) => sum + seconds, 0)).toBe(180);
+});
+
+test("unavailable data is named, instead of an idle cluster", async () => {
+  const { health, elect } = createCluster();
+  const { recorder, run } = elect();
+  health.checks = [{ code: "PG_AVAILABILITY", severity: "HEALTH_ERR" }];
+  await run(LOAD_INTERVAL_MS);
+  expect(recorder.query("now")).toMatchObject({ frames: [{ marks: [{ id: "unavailable" }] }] });
+});
+
+test("the bottleneck is unknown once an OSD has missed three reports", async () => {
+  const { recorder, run } = createCluster().elect();
+  MAP.osds.set(3, { up: true, host: "a" });
+  onTestFinished(() => MAP.osds.clear());
+  await run(2 * LOAD_INTERVAL_MS);
+  expect(recorder.query("now")).toMatchObject({ frames: [{ marks: [{ id: "user:alice" }] }] });
+  await run(LOAD_INTERVAL_MS);
+  const id = "unknown user:alice";
+  expect(recorder.query("now")).toMatchObject({ frames: [{ marks: [{ id }] }] });
 });
 
 test("a damaged frame is a gap, and is replaced", async () => {
