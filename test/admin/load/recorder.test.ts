@@ -47,6 +47,7 @@ const HOUR = chartTrack("cluster", "hour");
 const MAP = {
   osds: new Map(),
   erasureProfiles: new Map(),
+  reweights: new Map(),
   features: ALL_FEATURES,
   poolSettings: new Map([[INDEX_POOL, { name: "gateway.index" }]]),
 };
