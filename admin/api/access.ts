@@ -27,9 +27,9 @@ import type { AdminContext } from "./context.ts";
  * role provisioner may use only routes with `allowsProvisioner`.
  * "signedOut" requires the dashboard's origin but no session. "public" checks only the Host header,
  * because the browser may have followed a link from another site. "prometheus" requires the bearer
- * token for service discovery, which no other route accepts.
+ * token for service discovery, which no other route accepts. A "signed" route verifies the caller itself.
  */
-export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus";
+export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus" | "signed";
 
 export interface Caller extends SignIn {
   readonly role: UserRole;
@@ -76,6 +76,7 @@ export class Access {
   /** Throws unless the request may use its route. Can be repeated to detect a revocation. */
   async authorize(request: FastifyRequest): Promise<void> {
     const { audience = "admin", allowsReadOnly = isRead(request) } = request.routeOptions.config;
+    if (audience === "signed") return;
     if (audience === "public") return void this.originOf(request);
     if (audience === "prometheus") return this.#checkPrometheusToken(request);
     const caller = await this.#authenticate(request);

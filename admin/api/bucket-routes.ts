@@ -154,8 +154,7 @@ export const S3_ROUTES = {
 };
 
 /** Prefers this host's gateway. The choice is stable, so reads see a changed setting at once. */
-export function selectS3Access(call: RequestContext, userId: string | undefined): S3Access {
-  const { context, access, request } = call;
+export function selectGatewayUrl(context: AdminContext): string {
   const { daemons } = context.gateways;
   const all = listUrls({ daemons }).flatMap(({ name }) => daemons.get(name) ?? []);
   if (all.length === 0) throw gatewayError();
@@ -166,11 +165,17 @@ export function selectS3Access(call: RequestContext, userId: string | undefined)
     throw gatewayError("Upgrade an S3 gateway to use buckets here. See kelp versions.");
   // A certificate may cover only the public URL. Plain HTTP can bypass a proxy or a published port.
   const isHttps = httpUrlOf(gateway).startsWith("https:");
+  return httpUrlOf(isHttps ? gateway : { ...gateway, publicUrl: undefined });
+}
+
+export function selectS3Access(call: RequestContext, userId: string | undefined): S3Access {
+  const { context, access, request } = call;
+  const endpoint = selectGatewayUrl(context);
   const proxies = context.endpoint.listProxies(context.config.values.trustedProxies);
   const client = toHttpRequest(request.raw, "/", proxies);
-  const isSecure = isHttps && isSecureRequest(client, undefined);
+  const isSecure = endpoint.startsWith("https:") && isSecureRequest(client, undefined);
   return {
-    endpoint: httpUrlOf(isHttps ? gateway : { ...gateway, publicUrl: undefined }),
+    endpoint,
     credentials: selectCredentials(call, userId),
     tenant: context.users.byId(userId ?? access.callerOf(request).user.id)?.tenant,
     client: { remoteAddress: request.ip, tlsVersion: client.tlsVersion, proxy: { isSecure } },

@@ -1,4 +1,5 @@
 /** The HTTP server of the admin API, which also serves the dashboard's files. */
+
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
@@ -30,6 +31,7 @@ import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 import { toErrorResponse } from "./errors.ts";
+import { rgwRoutes } from "./rgw-routes.ts";
 import { createRoutes } from "./routes.ts";
 import { addRoute, type RouteContext } from "./routing.ts";
 import { s3Relay } from "./s3-relay.ts";
@@ -84,6 +86,7 @@ export async function createAdminApp(context: AdminContext): Promise<FastifyInst
   await addOpenApi(app);
   addOidcCallback(app);
   await app.register(s3Relay, routes);
+  await app.register(rgwRoutes, routes);
   for (const [name, route] of Object.entries(createRoutes(context))) addRoute(routes, name, route);
   await app.ready();
   return app;

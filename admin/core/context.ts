@@ -70,7 +70,7 @@ export const API_ROLES = {
   provisioner: "apiProvisioner",
 } as const;
 
-export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES];
+export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES] | "rgwAdmin";
 
 export interface OperationCaller {
   readonly role: CallerRole;

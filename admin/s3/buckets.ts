@@ -2,12 +2,12 @@
 
 import { randomBytes } from "node:crypto";
 import { addAbortListener, once } from "node:events";
-import { readFile } from "node:fs/promises";
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
 import { Readable } from "node:stream";
-import { createSecureContext, rootCertificates } from "node:tls";
+import { createSecureContext } from "node:tls";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
+import { readTrustedAuthorities } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -79,18 +79,8 @@ export const changeBucket = defineOperation({
   },
 });
 
-/** Trusts the cluster's CA in addition to the usual ones, which Node's `ca` option replaces. */
 const openHttpsAgent = perSession(async ({ keyring }) => {
-  const { NODE_EXTRA_CA_CERTS: path } = process.env;
-  // Node has already warned at startup if the file is unreadable.
-  const extra = path
-    ? await readFile(path, "utf8").then(
-        (pem) => [pem],
-        () => [],
-      )
-    : [];
-  const ca = [...rootCertificates, ...extra, await keyring.exportAuthorities()];
-  const secureContext = createSecureContext({ ca });
+  const secureContext = createSecureContext({ ca: await readTrustedAuthorities(keyring) });
   return new https.Agent({ secureContext, keepAlive: true, timeout: GATEWAY_TIMEOUT_MS });
 });
 

@@ -1,6 +1,9 @@
 /** Operations on S3 users, their access keys, their policies and their quotas. */
+
 import { randomBytes, randomUUID } from "node:crypto";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
   errorWithHint,
@@ -10,6 +13,7 @@ import {
 } from "../../cluster/base/operation-error.ts";
 import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { ALL_FEATURES } from "../../cluster/map/features.ts";
 import { formatAccessPolicy } from "../../gateway/s3/access/grants.ts";
 import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
 import {
@@ -24,6 +28,7 @@ import {
   isGroupName,
   MAX_KEY_POLICY_BYTES,
   MAX_USER_POLICY_BYTES,
+  mapRgwSecrets,
   newUser,
   type User,
   withoutKey,
@@ -34,7 +39,7 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
-import { guardUser } from "../core/safeguards.ts";
+import { guardUser, requireCli } from "../core/safeguards.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
 import { json, optionalFlag, optionalText, type Shape, text } from "../view/json-schema.ts";
@@ -202,16 +207,43 @@ export const createApiKey = defineOperation({
   name: "user.api-key.create",
   summary: "Add a key pair that has the user's role in the admin API",
   allow: ["apiAdmin"],
-  input: { user },
+  input: { user, isRgwAdmin: optionalFlag },
   output: keyView,
   async run(context, input) {
     const { accessKey, secretKey, createdMs } = createKey(context, {});
-    const key = { accessKey, secretHash: hashSecretKey(secretKey.reveal()), createdMs };
+    const rgwSecret = input.isRgwAdmin
+      ? await sealRgwSecret(context, secretKey.reveal())
+      : undefined;
+    const key = { accessKey, secretHash: hashSecretKey(secretKey.reveal()), createdMs, rgwSecret };
     await editUser(context, input.user, (old) => ({ ...old, apiKeys: [...old.apiKeys, key] }));
     return { accessKey, secretKey: secretKey.reveal() };
   },
-  audit: ({ user }) => `added an API key to user ${user}`,
+  announce: ({ isRgwAdmin = false }) => isRgwAdmin && "access",
+  audit: ({ user, isRgwAdmin }) =>
+    `added an API key to user ${user}${isRgwAdmin ? "; it can create users" : ""}`,
 });
+
+export function createRgwSeal(keyring: Keyring): TextSeal {
+  return new TextSeal(keyring.secrets("rgwAdminKeys"), () => ALL_FEATURES);
+}
+
+/** Lists the users as a backup holds them, with the secrets of RGW admin keys decrypted. */
+export async function exportUsers(context: OperationContext, onUnreadable: (error: Error) => void) {
+  const seal = createRgwSeal(context.session.keyring);
+  const users = await openUsers(context).list(onUnreadable);
+  return users.map((user) => mapRgwSecrets(user, (secret) => seal.open(secret)));
+}
+
+export async function requireRgwAdminFeature(context: OperationContext): Promise<void> {
+  if ((await context.map()).features.has("rgw-admin")) return;
+  throw errorWithHint("REJECTED", "RGW's admin API needs a finished upgrade", "See kelp versions.");
+}
+
+async function sealRgwSecret(context: OperationContext, secret: string): Promise<string> {
+  requireCli(context, "create a key for RGW's admin API");
+  await requireRgwAdminFeature(context);
+  return createRgwSeal(context.session.keyring).seal(secret);
+}
 
 /** Idempotent, so that a deployment can run it at every start. */
 export const putProvisioner = defineOperation({
@@ -441,7 +473,10 @@ export function toUserView(stored: User): UserView {
   return {
     ...user,
     keys: keys.map(({ secretKey: _, ...key }) => key),
-    apiKeys: apiKeys.map(({ secretHash: _, ...key }) => key),
+    apiKeys: apiKeys.map(({ secretHash: _, rgwSecret, ...key }) => ({
+      ...key,
+      ...(rgwSecret && { isRgwAdmin: true }),
+    })),
   };
 }
 

@@ -4,6 +4,7 @@
  * A new secret does not compile until it is listed here. If it protects stored data, its readers
  * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
  */
+
 import { resealChapSecrets } from "../../block/volume/initiators.ts";
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
@@ -15,6 +16,7 @@ import {
 } from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
 import { resealTempUrlKeys } from "../../gateway/swift/temp-url-keys.ts";
+import { mapRgwSecrets } from "../../gateway/users/user.ts";
 import { updateDestinations } from "../alerts/destination-store.ts";
 import { OperationContext, type Session } from "../core/context.ts";
 import { resealBackupKey } from "../repository/plan.ts";
@@ -26,7 +28,7 @@ import {
   openWebhooks,
 } from "../s3/gateway.ts";
 import { openRemotes } from "../s3/remotes.ts";
-import { openUsers } from "../s3/users.ts";
+import { createRgwSeal, openUsers } from "../s3/users.ts";
 import { openVolumes } from "../volumes/volumes.ts";
 
 type Treatment =
@@ -34,6 +36,7 @@ type Treatment =
   | ((session: Session) => Promise<void>)
   /** The rotation itself replaces the certificates, ACLs, snapshots or disk keys that depend on the secret. */
   | "replaced"
+  | "with the user records"
   /** The secret protects only tokens, which stop working. */
   | "expires"
   /** The new key has the same value. See INHERITED_SECRETS. */
@@ -43,6 +46,7 @@ type RegisteredName = SecretName | GatewaySecretName | "chapSecrets";
 
 export const SECRET_REGISTRY: Readonly<Record<RegisteredName, Treatment>> = {
   userRecords: resealUsers,
+  rgwAdminKeys: "with the user records",
   oidcSecrets: resealClientSecrets,
   endpointKeys: resealEndpoint,
   backupKey: resealBackupKey,
@@ -93,10 +97,10 @@ export async function resealSecrets(session: Session): Promise<void> {
 }
 
 async function resealUsers(session: Session): Promise<void> {
-  const users = openUsers({ session });
+  const [users, seal] = [openUsers({ session }), createRgwSeal(session.keyring)];
   for (const { name } of await users.list(({ message }) => session.log.warn(message))) {
     await users
-      .update(name, (user) => user)
+      .update(name, (user) => mapRgwSecrets(user, (secret) => seal.reseal(secret)))
       .catch((error: unknown) => {
         // The user may have been removed since the listing.
         if (!isOperationError(error, "NOT_FOUND")) throw error;

@@ -101,7 +101,10 @@ const user = json.object({
       readsAllBuckets: optionalFlag,
     }),
   ),
-  apiKeys: json.array(json.object({ accessKey: text, createdMs: timeMs })),
+  apiKeys: json.array(
+    json.object({ accessKey: text, createdMs: timeMs, isRgwAdmin: optionalFlag }),
+  ),
+  managedBy: optionalText,
   bucketsMax: count,
   quota,
   rateLimit: json.optional(rateLimit),

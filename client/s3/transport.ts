@@ -33,6 +33,18 @@ export interface S3Transport {
   close(): void;
 }
 
+/** `pem` replaces Node's default CAs. */
+export function toHttpServer({ protocol, hostname, port }: URL, pem: string | undefined) {
+  const isTls = protocol === "https:";
+  const ca = pem === undefined ? undefined : { file: "", pem };
+  return {
+    host: hostname.replace(/^\[|\]$/g, ""),
+    port: Number(port || (isTls ? 443 : 80)),
+    isTls,
+    ca,
+  };
+}
+
 export function createHttpTransport({ host, port, isTls, ca }: HttpServer): S3Transport {
   const agent = isTls
     ? new https.Agent({ keepAlive: true, ca: ca?.pem })

@@ -1,5 +1,7 @@
 /** The certificate of an HTTPS port: the operator's files, or the keyring's own. */
 
+import { readFile } from "node:fs/promises";
+import { rootCertificates } from "node:tls";
 import { configError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { describePrincipal } from "../base/principal.ts";
@@ -56,4 +58,12 @@ export function toCertificateHosts(hosts: readonly (string | undefined)[]): stri
   return hosts
     .map((host = "") => host.replace(/^\[|\]$/g, ""))
     .filter((host) => !["", "0.0.0.0", "::"].includes(host));
+}
+
+/** Returns the cluster's CA together with the usual ones, which Node's `ca` option replaces. */
+export async function readTrustedAuthorities(keyring: Keyring): Promise<string> {
+  const { NODE_EXTRA_CA_CERTS: path } = process.env;
+  // Node has already warned at startup if the file is unreadable.
+  const extra = path ? await readFile(path, "utf8").catch(() => "") : "";
+  return [...rootCertificates, extra, await keyring.exportAuthorities()].join("\n");
 }

@@ -28,6 +28,7 @@ const SECRETS = {
   signIns: { label: "kelp sign-ins 1", roles: [] },
   relayTickets: { label: "kelp relay tickets 1", roles: [] },
   oidcSecrets: { label: "kelp oidc client secrets 1", roles: [] },
+  rgwAdminKeys: { label: "kelp rgw admin keys 1", roles: [] },
   backupKey: { label: "kelp backup key 1", roles: [] },
   alertDestinations: { label: "kelp alert destinations 1", roles: [] },
   credentialRights: { label: "kelp credential rights 1", roles: [] },

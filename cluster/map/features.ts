@@ -36,6 +36,7 @@ export const FEATURES = [
   "incremental-backups",
   "hardware-changes",
   "insight",
+  "rgw-admin",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 

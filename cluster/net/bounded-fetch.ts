@@ -12,12 +12,13 @@ export interface FetchOptions {
   readonly body?: string | undefined;
   /** PEM certificates that replace the default CAs. */
   readonly ca?: string | undefined;
+  readonly maxBytes?: number;
 }
 
 /** Does not follow redirects. */
 export async function fetchBounded(
   url: URL,
-  { body, ...options }: FetchOptions,
+  { body, maxBytes, ...options }: FetchOptions,
   timeoutMs = TIMEOUT_MS,
 ): Promise<Response> {
   const signal = AbortSignal.timeout(timeoutMs);
@@ -29,19 +30,21 @@ export async function fetchBounded(
   outgoing.on("error", () => {}).end(body);
   const [response] = (await once(outgoing, "response")) as [IncomingMessage];
   const headers = { "content-type": response.headers["content-type"] ?? "" };
-  return new Response((await readBody(response)) || null, {
+  return new Response((await readBody(response, maxBytes)) || null, {
     status: response.statusCode ?? 0,
     headers,
   });
 }
 
-export async function readBody(response: IncomingMessage): Promise<string> {
+export async function readBody(
+  response: IncomingMessage,
+  maxBytes = MAX_RESPONSE_BYTES,
+): Promise<string> {
   const chunks: Buffer[] = [];
   let size = 0;
   for await (const chunk of response) {
     size += chunk.byteLength;
-    if (size > MAX_RESPONSE_BYTES)
-      throw new Error(`the response exceeds ${MAX_RESPONSE_BYTES} bytes`);
+    if (size > maxBytes) throw new Error(`the response exceeds ${maxBytes} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString();

@@ -7,7 +7,11 @@ import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { ClusterClient } from "../../client/cluster-client.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
-import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
+import {
+  type CertificateChoice,
+  openCertificate,
+  readTrustedAuthorities,
+} from "../../cluster/auth/https-certificate.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { sleep } from "../../cluster/base/clock.ts";
@@ -252,6 +256,7 @@ function watchDashboards(
   shutdown.register({ name: "dashboards", phase: "drain", close: () => watch.stop() });
   return {
     unwrap: (request) => unwrapRelayed(keyring, request),
+    readAuthorities: () => readTrustedAuthorities(keyring),
     listUrls: () =>
       endpoint.current?.dashboardUrl
         ? [endpoint.current.dashboardUrl]

@@ -34,6 +34,7 @@ import { dashboardPointer } from "./dashboard-access.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
 import * as minio from "./minio.ts";
 import { respondToSwift } from "./respond-swift.ts";
+import { forwardRgwAdminCall, isRgwAdminCall } from "./rgw-admin.ts";
 import { isStreamed, prefetchBody } from "./streamed-body.ts";
 
 /** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
@@ -73,6 +74,7 @@ async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise
   let response: S3Response;
   let toErrorXml = errorXml;
   try {
+    if (isRgwAdminCall(gateway, request)) return await forwardRgwAdminCall(gateway, incoming);
     const website = routeWebsite(request, gateway.websiteDomain());
     if (website === undefined) minio.rejectAdminClient(request);
     route = website ?? routeRequest(request, gateway.domains);

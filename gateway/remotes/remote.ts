@@ -1,5 +1,7 @@
 /** Remotes: the S3 servers that Kelp replicates to, imports from and backs up to. */
+
 import { S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
+import { toHttpServer } from "../../client/s3/transport.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import {
   bool,
@@ -127,12 +129,8 @@ const HINTS = new Map([
 /** The caller must close the client. */
 export function connectRemote(remote: RemoteSettings, options?: S3ClientOptions): S3Client {
   const url = new URL(remote.url);
-  const isTls = url.protocol === "https:";
   const endpoint = {
-    host: url.hostname.replace(/^\[|\]$/g, ""),
-    port: Number(url.port || (isTls ? 443 : 80)),
-    isTls,
-    ca: remote.ca === undefined ? undefined : { file: "", pem: remote.ca },
+    ...toHttpServer(url, remote.ca),
     region: remote.region,
     accessKey: remote.accessKey,
     secretKey: remote.secretKey.reveal(),

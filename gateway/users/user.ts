@@ -43,7 +43,7 @@ const userKey = record({ ...keyFields, policy, readsAllBuckets: optional(bool) }
 export type UserKey = TypeOf<typeof userKey>;
 
 /** A key for the admin API. Gateways read user records, so only its secret's hash is stored. */
-const apiKey = record({ accessKey: str, secretHash: str, createdMs: u53 });
+const apiKeyFields = { accessKey: str, secretHash: str, createdMs: u53 };
 
 const oidcIdentity = record({ issuer: str, subject: str });
 export type OidcIdentity = TypeOf<typeof oidcIdentity>;
@@ -83,7 +83,7 @@ const fieldsV3 = {
   policy,
   /** The role in the admin API. The user's S3 keys do not have it (invariant A3). */
   role: oneOf(...USER_ROLES),
-  apiKeys: list(apiKey, { max: MAX_KEYS_PER_USER }),
+  apiKeys: list(record(apiKeyFields), { max: MAX_KEYS_PER_USER }),
   groups: list(str, { max: MAX_GROUPS_PER_USER }),
   oidc: optional(oidcIdentity),
   rateLimit: optional(record({ requestsPerSecond: optional(u53), bytesPerSecond: optional(u53) })),
@@ -95,18 +95,46 @@ const userRecordV3 = versioned(3, record(fieldsV3), {
     ({ ...old, role: isAdmin ? "admin" : "user", apiKeys: [], groups: [] }) as const,
 });
 
+const fieldsV4 = {
+  ...fieldsV3,
+  /** A random ID. Replacing it revokes all of the user's TempURL keys (invariant G50). */
+  tempUrlEpoch: optional(str),
+  /** The last key that was revoked as stolen, so that the operation can be repeated. */
+  compromisedKey: optional(record({ accessKey: str, isApiKey: bool })),
+};
+
+/** A key for RGW's admin API also has its secret, encrypted so that gateways cannot read it. */
+const apiKey = record({ ...apiKeyFields, rgwSecret: optional(str) });
+
 export const userRecord = extended(
-  userRecordV3,
+  extended(userRecordV3, record(fieldsV4), (user) => user.tempUrlEpoch !== undefined),
   record({
-    ...fieldsV3,
-    /** A random ID. Replacing it revokes all of the user's TempURL keys (invariant G50). */
-    tempUrlEpoch: optional(str),
-    /** The last key that was revoked as stolen, so that the operation can be repeated. */
-    compromisedKey: optional(record({ accessKey: str, isApiKey: bool })),
+    ...fieldsV4,
+    apiKeys: list(apiKey, { max: MAX_KEYS_PER_USER }),
+    /** The ID of the user that has created this one through RGW's admin API. */
+    managedBy: optional(str),
   }),
-  (user) => user.tempUrlEpoch !== undefined,
+  usesRgwAdmin,
 );
 export type User = TypeOf<typeof userRecord>;
+
+export function usesRgwAdmin(user: {
+  readonly managedBy?: string | undefined;
+  readonly apiKeys: readonly TypeOf<typeof apiKey>[];
+}): boolean {
+  return user.managedBy !== undefined || user.apiKeys.some((key) => key.rgwSecret !== undefined);
+}
+
+export function findRgwSecret(user: User | undefined, accessKey: string): string | undefined {
+  return user?.apiKeys.find((key) => key.accessKey === accessKey)?.rgwSecret;
+}
+
+export function mapRgwSecrets(user: User, convert: (secret: string) => string | undefined): User {
+  const apiKeys = user.apiKeys.map((key) =>
+    key.rgwSecret === undefined ? key : { ...key, rgwSecret: convert(key.rgwSecret) },
+  );
+  return { ...user, apiKeys };
+}
 
 export type NewUser = Pick<User, "name" | "createdMs"> & {
   readonly [Field in keyof User]?: User[Field] | undefined;

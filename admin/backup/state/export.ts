@@ -5,6 +5,7 @@
  * secrets in plaintext, and the caller must encrypt it. Records are read one by one, so a change
  * during the export may be only partly included.
  */
+
 import { hash } from "node:crypto";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -60,7 +61,7 @@ import {
   openWebhooks,
 } from "../../s3/gateway.ts";
 import { openRemotes } from "../../s3/remotes.ts";
-import { openUsers } from "../../s3/users.ts";
+import { exportUsers } from "../../s3/users.ts";
 import { isStaging } from "../files/staging.ts";
 import { type ClusterState, clusterState, type SavedBucket } from "./archive.ts";
 
@@ -126,7 +127,7 @@ export async function readState(
     () => store.listAll(),
     async (name) => saveBucket(mapContainerKeys(await store.get(name), decrypt), room),
   );
-  const users = await openUsers(context).list(({ message }) => omissions.push(message));
+  const users = await exportUsers(context, ({ message }) => omissions.push(message));
   const owners = new Set([
     ...users.map(({ id }) => id),
     ...buckets.map(({ record }) => record.owner),

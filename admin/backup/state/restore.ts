@@ -26,8 +26,10 @@ import {
   claimsOf,
   claimsWithout,
   describeClaim,
+  mapRgwSecrets,
   type User,
   userRecord,
+  usesRgwAdmin,
 } from "../../../gateway/users/user.ts";
 import { MAX_WEBHOOKS, webhookRecord } from "../../../gateway/webhooks/webhook.ts";
 import { alertDestination } from "../../alerts/destination.ts";
@@ -43,7 +45,7 @@ import {
   openWebhooks,
 } from "../../s3/gateway.ts";
 import { hideRemoteKey, openRemotes } from "../../s3/remotes.ts";
-import { openUsers } from "../../s3/users.ts";
+import { createRgwSeal, exportUsers, openUsers, requireRgwAdminFeature } from "../../s3/users.ts";
 import { formatBucketName } from "../../view/buckets.ts";
 import {
   type ClusterState,
@@ -77,9 +79,10 @@ export async function restoreState(
   { isDryRun, deferred }: { readonly isDryRun: boolean; readonly deferred?: readonly string[] },
 ) {
   const backup = decode(clusterState, data);
+  if (backup.users.some(usesRgwAdmin)) await requireRgwAdminFeature(context);
   const store = openUsers(context);
   // An unreadable user could be a member of any group.
-  const users = await store.list((error) => {
+  const users = await exportUsers(context, (error) => {
     throw error;
   });
   const local = { ...(await readState(context)), users };
@@ -181,6 +184,7 @@ function* planUsers(
   { context, local, identities }: Merge,
   retiredIds: ReadonlySet<string>,
 ): Generator<Step> {
+  const seal = createRgwSeal(context.session.keyring);
   const holders = new Map(
     local.users.flatMap((user) => claimsOf(user).map((claim) => [describeClaim(claim), user])),
   );
@@ -189,6 +193,7 @@ function* planUsers(
       [undefined, existing, replaced].includes(holders.get(describeClaim(claimOf(kind, text))));
     const user: User = {
       ...mapped,
+      managedBy: mapped.managedBy && identities.mapId(mapped.managedBy),
       email: isFree("email", mapped.email) ? mapped.email : "",
       keys: mapped.keys.filter(({ accessKey }) => isFree("accessKey", accessKey)),
       apiKeys: mapped.apiKeys.filter(({ accessKey }) => isFree("accessKey", accessKey)),
@@ -207,12 +212,13 @@ function* planUsers(
     for (const group of user.groups)
       if (!saved.groups.includes(group)) notes.push(`its group is named ${group} here`);
     if (replaced) notes.push("merged with the unused one here; the keys of both work");
+    const sealed = mapRgwSecrets(user, (secret) => seal.seal(secret));
     const replace = (current: User) => {
-      if (compare(userRecord, current, replaced).outcome === "unchanged") return user;
+      if (compare(userRecord, current, replaced).outcome === "unchanged") return sealed;
       throw new OperationError("BUSY", `user ${user.name} has just changed; restore again`);
     };
     const store = openUsers(context);
-    const apply = () => (replaced ? store.update(user.id, replace) : store.create(user));
+    const apply = () => (replaced ? store.update(user.id, replace) : store.create(sealed));
     yield { kind: "user", name: saved.name, ...compare(userRecord, user, existing, notes), apply };
   }
 }

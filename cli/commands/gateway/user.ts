@@ -79,6 +79,7 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ["tenant", user.tenant || "-"],
       ["role", user.role],
       ...optionalField("groups", user.groups.join(", ")),
+      ...optionalField("managed by", user.managedBy),
       ...optionalField("OIDC issuer", user.oidc?.issuer),
       ...optionalField("OIDC subject", user.oidc?.subject),
       ["state", stateCell(user)],
@@ -89,8 +90,8 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ...formatPolicyField("user policy", user.policy),
       ...keyFields,
       ...optionalField("TempURL keys", user.tempUrlKeys?.toString()),
-      ...user.apiKeys.map(({ accessKey, createdMs }): [string, Cell] => [
-        "API key",
+      ...user.apiKeys.map(({ accessKey, createdMs, isRgwAdmin }): [string, Cell] => [
+        isRgwAdmin ? "RGW admin key" : "API key",
         `${accessKey}, created ${formatTime(createdMs)}`,
       ]),
     ],
@@ -292,9 +293,11 @@ function registerApiKeys(user: Command): void {
   const key = subcommand(user, "api-key", "add or remove keys for the admin API").description(
     "An API key has its user's role in the admin API and the dashboard. An S3 key does not.",
   );
-  addUserCommand(key, "create", "add an API key and print its secret, only this once").action(
-    async (user, flags) => printKey(flags, await perform(flags, createApiKey, { user })),
-  );
+  addUserCommand(key, "create", "add an API key and print its secret, only this once")
+    .option("--rgw-admin", "let CloudStack manage users and buckets through RGW's admin API")
+    .action(async (user, flags) =>
+      printKey(flags, await perform(flags, createApiKey, { user, isRgwAdmin: flags.rgwAdmin })),
+    );
   registerRemoval(key, "API key", removeApiKey);
 }
 

@@ -75,7 +75,9 @@ export function parseBucketPolicy(text: string, bucket: PolicyBucket): BucketPol
 
 /** An identity policy has no Principal, and its resources may be in any bucket. */
 export function parseIdentityPolicy(text: string): Policy {
-  return { statements: parseStatements(text, undefined) };
+  const statements = parseStatements(text, undefined);
+  if (statements.length === 0) throw malformedPolicy("Missing required field Statement");
+  return { statements };
 }
 
 function parseStatements(text: string, bucket: PolicyBucket | undefined): readonly Statement[] {
@@ -87,11 +89,9 @@ function parseStatements(text: string, bucket: PolicyBucket | undefined): readon
   }
   if (rawStatements === undefined) throw malformedPolicy("Missing required field Statement");
   const context: ParseContext = { bucket, hasVariables: version === "2012-10-17" };
-  const statements = asList(rawStatements).map((statement) =>
+  return asList(rawStatements).map((statement) =>
     parseStatement(asObject(statement, "Statement"), context),
   );
-  if (statements.length === 0) throw malformedPolicy("Missing required field Statement");
-  return statements;
 }
 
 interface ParseContext {

@@ -209,7 +209,8 @@ export const bucketPolicy = {
     const policy = parseBucketPolicy(text, bucket);
     await commitSetting(call, "policy", (current) => {
       checkPolicyNotBlocked(policy, getAccessSettings(current));
-      return body;
+      // CloudStack makes a bucket private with an empty policy, which older builds cannot read.
+      return policy.statements.length > 0 ? body : undefined;
     });
     return NO_CONTENT;
   },

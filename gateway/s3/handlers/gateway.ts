@@ -19,6 +19,7 @@ import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
 export interface Users extends Accounts {
   byId(id: string): User | undefined;
   byAccessKey(accessKey: string): KeyHolder | undefined;
+  byApiKey?(accessKey: string): User | undefined;
   byIdentity(identity: OidcIdentity): User | undefined;
 }
 
@@ -66,6 +67,7 @@ export interface Gateway {
   readonly dashboard?: {
     unwrap(request: HttpRequest): HttpRequest | undefined;
     listUrls(): readonly string[];
+    readAuthorities(): Promise<string>;
   };
   readonly observe: (event: CompletedRequest | AbortedResponse) => void;
 }

@@ -164,6 +164,10 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
   "cluster-key.check": "auth check-key ~/saved",
   "disk.enable-encryption": ["disk enable-encryption ~/saved", { stub: {} }],
+  // These have no command. See rgw-admin.cluster.test.ts.
+  "rgw.user.create": "",
+  "rgw.bucket.quota": "",
+  "rgw.bucket.remove": "",
   // These need a cluster of their own. See cluster-key.critical.test.ts.
   "cluster-key.rotate": "",
   "cluster-key.rekey-host": "",

@@ -18,6 +18,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   monitor: /./,
   apiAdmin:
     /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key)|volume\.(?!grant|import|initiator\.grant)|alert\.(?!remove)|(?:kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder|space)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status|kept)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|history\.(?!purge|entry)|osd\.(?:add|control|replace|remove))/,
+  rgwAdmin: /^rgw\./,
   apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client|file|change)|capacity\.)/,
   apiUser:
     /^(?:account\.|space\.scan|history\.(?:list|browse|timeline|restore)|bucket\.(?!usage|replication|fail))/,
@@ -29,7 +30,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   client: /^(?:volume\.|credential\.list|space\.get)/,
 };
 
-test.each([...ROLES, "apiAdmin", "apiReadOnly", "apiUser", "apiProvisioner"] as const)(
+test.each([...ROLES, "apiAdmin", "apiReadOnly", "apiUser", "apiProvisioner", "rgwAdmin"] as const)(
   "authorizes and validates every operation for the role %s",
   (role) =>
     withContext({}, async ({ session }) => {

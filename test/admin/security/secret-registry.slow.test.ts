@@ -1,7 +1,7 @@
 /** The compiler checks that the registry lists every derived secret. These tests check the rest. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Session } from "../../../admin/core/context.ts";
-import { openUsers } from "../../../admin/s3/users.ts";
+import { createRgwSeal, openUsers } from "../../../admin/s3/users.ts";
 import { SECRET_REGISTRY } from "../../../admin/security/secret-registry.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { deriveRoleSecrets, type SecretName } from "../../../cluster/auth/secrets.ts";
@@ -41,6 +41,20 @@ test("no feature bypasses the registry by using the cluster key as a secret", ()
 
 describe("resealing users", () => {
   const cluster = KelpCluster.use(beforeEach, { withController: false });
+
+  test("keeps the secret of an RGW admin key readable", async () => {
+    const { before, switched, retire } = rotationStages();
+    const sessionOf = (keyring: Keyring) => ({ client: cluster.client, keyring }) as Session;
+    const rgwSecret = createRgwSeal(before).seal("secret");
+    const apiKeys = [{ accessKey: "key", secretHash: "", createdMs: 0, rgwSecret }];
+    await openUsers({ session: sessionOf(before) }).create(
+      newUser({ name: "cloud", createdMs: 0, apiKeys }),
+    );
+    assert(typeof SECRET_REGISTRY.userRecords === "function", "users must be resealed");
+    await SECRET_REGISTRY.userRecords(sessionOf(switched));
+    const [key] = (await openUsers({ session: sessionOf(retire) }).get("cloud")).apiKeys;
+    expect(createRgwSeal(retire).open(key?.rgwSecret)).toBe("secret");
+  });
 
   test("continues after a user that was removed since the listing", async () => {
     const { before, switched, retire } = rotationStages();

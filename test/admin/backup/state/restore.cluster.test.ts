@@ -11,7 +11,7 @@ import { grantAccess, revokeAccess } from "../../../../admin/s3/bucket-settings.
 import { openAccounts, openIndex, putWebhook } from "../../../../admin/s3/gateway.ts";
 import { createRemote } from "../../../../admin/s3/remotes.ts";
 import { failOver, startReplication } from "../../../../admin/s3/replication.ts";
-import { createUser, openUsers } from "../../../../admin/s3/users.ts";
+import { createApiKey, createRgwSeal, createUser, openUsers } from "../../../../admin/s3/users.ts";
 import { type CommandContext, withContext } from "../../../../cli/connect/controller.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
@@ -62,6 +62,7 @@ const read = (key: ReturnType<typeof keyOf>) =>
     );
 
 let data: Uint8Array;
+let rgwKey: ReturnType<typeof keyOf>;
 const restore = (isDryRun = false) =>
   on(second, (context) => restoreState(context, data, { isDryRun }));
 
@@ -88,6 +89,8 @@ beforeAll(async () => {
   await on(main, async (context) => {
     await createUser.run(context, { name: "ann", groups: ["staff"], ...keyOf("ann") });
     await createUser.run(context, { name: "bob", ...keyOf("bob") });
+    rgwKey = await createApiKey.run(context, { user: "bob", isRgwAdmin: true });
+    await openUsers(context).update("ann", (user) => ({ ...user, managedBy: "bob" }));
     await grantAccess.run(context, { ...STAFF, access: "read" });
     await grantAccess.run(context, { bucket: Bucket, type: "user", name: "bob", access: "write" });
     await updateDestinations(context.session, () => [
@@ -182,6 +185,15 @@ test("a dry run predicts the restore, which keeps the local master key and can b
     { name: "bob-restored" },
   ]);
 });
+
+test("an RGW admin key works with the new cluster key, and a namesake does not manage its users", () =>
+  on(second, async (context) => {
+    const users = openUsers(context);
+    expect(await users.get("ann")).toMatchObject({ managedBy: "bob-restored" });
+    const [{ rgwSecret } = {}] = (await users.get("bob-restored")).apiKeys;
+    expect(rgwSecret).not.toBe(rgwKey.secretKey);
+    expect(createRgwSeal(context.session.keyring).open(rgwSecret)).toBe(rgwKey.secretKey);
+  }));
 
 test("the old site keeps sending until the failover, and the new one sends nothing", async () => {
   await connect(main).putObject({ ...OBJECT, Body: "purr" });

@@ -393,4 +393,37 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     replace: "{0,1}",
     killedBy: { test: "test/admin/api/requests.test.ts", title: "cannot select another route" },
   },
+  {
+    name: "admin/rgw-manages-everyone",
+    invariant: "A17: a manager reaches only the users that it has created.",
+    file: "admin/s3/rgw-admin.ts",
+    find: "user?.id === id && user.managedBy === managerOf(context)",
+    replace: "user?.id === id",
+    killedBy: {
+      test: "test/admin/api/rgw-admin.cluster.test.ts",
+      title: "reaches no user or bucket",
+    },
+  },
+  {
+    name: "admin/rgw-purges-locked-bucket",
+    invariant: "A17: a bucket with object lock is not purged.",
+    file: "admin/s3/rgw-admin.ts",
+    find: 'purgesObjects && !bucket.settings.has("objectLock")',
+    replace: "purgesObjects && bucket.name",
+    killedBy: {
+      test: "test/admin/api/rgw-admin.cluster.test.ts",
+      title: "a purge keeps the history",
+    },
+  },
+  {
+    name: "admin/rgw-plaintext-secret",
+    invariant: "A3: a gateway cannot read the secret of an RGW admin key.",
+    file: "admin/s3/users.ts",
+    find: "return createRgwSeal(context.session.keyring).seal(secret);",
+    replace: "return secret;",
+    killedBy: {
+      test: "test/admin/api/rgw-admin.cluster.test.ts",
+      title: "nothing that a gateway can read",
+    },
+  },
 ];

@@ -162,6 +162,7 @@ describe("a new policy", () => {
     [identityPolicyJson({ Principal: "*" }), "Only a bucket policy can have a Principal"],
     [identityPolicyJson({ Action: "sts:AssumeRole" }), "not a valid S3 action"],
     [identityPolicyJson({ Resource: "arn:aws:s3::ac*:bucket" }), "is not a tenant"],
+    ['{"Statement":[]}', "Missing required field Statement"],
     ['{"Statement":[],"Statement":[]}', "occurs twice"],
     ['{"Id":"\ud800"}', "not valid Unicode"],
     ["", "not valid JSON"],

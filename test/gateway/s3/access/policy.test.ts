@@ -94,8 +94,7 @@ describe("rejects a policy", () => {
     expect(codeOf(() => parse(statement))).toBe("MalformedPolicy");
   });
 
-  test("without statements or with an unknown version", () => {
-    expect(() => parse()).toThrow("Missing required field Statement");
+  test("without Statement or with an unknown version", () => {
     expect(() => parseBucketPolicy("{}", BUCKET)).toThrow("Missing required field Statement");
     expect(() => parseBucketPolicy('{"Version": "2012"}', BUCKET)).toThrow("Version must be");
   });

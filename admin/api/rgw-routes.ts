@@ -1,0 +1,110 @@
+/**
+ * The routes of RGW's admin API. Gateways forward them here, because only a holder of the cluster
+ * key can verify their signatures (invariant A3).
+ */
+import type { FastifyPluginAsync, FastifyRequest } from "fastify";
+import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import { Secret } from "../../cluster/config/config-value.ts";
+import { toHttpRequest } from "../../gateway/http/listen.ts";
+import { MAX_RGW_BODY_BYTES } from "../../gateway/http/rgw-admin.ts";
+import { Authenticator } from "../../gateway/s3/auth/authenticator.ts";
+import { findRgwSecret } from "../../gateway/users/user.ts";
+import { OperationContext } from "../core/context.ts";
+import { runOperation } from "../core/operation.ts";
+import * as rgw from "../s3/rgw-admin.ts";
+import { createRgwSeal } from "../s3/users.ts";
+import { accessDenied } from "./access.ts";
+import { selectGatewayUrl } from "./bucket-routes.ts";
+import { toErrorResponse } from "./errors.ts";
+import { limitOperations, type RouteContext } from "./routing.ts";
+
+type Query = Readonly<Record<string, string | undefined>>;
+
+export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { context }) => {
+  const { users, options } = context;
+  const seal = createRgwSeal(options.keyring);
+  const authenticator = new Authenticator({
+    findKey(accessKey) {
+      const secret = seal.open(findRgwSecret(users.byApiKey(accessKey), accessKey));
+      return secret === undefined ? undefined : { secretKey: new Secret(secret) };
+    },
+  });
+  const authenticate = ({ raw, originalUrl, ip }: FastifyRequest): OperationContext => {
+    context.requireQuorum();
+    const time = { nowMs: Date.now(), hostBucket: undefined };
+    const { accessKey = "", via } = authenticator.authenticate(
+      toHttpRequest(raw, originalUrl),
+      time,
+    );
+    const manager = users.byApiKey(accessKey);
+    if (manager === undefined || via !== "header") throw accessDenied("Sign the request.");
+    const author = `${USER_AUTHOR_PREFIX}${manager.name}@${ip}`;
+    return new OperationContext(context.session, { role: "rgwAdmin", userId: manager.id, author });
+  };
+  const limit = limitOperations();
+  const add = (
+    route: string,
+    handle: (caller: OperationContext, query: Query, body: unknown) => Promise<unknown>,
+  ) => {
+    const [method = "", url = ""] = route.split(" ");
+    const handler = async (request: FastifyRequest) => {
+      const caller = authenticate(request);
+      const run = () => handle(caller, request.query as Query, request.body);
+      return (await limit(run, caller.caller.userId ?? "")) ?? {};
+    };
+    scope.route({ method, url, config: { audience: "signed" }, schema: { hide: true }, handler });
+  };
+  scope.removeAllContentTypeParsers();
+  const parsing = { parseAs: "string", bodyLimit: MAX_RGW_BODY_BYTES } as const;
+  scope.addContentTypeParser("*", parsing, async (_: unknown, body: string) => body);
+  scope.setErrorHandler(async (error: Error, { method, routeOptions }, reply) => {
+    const { status, code, message } = toErrorResponse(error);
+    if (status === 500) options.log.error(`${method} ${routeOptions.url}`, { error });
+    return reply.status(status).send({ Code: code, Message: message });
+  });
+
+  add("GET /admin/user", (caller, query) =>
+    runOperation(caller, rgw.getManagedUser, readUid(query)),
+  );
+  add("PUT /admin/user", (caller, query) =>
+    runOperation(caller, rgw.createManagedUser, readUid(query, "display-name")),
+  );
+  add("GET /admin/bucket", (caller, query) => {
+    allowOnly(query, "stats");
+    return runOperation(caller, rgw.listManagedBuckets, {});
+  });
+  add("PUT /admin/bucket", (caller, query, body) => {
+    const { bucket = "", quota } = allowOnly(query, "quota", "uid", "bucket");
+    if (quota === undefined) throw usageError("Only a bucket's quota can be changed.");
+    return runOperation(caller, rgw.setManagedQuota, { bucket, ...parseQuota(`${body}`) });
+  });
+  add("DELETE /admin/bucket", (caller, query) => {
+    const { bucket = "", "purge-objects": purge } = allowOnly(query, "bucket", "purge-objects");
+    const input = { bucket, purgesObjects: purge === "true" };
+    return runOperation(caller, rgw.removeManagedBucket, input, new URL(selectGatewayUrl(context)));
+  });
+};
+
+/** Ignoring a parameter, such as the capabilities of a new user, would fake a success. */
+function allowOnly(query: Query, ...names: string[]): Query {
+  const other = Object.keys(query).find((name) => !names.includes(name));
+  if (other !== undefined) throw usageError(`Kelp does not support the parameter ${other}.`);
+  return query;
+}
+
+function readUid(query: Query, ...others: string[]) {
+  const { uid = "" } = allowOnly(query, "uid", ...others);
+  return { uid };
+}
+
+/** The values can be strings. A negative one means no limit. */
+function parseQuota(body: string) {
+  try {
+    const { enabled, max_size_kb: kibibytes = -1, max_objects: objects = -1 } = JSON.parse(body);
+    const toLimit = (value: number) => (`${enabled}` === "false" || value < 0 ? undefined : value);
+    return { bytesMax: toLimit(1_024 * Number(kibibytes)), objectsMax: toLimit(Number(objects)) };
+  } catch (cause) {
+    throw usageError("The quota must be a JSON object.", cause);
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * The part of RGW's admin API that CloudStack uses. A *manager* is the user whose API key signs the
+ * calls. It reaches only the users that it has created, and their buckets (invariant A17).
+ */
+
+import { randomBytes } from "node:crypto";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { emptyBucket } from "../../client/s3/deletion.ts";
+import { S3Client } from "../../client/s3/s3-client.ts";
+import { toHttpServer } from "../../client/s3/transport.ts";
+import { readTrustedAuthorities } from "../../cluster/auth/https-certificate.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { OperationError, refusalError } from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { retryOnConflict } from "../../gateway/service-error.ts";
+import { storedQuota } from "../../gateway/store/bucket-quota.ts";
+import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gateway/users/user.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { count, json } from "../view/json-schema.ts";
+import { credentialsOf } from "./buckets.ts";
+import { openIndex } from "./gateway.ts";
+import { findUser, openUsers } from "./users.ts";
+
+export const MAX_MANAGED_USERS = 10_000;
+const CONCURRENT_READS = 32;
+
+const allow = ["rgwAdmin"] as const;
+/** Other IDs could name a tenant, a Keystone project, or a user that a policy already mentions. */
+const uid = json.matching(/^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/);
+const bucket = json.string({ minLength: 1, maxLength: 256 });
+
+const managerOf = ({ caller }: OperationContext) => assertDefined(caller.userId, "the manager");
+
+async function findManagedUser(context: OperationContext, id: string): Promise<User | undefined> {
+  const user = await findUser(context, id);
+  return user?.id === id && user.managedBy === managerOf(context) ? user : undefined;
+}
+
+async function listManagedIds(context: OperationContext): Promise<Set<string>> {
+  const users = await openUsers(context).list(({ message }) => context.session.log.error(message));
+  return new Set(
+    users.flatMap(({ id, managedBy }) => (managedBy === managerOf(context) ? id : [])),
+  );
+}
+
+/** A key that an operator has given other rights, such as reading all buckets, is not revealed. */
+function toRgwUser(user: User) {
+  const { id, displayName, isSuspended } = user;
+  const key = findUnscopedKey(user);
+  const keys = key && [{ user: id, access_key: key.accessKey, secret_key: key.secretKey.reveal() }];
+  return {
+    user_id: id,
+    display_name: displayName,
+    suspended: Number(isSuspended),
+    keys: keys ?? [],
+  };
+}
+
+export const getManagedUser = defineOperation({
+  name: "rgw.user.get",
+  summary: "Get a managed user with its S3 key",
+  allow,
+  input: { uid },
+  output: "internal",
+  async run(context, { uid }) {
+    const user = await findManagedUser(context, uid);
+    if (user !== undefined) return toRgwUser(user);
+    throw new OperationError("NOT_FOUND", `user ${uid} does not exist`, { reason: "NoSuchUser" });
+  },
+  audit: "read-only",
+});
+
+export const createManagedUser = defineOperation({
+  name: "rgw.user.create",
+  summary: "Create a managed user with one S3 key",
+  allow,
+  input: { uid },
+  output: "internal",
+  async run(context, { uid }) {
+    if ((await listManagedIds(context)).size >= MAX_MANAGED_USERS)
+      throw refusalError(
+        `${MAX_MANAGED_USERS} users exist already`,
+        "Remove some with kelp user rm.",
+      );
+    const key = createKeyPair({ createdMs: context.clock.wallMs(), randomBytes });
+    const draft = newUser({ name: uid, createdMs: key.createdMs, keys: [key] });
+    return toRgwUser(await openUsers(context).create({ ...draft, managedBy: managerOf(context) }));
+  },
+  audit: ({ uid }) => `created user ${uid}`,
+});
+
+export const listManagedBuckets = defineOperation({
+  name: "rgw.bucket.list",
+  summary: "List the buckets of the managed users, with their usage",
+  allow,
+  input: {},
+  output: "internal",
+  async run(context) {
+    const [owners, { buckets }] = [await listManagedIds(context), await openIndex(context)];
+    const rows: object[] = [];
+    await forEachConcurrently(buckets.listAll(), new Semaphore(CONCURRENT_READS), async (each) => {
+      if (each.tenant !== "" || !owners.has(each.owner)) return;
+      const index = buckets.getIndex(each.id, each);
+      const { bytes, objects } = await buckets.usage({ ...each, index });
+      const usage = { size: bytes, size_kb: Math.ceil(bytes / 1_024), num_objects: objects };
+      rows.push({ bucket: each.name, owner: each.owner, usage: { "rgw.main": usage } });
+    });
+    return rows;
+  },
+  audit: "read-only",
+});
+
+/** The bucket of another user is refused, because the client takes 404 for success. */
+async function openManagedBucket(context: OperationContext, name: string) {
+  const { buckets } = await openIndex(context);
+  const found = await buckets.get({ tenant: "", name });
+  const owner = await findManagedUser(context, found.owner);
+  if (owner === undefined) throw new OperationError("DENIED", `bucket ${name} is not managed`);
+  return { buckets, bucket: found, owner };
+}
+
+export const setManagedQuota = defineOperation({
+  name: "rgw.bucket.quota",
+  summary: "Replace the quota of a managed user's bucket",
+  allow,
+  input: { bucket, ...json.partial({ bytesMax: count, objectsMax: count }) },
+  output: "internal",
+  run: (context, { bucket: name, ...quota }) =>
+    retryOnConflict(async () => {
+      const { buckets, bucket } = await openManagedBucket(context, name);
+      await buckets.set(
+        { ...bucket, author: context.caller.author },
+        "quota",
+        encode(storedQuota, quota),
+      );
+    }),
+  audit: ({ bucket, ...quota }) => `changed bucket ${bucket}: ${JSON.stringify({ quota })}`,
+});
+
+/** Acts as the owner through S3, so that history, locks and policies apply as to any deletion. */
+export const removeManagedBucket = defineOperation({
+  name: "rgw.bucket.remove",
+  summary: "Delete a managed user's bucket, and optionally its objects",
+  allow,
+  input: { bucket, purgesObjects: json.boolean() },
+  output: "internal",
+  async run(context, { bucket: name, purgesObjects }, gatewayUrl: URL) {
+    const { bucket, owner } = await openManagedBucket(context, name);
+    const { keyring } = context.session;
+    const server = toHttpServer(gatewayUrl, await readTrustedAuthorities(keyring));
+    const credentials = { sessionToken: undefined, ...credentialsOf(keyring, owner) };
+    const client = new S3Client(
+      gatewayUrl,
+      { ...server, ...credentials, region: "us-east-1" },
+      new Map(),
+    );
+    const remove = async (): Promise<void> => {
+      // A purge that stopped at a lock would leave the bucket half empty.
+      if (purgesObjects && !bucket.settings.has("objectLock"))
+        await emptyBucket(client, name, { headers: {}, onDeleted: () => {} });
+      await client.send({ method: "DELETE", bucket: name });
+    };
+    // An earlier request that has timed out may finish first.
+    await ignoreStatus(remove(), 404).finally(() => client.close());
+  },
+  audit: ({ bucket }) => `deleted bucket ${bucket}`,
+});

@@ -1,0 +1,92 @@
+/**
+ * Buckets through the Ceph provider of a real CloudStack management server. KELP_CLOUDSTACK is the
+ * URL of its API, such as http://127.0.0.1:8080/client/api. The server must run on this machine,
+ * and have the initial password.
+ */
+import { randomUUID } from "node:crypto";
+import { S3 } from "@aws-sdk/client-s3";
+import { describe, expect, test } from "vitest";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+
+const { KELP_CLOUDSTACK: API_URL = "" } = process.env;
+const POLL = { timeout: 120_000, interval: 500 };
+
+type Parameters = Record<string, string>;
+
+/** Returns a function that calls the API, and waits for an asynchronous job. */
+async function logIn(username: string, password: string) {
+  let session: Parameters = {};
+  let cookie = "";
+  // biome-ignore lint/suspicious/noExplicitAny: the test inspects arbitrary JSON.
+  const send = async (command: string, parameters: Parameters): Promise<any> => {
+    const body = new URLSearchParams({ command, response: "json", ...session, ...parameters });
+    const response = await fetch(API_URL, { method: "POST", body, headers: { cookie } });
+    cookie ||= response.headers
+      .getSetCookie()
+      .map((each) => each.split(";")[0])
+      .join("; ");
+    const [result] = Object.values(JSON.parse(await response.text()));
+    if (!response.ok) throw new Error(`${command}: ${JSON.stringify(result)}`);
+    return result;
+  };
+  session = { sessionkey: (await send("login", { username, password })).sessionkey };
+  return async (command: string, parameters: Parameters = {}) => {
+    const { jobid, ...result } = await send(command, parameters);
+    if (jobid === undefined) return result;
+    const readJob = () => send("queryAsyncJobResult", { jobid });
+    await expect.poll(async () => (await readJob()).jobstatus, POLL).not.toBe(0);
+    const { jobstatus, jobresult } = await readJob();
+    if (jobstatus !== 1) throw new Error(`${command}: ${JSON.stringify(jobresult)}`);
+    return jobresult;
+  };
+}
+
+describe.skipIf(API_URL === "")("CloudStack (needs KELP_CLOUDSTACK)", () => {
+  const cluster = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs");
+  const kelp = async (line: string) => JSON.parse(await cluster.kelp(...line.split(" "), "--json"));
+
+  test("a tenant creates, shares, limits and deletes a bucket", async () => {
+    const { endpoint } = cluster.info.s3;
+    await kelp("user create cloudstack");
+    const key = await kelp("user api-key create cloudstack --rgw-admin");
+    const admin = await logIn("admin", "password");
+    const addStore = (secretKey: string) =>
+      admin("addObjectStoragePool", {
+        name: `kelp-${randomUUID()}`,
+        provider: "Ceph",
+        url: endpoint,
+        "details[0].key": "accesskey",
+        "details[0].value": key.accessKey,
+        "details[1].key": "secretkey",
+        "details[1].value": secretKey,
+      });
+    await expect(addStore("wrong")).rejects.toThrow();
+    const { objectstore: store } = await addStore(key.secretKey);
+
+    const username = `tenant-${randomUUID()}`;
+    const person = { email: "tenant@example.com", firstname: "A", lastname: "Tenant" };
+    await admin("createAccount", { accounttype: "0", username, password: username, ...person });
+    const tenant = await logIn(username, username);
+    const name = "photos";
+    const settings = { name, objectstorageid: store.id, quota: "1", versioning: "true" };
+    const { bucket } = await tenant("createBucket", { ...settings, policy: "Public" });
+    await expect(tenant("createBucket", settings)).rejects.toThrow();
+    expect(await kelp(`bucket info ${name}`)).toMatchObject({
+      versioning: "enabled",
+      settings: { quota: { bytesMax: 2 ** 30 } },
+    });
+
+    const credentials = { accessKeyId: bucket.accesskey, secretAccessKey: bucket.usersecretkey };
+    const s3 = new S3({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
+    for (const Body of ["old", "new"]) await s3.putObject({ Bucket: name, Key: "cat", Body });
+    const download = () => fetch(`${bucket.url}/cat`);
+    expect(await (await download()).text()).toBe("new");
+    await tenant("updateBucket", { id: bucket.id, policy: "Private", quota: "2" });
+    expect((await download()).status).toBe(403);
+    expect((await kelp(`bucket info ${name}`)).settings.quota.bytesMax).toBe(2 ** 31);
+
+    await tenant("deleteBucket", { id: bucket.id });
+    expect((await s3.listBuckets()).Buckets ?? []).toEqual([]);
+    await admin("deleteObjectStoragePool", { id: store.id });
+  });
+});
