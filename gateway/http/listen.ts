@@ -49,21 +49,31 @@ export function toHttpRequest(
   target: string,
   trustedProxies?: readonly IpRange[],
 ): HttpRequest {
-  const { method = "", headers, socket } = message;
+  const { method = "", socket } = message;
   const { remoteAddress, proxy } = resolveClient(message, trustedProxies);
   const url = target.startsWith("/") ? target : target.replace(ORIGIN, "") || "/";
   const queryStart = url.indexOf("?");
-  // Node joins the values of every repeated header except Set-Cookie.
-  const cookies = headers["set-cookie"];
-  const joined = cookies === undefined ? headers : { ...headers, "set-cookie": cookies.join(", ") };
   return {
     method,
     rawPath: queryStart < 0 ? url : url.slice(0, queryStart),
     rawQuery: queryStart < 0 ? "" : url.slice(queryStart + 1),
-    headers: joined as HttpRequest["headers"],
+    headers: joinRepeatedHeaders(message),
     remoteAddress,
     proxy,
     isEncrypted: isEncrypted(socket),
     tlsVersion: tlsVersionOf(socket),
   };
+}
+
+function joinRepeatedHeaders(message: IncomingMessage): HttpRequest["headers"] {
+  let headers = message.headers as HttpRequest["headers"];
+  // Node joins the values of every repeated header except Set-Cookie.
+  const cookies = message.headers["set-cookie"];
+  if (cookies !== undefined) headers = { ...headers, "set-cookie": cookies.join(", ") };
+  // The AWS SDK for Java sends aws-chunked on a line of its own, and signs the list without spaces.
+  if (headers["content-encoding"]?.includes(", ")) {
+    const encodings = message.headersDistinct["content-encoding"];
+    headers = { ...headers, "content-encoding": encodings?.join(",") };
+  }
+  return headers;
 }

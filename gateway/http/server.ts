@@ -316,13 +316,10 @@ export class S3Server {
     if (entry !== undefined && request.method !== "HEAD" && !socket.destroyed) {
       entry.bytesOut = Buffer.byteLength(body ?? "");
     }
-    // A client that is still waiting for 100 Continue sends no body.
-    if (
-      mustClose &&
-      body !== undefined &&
-      (raw.headers.expect === undefined || raw.readableDidRead)
-    ) {
+    if (mustClose && body !== undefined) {
       out.write(body);
+      // A client that expects 100 Continue may send its body or withhold it, so close only this side.
+      if (raw.headers.expect !== undefined && !raw.readableDidRead) socket.end();
       ticket.end(out);
       this.#setSendTimeout(out, socket);
       return drainRequest(raw, this.#timeouts.lingerMs).then(() => void out.end());

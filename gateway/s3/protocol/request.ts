@@ -11,7 +11,7 @@ export interface HttpRequest {
   readonly rawPath: string;
   /** The query exactly as sent, without the "?". */
   readonly rawQuery: string;
-  /** Names are lowercase. The values of a repeated header are joined with ", ". */
+  /** Names are lowercase. The values of a repeated header are joined with ", " or ",". */
   readonly headers: Readonly<Record<string, string | undefined>>;
   /** The client's IP address, also if the request came through a trusted proxy. */
   readonly remoteAddress: string;

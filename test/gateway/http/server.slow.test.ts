@@ -9,7 +9,7 @@ import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 import { sendStream } from "../../../gateway/http/server.ts";
 import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
-import { HttpFixture, headerText } from "./http-fixture.ts";
+import { HttpFixture, headerText, RawConnection } from "./http-fixture.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };
 
@@ -65,6 +65,23 @@ test("accepts an aws-chunked body inside HTTP chunks with different boundaries",
   expect(await connection.statuses(2)).toEqual([200, 403]);
   expect(object.equals((await fixture.client().get("/bucket/chunked")).bytes)).toBe(true);
 });
+
+test.each([
+  ["gzip,aws-chunked", ["gzip", "aws-chunked"], "gzip"],
+  ["gzip, br,aws-chunked", ["gzip, br", "aws-chunked"], "gzip, br"],
+  ["gzip, aws-chunked", ["gzip, aws-chunked"], "gzip"],
+])(
+  "accepts a Content-Encoding that is signed as %s and sent as %j",
+  async (text, lines, stored) => {
+    const headers = { "content-encoding": text, "content-length": "4", "x-amz-meta-a": "b, c" };
+    const sent = headerText(signed("PUT", "/bucket/encoded", headers, "UNSIGNED-PAYLOAD"));
+    const connection = await fixture.connect();
+    connection.write(sent.replace(text, lines.join("\r\ncontent-encoding: ")), "text");
+    expect(await connection.statuses(1)).toEqual([200]);
+    const found = await fixture.client().head("/bucket/encoded");
+    expect(found.headers["content-encoding"]).toBe(stored);
+  },
+);
 
 test("malformed HTTP during a download does not put an error response into its body", async () => {
   const body = Buffer.alloc(20 << 20, "x");
@@ -125,6 +142,18 @@ test.each([4, 5_000_000])(
     expect(text.match(/HTTP\/1.1 \d+/g)).toEqual(["HTTP/1.1 404"]);
   },
 );
+
+test("does not reset a rejected client that sends its body without waiting for 100 Continue", async () => {
+  const body = Buffer.alloc(20 << 20);
+  const expecting = { expect: "100-continue", "content-length": String(body.length) };
+  const socket = connect({ ...parseAddress(fixture.host), allowHalfOpen: true });
+  const connection = new RawConnection(socket);
+  connection.write(headerText(signed("PUT", "/none/key", expecting, "UNSIGNED-PAYLOAD")));
+  expect(await connection.statuses(1)).toEqual([404]);
+  socket.end(body);
+  await connection.closed();
+  expect(socket.errored).toBeNull();
+});
 
 test("keeps the connection open after an error unless the unread body is large", async () => {
   for (const [size, statuses] of [
