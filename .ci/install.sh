@@ -79,6 +79,18 @@ install_applications() {
     bun=1.3.11 litestream=0.5.10 python=3.12 deltalake=1.5.0 polars=1.44.2
 }
 
+# The class paths of test/interop/java.
+install_java_libraries() {
+  local project
+  export KELP_JAVA_LIBRARIES=$SCRATCH/java
+  for project in hadoop sdk; do
+    mvn --batch-mode --quiet --file "test/interop/java/$project/pom.xml" \
+      org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies \
+      -Dmaven.repo.local="$SCRATCH/maven" -Dmdep.stripVersion \
+      -DoutputDirectory="$KELP_JAVA_LIBRARIES/$project"
+  done
+}
+
 # The kernel of the guests in test/interop/vm. It is only unpacked, because installing it would run
 # the initramfs and boot loader hooks of this machine.
 unpack_guest_kernel() {

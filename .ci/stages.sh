@@ -135,6 +135,12 @@ stage_applications() {
   run_tests test:interop "$@"
 }
 
+stage_java() {
+  install_debian_packages system java
+  install_java_libraries
+  run_tests test:interop "$@"
+}
+
 stage_benchmarks() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients disk-model
   if [[ $* == *bench/hosts* ]]; then install_minio; fi

@@ -117,6 +117,7 @@ const FILE_STAGES: readonly FileStage[] = [
   },
   { name: "vm", files: /\/vm\/.*\.interop\./, workers: 2, setupSeconds: 60 },
   { name: "applications", files: /\/applications\/.*\.interop\./, workers: 2, setupSeconds: 120 },
+  { name: "java", files: /\/java\/.*\.interop\./, isOnRequest: true, setupSeconds: 180 },
   { name: "interop", files: /\.interop\./, workers: 2, setupSeconds: 90 },
 ];
 

@@ -27,6 +27,10 @@ export type InteropTool = {
       /** A Debian kernel package, which .ci/run must unpack. */
       readonly guestKernelPackage: string;
     }
+  | {
+      /** The folder of a pom.xml, whose dependencies .ci/run must download. */
+      readonly mavenProject: string;
+    }
 );
 
 export type Suite = (name: string, body: () => void) => void;
@@ -92,6 +96,12 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
     return {
       install: `unpack the kernel of ${guestKernelPackage} in the directory named by KELP_GUEST_KERNEL`,
       ciEntry: `the kernel of ${guestKernelPackage} to .ci/install.sh`,
+    };
+  }
+  if ("mavenProject" in tool) {
+    return {
+      install: "run .ci/run java",
+      ciEntry: `${tool.mavenProject} to the Maven projects in .ci/install.sh`,
     };
   }
   const { debianPackage } = tool;
