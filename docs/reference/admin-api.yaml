@@ -1004,6 +1004,10 @@ components:
               createdMs:
                 type: integer
                 description: Milliseconds since 1970-01-01 UTC.
+              isRgwAdmin:
+                type: boolean
+        managedBy:
+          type: string
         bucketsMax:
           type: integer
           minimum: 0
@@ -1463,6 +1467,10 @@ paths:
                         createdMs:
                           type: integer
                           description: Milliseconds since 1970-01-01 UTC.
+                        isRgwAdmin:
+                          type: boolean
+                  managedBy:
+                    type: string
                   bucketsMax:
                     type: integer
                     minimum: 0
@@ -1928,6 +1936,16 @@ paths:
   /v1/users/{user}/api-keys:
     post:
       summary: Add a key pair that has the user's role in the admin API
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                isRgwAdmin:
+                  type: boolean
       parameters:
         - schema:
             type: string
@@ -6573,6 +6591,239 @@ paths:
             text/event-stream:
               schema:
                 type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/load/top:
+    get:
+      summary: Get the bottleneck and the busiest consumers, now or in one hour of the
+        last day
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: query
+          name: at
+          required: false
+          description: Milliseconds since 1970-01-01 UTC.
+      x-operation: load.top.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - fromMs
+                  - untilMs
+                  - seconds
+                  - findings
+                  - protocols
+                  - consumers
+                properties:
+                  fromMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  untilMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  seconds:
+                    type: integer
+                    description: The part of the period that was recorded.
+                  findings:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - id
+                        - text
+                        - fromMs
+                        - seconds
+                      properties:
+                        id:
+                          type: string
+                        text:
+                          type: string
+                        advice:
+                          type: string
+                        fromMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        seconds:
+                          type: integer
+                    description: The bottlenecks and busiest consumers of the period, longest first.
+                  protocols:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - requestsPerSecond
+                        - bytesPerSecond
+                        - errorsPerSecond
+                      properties:
+                        name:
+                          enum:
+                            - s3
+                            - swift
+                            - nbd
+                            - iscsi
+                            - nfs
+                        requestsPerSecond:
+                          type: number
+                        bytesPerSecond:
+                          type: number
+                        errorsPerSecond:
+                          type: number
+                        p50Ms:
+                          type: number
+                        p99Ms:
+                          type: number
+                  consumers:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - kind
+                        - name
+                        - requestsPerSecond
+                        - bytesPerSecond
+                        - share
+                      properties:
+                        kind:
+                          enum:
+                            - user
+                            - client
+                            - bucket
+                            - volume
+                            - fs
+                            - background
+                        name:
+                          type: string
+                        requestsPerSecond:
+                          type: number
+                        bytesPerSecond:
+                          type: number
+                        share:
+                          type: number
+                    description: The busiest of each kind.
+                  problem:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/load/charts:
+    get:
+      summary: Get the charts of the cluster, or of one host and its disks
+      parameters:
+        - schema:
+            enum:
+              - hour
+              - day
+              - month
+              - year
+          in: query
+          name: range
+          required: true
+        - schema:
+            enum:
+              - cluster
+              - host
+          in: query
+          name: of
+          required: false
+        - schema:
+            type: string
+          in: query
+          name: host
+          required: false
+          description: Defaults to the first of `hosts`.
+      x-operation: load.charts.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - fromMs
+                  - untilMs
+                  - stepMs
+                  - series
+                  - marks
+                  - hosts
+                properties:
+                  fromMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  untilMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  stepMs:
+                    type: integer
+                  series:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - metric
+                        - subject
+                        - values
+                      properties:
+                        metric:
+                          type: string
+                          description: For example, p99Ms or cpu.
+                        subject:
+                          type: string
+                          description: A protocol or an OSD, or empty.
+                        values:
+                          type: array
+                          items:
+                            type:
+                              - number
+                              - "null"
+                          description: One for each step. Null is a gap.
+                  marks:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - kind
+                        - text
+                        - fromMs
+                        - untilMs
+                      properties:
+                        kind:
+                          enum:
+                            - incident
+                            - rebuild
+                            - backup
+                            - bottleneck
+                        text:
+                          type: string
+                        fromMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        untilMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                  hosts:
+                    type: array
+                    items:
+                      type: string
+                  problem:
+                    type: string
+                    description: Why earlier values may be missing.
         default:
           description: Default Response
           content:
