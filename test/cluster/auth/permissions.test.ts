@@ -18,6 +18,7 @@ type Table = Readonly<Record<string, string>>;
 
 const CONTROLLER: Table = {
   "monitor admin osd gateway client nbd nfs": "renewCertificate",
+  "monitor admin osd gateway nbd nfs": "reportLoad",
   "monitor admin osd": "probe connectBack queryPgs",
   "monitor admin gateway": "queryHealth audit",
   "monitor admin nbd nfs": "queryPoolDf",
@@ -25,6 +26,7 @@ const CONTROLLER: Table = {
   "monitor admin": `
     command preview mute unmute
     queryStatus queryOsdDf queryProgress queryQuorum queryPgMap queryEpisode episode
+    queryLoad load loadRecorded
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,
 };
