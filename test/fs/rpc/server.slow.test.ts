@@ -116,7 +116,7 @@ test.each([
   const { input } = await client.send(1, [...parts, words(LAST_FRAGMENT)]);
   expect(Buffer.concat(payload.decode(input)).equals(data)).toBe(true);
   const summary = { procedure: "echo", receivedBytes: size + 4, sentBytes: size + 32 };
-  expect(observe).toHaveBeenLastCalledWith(summary, 0, undefined);
+  expect(observe).toHaveBeenLastCalledWith({ ...summary, client: "127.0.0.1" }, 0, undefined);
 });
 
 test("serves other connections during a flood of fragments", async () => {

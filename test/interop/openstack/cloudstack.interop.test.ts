@@ -1,7 +1,7 @@
 /**
  * Buckets through the Ceph provider of a real CloudStack management server. KELP_CLOUDSTACK is the
- * URL of its API, such as http://127.0.0.1:8080/client/api. The server must run on this machine,
- * and have the initial password.
+ * URL of its API, such as http://192.0.2.1:8080/client/api, where it has the initial password.
+ * Kelp listens on the same IP address. CloudStack refuses loopback, so use a network namespace.
  */
 import { randomUUID } from "node:crypto";
 import { S3 } from "@aws-sdk/client-s3";
@@ -42,7 +42,9 @@ async function logIn(username: string, password: string) {
 }
 
 describe.skipIf(API_URL === "")("CloudStack (needs KELP_CLOUDSTACK)", () => {
-  const cluster = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs");
+  const address = URL.parse(API_URL)?.hostname ?? "";
+  const options = `--monitors 1 --osds 1 --no-nbd --no-nfs --listen ${address}`;
+  const cluster = useLocalCluster(...options.split(" "));
   const kelp = async (line: string) => JSON.parse(await cluster.kelp(...line.split(" "), "--json"));
 
   test("a tenant creates, shares, limits and deletes a bucket", async () => {
@@ -69,7 +71,8 @@ describe.skipIf(API_URL === "")("CloudStack (needs KELP_CLOUDSTACK)", () => {
     const tenant = await logIn(username, username);
     const name = "photos";
     const settings = { name, objectstorageid: store.id, quota: "1", versioning: "true" };
-    const { bucket } = await tenant("createBucket", { ...settings, policy: "Public" });
+    await tenant("createBucket", { ...settings, policy: "Public" });
+    const [bucket] = (await tenant("listBuckets")).bucket;
     await expect(tenant("createBucket", settings)).rejects.toThrow();
     expect(await kelp(`bucket info ${name}`)).toMatchObject({
       versioning: "enabled",

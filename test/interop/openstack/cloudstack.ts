@@ -1,7 +1,4 @@
-/**
- * The requests of CloudStack's secondary storage, as read from its source. CloudStack is not packaged
- * for Debian, and its Swift script needs Python 2. See docs/how-to/cloudstack.md.
- */
+/** An imitation of the requests of CloudStack's S3 and Swift image stores, as read from its source. */
 import { createHmac, hash, randomUUID } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { readFile } from "node:fs/promises";
