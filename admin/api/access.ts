@@ -136,15 +136,16 @@ export class Access {
     return this.originOf(request).startsWith("https:");
   }
 
-  /** Accepts an API key or an S3 key. */
+  /** Accepts an API key or an S3 key, but not an RGW admin key (invariant A17). */
   checkKeyPair(accessKey: string, secretKey: string): SignIn {
     const { users } = this.#context;
     const holder = users.byAccessKey(accessKey);
     const user = holder?.user ?? users.byApiKey(accessKey);
-    const expected = holder
-      ? hashSecretKey(holder.secretKey.reveal())
-      : user?.apiKeys.find((key) => key.accessKey === accessKey)?.secretHash;
+    const apiKey = user?.apiKeys.find((key) => key.accessKey === accessKey);
+    const expected = holder ? hashSecretKey(holder.secretKey.reveal()) : apiKey?.secretHash;
     if (user && expected && timingSafeEqual(utf8(hashSecretKey(secretKey)), utf8(expected))) {
+      if (apiKey?.rgwSecret !== undefined)
+        throw accessDenied("This key works only with RGW's admin API. Use another API key.");
       return { user, method: holder ? "s3Key" : "apiKey", source: accessKey };
     }
     const message = "The access key or the secret key is wrong, or the user is suspended.";

@@ -14,7 +14,7 @@ import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
 import * as rgw from "../s3/rgw-admin.ts";
 import { createRgwSeal } from "../s3/users.ts";
-import { accessDenied } from "./access.ts";
+import { accessDenied, toCaller } from "./access.ts";
 import { selectGatewayUrl } from "./bucket-routes.ts";
 import { toErrorResponse } from "./errors.ts";
 import { limitOperations, type RouteContext } from "./routing.ts";
@@ -30,16 +30,17 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
       return secret === undefined ? undefined : { secretKey: new Secret(secret) };
     },
   });
-  const authenticate = ({ raw, originalUrl, ip }: FastifyRequest): OperationContext => {
+  const authenticate = (request: FastifyRequest): OperationContext => {
     context.requireQuorum();
     const time = { nowMs: Date.now(), hostBucket: undefined };
     const { accessKey = "", via } = authenticator.authenticate(
-      toHttpRequest(raw, originalUrl),
+      toHttpRequest(request.raw, request.originalUrl),
       time,
     );
     const manager = users.byApiKey(accessKey);
     if (manager === undefined || via !== "header") throw accessDenied("Sign the request.");
-    const author = `${USER_AUTHOR_PREFIX}${manager.name}@${ip}`;
+    const caller = toCaller(request, { user: manager, method: "apiKey", source: accessKey });
+    const author = USER_AUTHOR_PREFIX + caller.author;
     return new OperationContext(context.session, { role: "rgwAdmin", userId: manager.id, author });
   };
   const limit = limitOperations();

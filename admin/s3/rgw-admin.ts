@@ -4,7 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import { emptyBucket } from "../../client/s3/deletion.ts";
 import { S3Client } from "../../client/s3/s3-client.ts";
 import { toHttpServer } from "../../client/s3/transport.ts";
@@ -157,14 +157,21 @@ export const removeManagedBucket = defineOperation({
       { ...server, ...credentials, region: "us-east-1" },
       new Map(),
     );
-    const remove = async (): Promise<void> => {
+    // Another user may take the name during the purge. A Swift name can also mean another bucket in S3.
+    const headers = { "x-amz-expected-bucket-owner": owner.id };
+    const remove = () => client.send({ method: "DELETE", bucket: name, headers });
+    // Trying the deletion first saves the objects of a bucket that its owner may not delete.
+    const removal = remove().catch(async (error: unknown) => {
+      const hasObjects = error instanceof S3ClientError && error.s3Code === "BucketNotEmpty";
       // A purge that stopped at a lock would leave the bucket half empty.
-      if (purgesObjects && !bucket.settings.has("objectLock"))
-        await emptyBucket(client, name, { headers: {}, onDeleted: () => {} });
-      await client.send({ method: "DELETE", bucket: name });
-    };
+      const mayPurge = purgesObjects && !bucket.settings.has("objectLock");
+      if (!hasObjects || !mayPurge) throw error;
+      await context.audit(`began to purge bucket ${name}`);
+      await emptyBucket(client, name, { headers, onDeleted: () => {} });
+      await remove();
+    });
     // An earlier request that has timed out may finish first.
-    await ignoreStatus(remove(), 404).finally(() => client.close());
+    await ignoreStatus(removal, 404).finally(() => client.close());
   },
   audit: ({ bucket }) => `deleted bucket ${bucket}`,
 });

@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
+import type { SecureContext } from "node:tls";
 
 const TIMEOUT_MS = 10_000;
 export const MAX_RESPONSE_BYTES = 256 << 10;
@@ -12,6 +13,7 @@ export interface FetchOptions {
   readonly body?: string | undefined;
   /** PEM certificates that replace the default CAs. */
   readonly ca?: string | undefined;
+  readonly secureContext?: SecureContext;
   readonly maxBytes?: number;
 }
 

@@ -2,6 +2,7 @@
  * Forwards the calls of RGW's admin API to Kelp's. Its paths are also valid keys in a bucket named
  * "admin", so the access key decides. A gateway cannot verify the signature (invariant A3).
  */
+import { createSecureContext, type SecureContext } from "node:tls";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { fetchBounded } from "../../cluster/net/bounded-fetch.ts";
@@ -19,6 +20,9 @@ const MAX_RESPONSE_BYTES = 16 << 20;
 const TIMEOUT_MS = 50_000;
 const FORWARDED_HEADERS = /^(?:authorization|date|content-(?:md5|type)|x-amz-.*)$/;
 
+/** Parsing the CAs blocks for about 50 ms, and the caller is not authenticated yet. */
+let trusted: { readonly ca: string | undefined; readonly context: SecureContext } | undefined;
+
 export function isRgwAdminCall({ users }: Gateway, { rawPath, headers }: HttpRequest): boolean {
   if (rawPath !== "/admin/user" && rawPath !== "/admin/bucket") return false;
   const { authorization = "" } = headers;
@@ -34,14 +38,17 @@ export async function forwardRgwAdminCall(
   await ticket.admit(undefined);
   const { method, rawPath, rawQuery } = request;
   const reading = { payload: { type: "unsigned" }, maxBytes: MAX_RGW_BODY_BYTES, clock } as const;
-  const body = decodeUtf8Lossy(
-    await readDocument(source, { ...reading, headers: request.headers }),
-  );
+  const bytes = await readDocument(source, { ...reading, headers: request.headers });
+  // Node sends the body of a GET or DELETE without a length, so it would parse as another request.
+  const body = method === "PUT" ? decodeUtf8Lossy(bytes) : undefined;
   const entries = Object.entries(request.headers).filter(([name]) => FORWARDED_HEADERS.test(name));
   const headers = Object.fromEntries(entries) as Record<string, string>;
   return await ticket.run("keystone", async () => {
     const ca = await dashboard?.readAuthorities();
-    const options = { method, headers, body: body || undefined, ca, maxBytes: MAX_RESPONSE_BYTES };
+    if (trusted === undefined || trusted.ca !== ca)
+      trusted = { ca, context: createSecureContext({ ca }) };
+    const secureContext = trusted.context;
+    const options = { method, headers, body, secureContext, maxBytes: MAX_RESPONSE_BYTES };
     for (const origin of dashboard?.listUrls() ?? []) {
       try {
         const url = new URL(`${origin}${rawPath}?${rawQuery}`);

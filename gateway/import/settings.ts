@@ -261,6 +261,8 @@ async function convertPolicy(body: Buffer, job: ImportJob, bucket: Bucket): Prom
   const rename = (arn: string) => (arn === `:::${job.sourceBucket}` ? `:::${bucket.name}` : arn);
   const text = body.toString().replaceAll(/:::[\w.-]+/g, rename);
   const policy = parseBucketPolicy(text, bucket);
+  // Older builds cannot read a stored policy without statements.
+  if (policy.statements.length === 0) throw malformedPolicy("it has no statements");
   if (
     policy.statements.some(({ principals }) => !principals.value.isWildcard) ||
     /aws:(?:principal|user(?:id|name))/i.test(JSON.stringify(JSON.parse(text)))

@@ -207,10 +207,12 @@ export const bucketPolicy = {
     if (!isUtf8(body)) throw malformedPolicy("The policy is not valid UTF-8.");
     const text = decodeUtf8(body);
     const policy = parseBucketPolicy(text, bucket);
+    // CloudStack makes a bucket private with an empty policy, which older builds cannot read.
+    const isEmpty = policy.statements.length === 0;
+    if (isEmpty) await call.authorizeBucket({}, [call.action, "s3:DeleteBucketPolicy"]);
     await commitSetting(call, "policy", (current) => {
       checkPolicyNotBlocked(policy, getAccessSettings(current));
-      // CloudStack makes a bucket private with an empty policy, which older builds cannot read.
-      return policy.statements.length > 0 ? body : undefined;
+      return isEmpty ? undefined : body;
     });
     return NO_CONTENT;
   },

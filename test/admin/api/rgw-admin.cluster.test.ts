@@ -21,12 +21,16 @@ interface Key {
 }
 
 /** Signs as radosgw-admin4j does, with version 2 and without the query. */
+function sign(key: Key, method: string, path: string) {
+  const date = new Date().toUTCString();
+  const hmac = createHmac("sha1", key.secretKey).update(`${method}\n\n\n${date}\n${path}`);
+  return { date, authorization: `AWS ${key.accessKey}:${hmac.digest("base64")}` };
+}
+
 async function call(key: Key, line: string, body?: object, origin = cluster.info.s3.endpoint) {
   const [method = "", target = ""] = line.split(" ");
   const url = new URL(origin + target);
-  const date = new Date().toUTCString();
-  const hmac = createHmac("sha1", key.secretKey).update(`${method}\n\n\n${date}\n${url.pathname}`);
-  const headers = { date, authorization: `AWS ${key.accessKey}:${hmac.digest("base64")}` };
+  const headers = sign(key, method, url.pathname);
   const options = { method, headers, ca: readCa(), body: body && JSON.stringify(body) };
   const response = await fetchBounded(url, options, 60_000);
   const text = await response.text();
@@ -123,6 +127,48 @@ test("a purge keeps the history, and leaves a bucket with object lock alone", as
   expect(await codeOf(s3.headObject({ Bucket: "locked", Key: "a" }))).toBe("ok");
 });
 
+test("a bucket whose policy forbids its deletion is not purged", async () => {
+  const { s3 } = await createAccount(cloud);
+  const Bucket = "protected";
+  await s3.createBucket({ Bucket });
+  await s3.putObject({ Bucket, Key: "a", Body: "data" });
+  const Resource = `arn:aws:s3:::${Bucket}`;
+  const Statement = [{ Effect: "Deny", Principal: "*", Action: "s3:DeleteBucket", Resource }];
+  await s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Statement }) });
+  const status = await statusOf(cloud, `DELETE /admin/bucket?bucket=${Bucket}&purge-objects=true`);
+  expect([status, await codeOf(s3.headObject({ Bucket, Key: "a" }))]).toEqual([409, "ok"]);
+});
+
+test("the key lacks its user's role in the admin API", async () => {
+  const key = await createManager("promoted");
+  await kelp("user set promoted --role admin");
+  const listUsers = async ({ accessKey, secretKey }: Key) => {
+    const headers = { authorization: `Basic ${btoa(`${accessKey}:${secretKey}`)}` };
+    const url = new URL(`${cluster.info.admin}/v1/users`);
+    return (await fetchBounded(url, { headers, ca: readCa() })).status;
+  };
+  const other: Key = await kelp("user api-key create promoted");
+  await expect.poll(() => listUsers(other)).toBe(200);
+  expect(await listUsers(key)).toBe(403);
+});
+
+test("refuses a manager that has a policy", async () => {
+  const key = await createManager("restricted");
+  const policy = JSON.stringify({ Statement: { Effect: "Deny", Action: "*", Resource: "*" } });
+  await withContext({ dir: cluster.directory }, (context) =>
+    openUsers(context).update("restricted", (user) => ({ ...user, policy })),
+  );
+  await expect.poll(() => statusOf(key, "GET /admin/bucket")).toBe(403);
+});
+
+test("a body cannot smuggle a second request to the admin API", async () => {
+  const body = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
+  const headers = { ...sign(cloud, "GET", "/admin/bucket"), "content-length": `${body.length}` };
+  const url = new URL(`${cluster.info.s3.endpoint}/admin/bucket`);
+  const response = await fetchBounded(url, { method: "GET", headers, body, ca: readCa() });
+  expect(response.status).toBe(200);
+});
+
 test("nothing that a gateway can read signs a call, and a revoked key stops working", async () => {
   const key = await createManager("brief");
   const other: Key = await kelp("user api-key create brief");
@@ -164,4 +210,16 @@ test("a policy without statements makes a public bucket private", async () => {
   await setPolicy();
   expect(await list()).toBe(403);
   expect(await codeOf(s3.getBucketPolicy({ Bucket }))).toBe("NoSuchBucketPolicy");
+});
+
+test("a policy without statements needs the permission to delete the policy", async () => {
+  const [owner, { s3 }] = [connect(cluster.info.s3), await createAccount(cloud)];
+  const Bucket = "delegated";
+  await owner.createBucket({ Bucket });
+  const Resource = `arn:aws:s3:::${Bucket}`;
+  const Statement = [{ Effect: "Allow", Principal: "*", Action: "s3:PutBucketPolicy", Resource }];
+  await owner.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Statement }) });
+  const put = (policy: object) =>
+    codeOf(s3.putBucketPolicy({ Bucket, Policy: JSON.stringify(policy) }));
+  expect([await put({ Statement }), await put({ Statement: [] })]).toEqual(["ok", "AccessDenied"]);
 });
