@@ -101,6 +101,10 @@ stage_packages() {
   stage_cloud "$@"
 }
 
+stage_nodes() {
+  stage_cloud "$@"
+}
+
 stage_nova() {
   install_debian_packages system linux-guest vm nbd-clients openstack nova
   unpack_guest_kernel

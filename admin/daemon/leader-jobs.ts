@@ -25,6 +25,7 @@ import { BackupScheduler } from "../backup/scheduler.ts";
 import type { LoadRecorder } from "../load/recorder.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 import { SnapshotScheduler } from "../recovery/snapshot-scheduler.ts";
+import { createBudgetJob } from "./disruption-budgets.ts";
 
 /** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
 const PAUSE_FACTOR = 10;
@@ -45,6 +46,8 @@ export class LeaderJobs {
     const hasHistory = () => context.map()?.features.has("history") ?? false;
     context.jobs.start(createHistoryClockJob(context.client, hasHistory));
     this.#start().catch(context.fail);
+    const { KELP_NAMESPACE: namespace, KELP_RELEASE: name } = process.env;
+    if (namespace && name) context.jobs.start(createBudgetJob(context, { namespace, name }));
   }
 
   get backupTimeMs(): number | undefined {

@@ -165,7 +165,7 @@ function buildCommandContext(
   };
 }
 
-function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generator<PgReport> {
+export function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generator<PgReport> {
   const filter = { states: 0, unknown: false };
   let after: PgRow["pg"] | undefined;
   do {

@@ -54,6 +54,13 @@ const FILE_STAGES: readonly FileStage[] = [
   // The files of these four stages skip all their tests without KELP_LONG.
   { name: "nova", files: /\/nova\.interop\./, isLong: true, isOnRequest: true, setupSeconds: 150 },
   {
+    name: "nodes",
+    files: /\/deploy\/nodes\.interop\./,
+    isLong: true,
+    isOnRequest: true,
+    setupSeconds: 150,
+  },
+  {
     name: "drills",
     files:
       /\/(?:(?:doctor\/hosts|host\/off-site|osd\/churn|osd\/disks|osd\/hosts)\.cluster|host\/key-rotation\.long)\./,

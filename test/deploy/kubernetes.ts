@@ -26,6 +26,7 @@ export class Kubernetes {
   readonly #directory: string;
   readonly #containers: Containers;
   readonly #apiHost: NetHost;
+  readonly #hosts: NetHost[] = [];
   readonly #addresses: string[] = [];
   readonly #subnet: string;
   readonly #nodes: Node[] = [];
@@ -50,6 +51,7 @@ export class Kubernetes {
     guestAddresses: string[] = [],
   ): Promise<void> {
     const hosts = Array.from({ length: nodeCount }, () => this.#containers.addHost());
+    this.#hosts.push(...hosts);
     this.#addresses.push(...hosts.map(({ address }) => address), ...guestAddresses);
     assert(this.#addresses.length <= MAX_NODES, "every Node has a pod network");
     const names = ["kelp", "busybox", ...images];
@@ -64,15 +66,27 @@ export class Kubernetes {
     await Promise.all([this.api.start(`${this.#subnet}.128/25`), saveImages()]);
     await run(["sh", "-ec", this.routesFor()]);
     await this.addRoutes(this.#apiHost);
-    const startNode = async (host: NetHost, index: number) => {
-      await this.addRoutes(host);
-      const node = new Node(host, this.optionsOf(index));
-      this.#nodes.push(node);
-      const options = { timeoutMs: 300_000, intervalMs: 2_000 };
-      await node.daemon.until("the Node is ready", () => this.isReady(index), options);
-    };
-    await Promise.all(hosts.map(startNode));
+    for (const host of hosts) await this.addRoutes(host);
+    await Promise.all(hosts.map((_, index) => this.startNode(index)));
     for (const name of names) rmSync(archiveOf(name));
+  }
+
+  hostOf(index: number): NetHost {
+    return assertDefined(this.#hosts[index], `node${index}`);
+  }
+
+  async startNode(index: number): Promise<void> {
+    this.hostOf(index).reconnect();
+    const node = new Node(this.hostOf(index), this.optionsOf(index));
+    this.#nodes[index] = node;
+    const options = { timeoutMs: 300_000, intervalMs: 2_000 };
+    await node.daemon.until("the Node is ready", () => this.isReady(index), options);
+  }
+
+  /** Kills the Node's processes. As after a power cut, their peers get no resets. */
+  async killNode(index: number): Promise<void> {
+    this.hostOf(index).disconnect();
+    await this.#nodes[index]?.stop();
   }
 
   async isReady(index: number): Promise<boolean> {

@@ -27,6 +27,8 @@ for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/p
   mount --bind "/run/${setting##*/}" "/proc/sys/${setting%=*}"
 done
 mount --make-rshared /
+# The CNI plug-in would enable this only for the first pod.
+echo 1 >/proc/sys/net/ipv4/ip_forward
 
 containerd --config=containerd.toml &>/var/log/containerd.log &
 for image in ../*.tar; do ctr --namespace=k8s.io --connect-timeout=3m images import "$image"; done

@@ -94,7 +94,7 @@ export class Node {
   constructor({ namespace }: NetHost, options: NodeOptions) {
     this.#cgroups = createCgroups(namespace);
     const init = `for cgroup in ${this.#cgroups.join(" ")}; do echo $$ >$cgroup/cgroup.procs; done
-      cd ${options.directory}; mkdir -p var/log mnt; ln -s /run var/run
+      cd ${options.directory}; mkdir -p var/log mnt; ln -sfn /run var/run
       mount -t tmpfs none /run; mount --bind var /var; mount --bind mnt /mnt
       umount --lazy /sys; mount -t sysfs none /sys
       exec unshare --cgroup ${configureNode(options)}`;

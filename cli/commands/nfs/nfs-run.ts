@@ -8,12 +8,16 @@ import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { formatAddress, isLoopbackHost, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
+import {
+  type ObjectName,
+  requireApiServer,
+  setEndpoint,
+} from "../../../cluster/runtime/kubernetes.ts";
 import { DEFAULT_GROUP } from "../../../fs/catalog/record.ts";
 import { NFS_SESSION_TIMEOUT_MS, runNfsServer } from "../../../fs/daemon/nfs-process.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
-import { type ObjectName, requireApiServer, setEndpoint } from "../../connect/kubernetes.ts";
 
 export function registerRun(nfs: Command, version: string): void {
   addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)

@@ -214,6 +214,10 @@ env:
   {{- if has (index . 1) (list "monitor" "controller") }}
   - name: KELP_DASHBOARD_HOST
     value: {{ include "kelp.adminHost" $ }}
+  - name: KELP_NAMESPACE
+    value: {{ $.Release.Namespace | quote }}
+  - name: KELP_RELEASE
+    value: {{ include "kelp.name" $ | quote }}
   - name: POD_INDEX
     valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
   {{- end }}

@@ -19,7 +19,9 @@ spec:
       annotations:
         {{- include "kelp.scrapeAnnotations" . | nindent 8 }}
     spec:
+      serviceAccountName: {{ include "kelp.name" . }}-controller
       {{- include "kelp.pod" $self | nindent 6 }}
+        {{- include "kelp.serviceAccountVolume" . | nindent 8 }}
       containers:
         - name: controller
           args:
@@ -38,6 +40,7 @@ spec:
             - { name: metrics, containerPort: 9100 }
           {{- include "kelp.probes" "/readyz" | nindent 10 }}
           {{- include "kelp.container" (append $self "key") | nindent 10 }}
+            - { name: service-account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
 ---
 {{ include "kelp.disruptionBudget" $self }}
 {{- end }}

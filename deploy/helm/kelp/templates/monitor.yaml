@@ -1,6 +1,7 @@
 {{- if has .Values.mode (list "full" "monitors") }}
 {{- $self := list $ "monitor" }}
 {{- $name := include "kelp.name" . }}
+{{- $hasController := eq .Values.mode "full" }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-monitor") }}
 {{- if and $installed (ne (int $installed.spec.replicas) (int .Values.monitor.replicas)) (not .Values.monitor.resize) }}
 {{- fail "changing monitor.replicas does not change the members; follow docs/how-to/kubernetes.md, which sets monitor.resize" }}
@@ -25,9 +26,15 @@ spec:
         {{- include "kelp.scrapeAnnotations" . | nindent 8 }}
         checksum/settings: {{ include "kelp.monitorSettings" . | sha256sum | quote }}
     spec:
+      {{- if $hasController }}
+      serviceAccountName: {{ $name }}-controller
+      {{- end }}
       {{- include "kelp.pod" $self | nindent 6 }}
         - name: config
           configMap: { name: {{ $name }}-config }
+        {{- if $hasController }}
+        {{- include "kelp.serviceAccountVolume" . | nindent 8 }}
+        {{- end }}
       containers:
         - name: monitor
           args: [monitor, --config=/etc/kelp/config/zoo.cfg, --id=$(POD_INDEX)]
@@ -35,13 +42,16 @@ spec:
             - { name: client, containerPort: 2181 }
             - { name: peer, containerPort: 2888 }
             - { name: metrics, containerPort: 9100 }
-            {{- if eq .Values.mode "full" }}
+            {{- if $hasController }}
             - { name: controller, containerPort: 6789 }
             {{- end }}
           {{- include "kelp.probes" "/readyz" | nindent 10 }}
           {{- include "kelp.container" (append $self "key") | nindent 10 }}
             - { name: config, mountPath: /etc/kelp/config, readOnly: true }
             - { name: data, mountPath: /var/lib/kelp }
+            {{- if $hasController }}
+            - { name: service-account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
+            {{- end }}
   volumeClaimTemplates:
     {{- include "kelp.volumeClaim" .Values.monitor.storage | nindent 4 }}
 ---
@@ -69,6 +79,8 @@ spec:
     {{- include "kelp.selector" $self | nindent 4 }}
   ports:
     - { name: client, port: 2181 }
+{{- if not $hasController }}
 ---
 {{ include "kelp.disruptionBudget" $self }}
+{{- end }}
 {{- end }}

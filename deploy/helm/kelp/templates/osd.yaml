@@ -80,8 +80,6 @@ spec:
   ports:
     - { name: metrics, port: 9100 }
 ---
-{{ include "kelp.disruptionBudget" $self }}
----
 apiVersion: v1
 kind: ServiceAccount
 metadata:

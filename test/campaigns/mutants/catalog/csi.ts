@@ -2,6 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const DISK_TEST = "test/csi/disk.interop.test.ts";
 const CONTROLLER_TEST = "test/csi/controller.slow.test.ts";
+const BUDGET_TEST = "test/admin/daemon/disruption-budgets.test.ts";
 
 export const CSI_MUTANTS: readonly Mutant[] = [
   {
@@ -67,5 +68,21 @@ export const CSI_MUTANTS: readonly Mutant[] = [
     find: " || isRemoved(source)",
     replace: "",
     killedBy: { test: "test/admin/repository/plan.test.ts", title: "outlives its source" },
+  },
+  {
+    name: "csi/drains-any-disrupted-host",
+    invariant: "K3: a host's other OSDs may follow a stopped one only if the PGs can spare them.",
+    file: "admin/daemon/disruption-budgets.ts",
+    find: "running.has(host) && canStop(host)",
+    replace: "running.has(host)",
+    killedBy: { test: BUDGET_TEST, title: "two hosts have failures" },
+  },
+  {
+    name: "csi/evicts-while-degraded",
+    invariant: "K3: running OSDs are no evidence that the PGs have a replica to spare.",
+    file: "admin/daemon/disruption-budgets.ts",
+    find: " && [...running.keys()].every(canStop)",
+    replace: "",
+    killedBy: { test: BUDGET_TEST, title: "PGs are degraded" },
   },
 ];

@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import { expect, test } from "vitest";
-import { parseNodeLabel } from "../../../cli/connect/kubernetes.ts";
+import { parseNodeLabel } from "../../../cluster/runtime/kubernetes.ts";
 
 const parse = (body: string, statusCode = 200, label = "zone") =>
   parseNodeLabel(Object.assign(Readable.from([Buffer.from(body)]), { statusCode }), label);

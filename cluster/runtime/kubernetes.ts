@@ -4,13 +4,14 @@ import { readFile } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
 import { request } from "node:https";
 import { finished } from "node:stream/promises";
-import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../base/operation-error.ts";
 
 const SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT_MS = 15_000;
 /** etcd does not store larger objects by default. */
 const MAX_RESPONSE_BYTES = 2 << 20;
 const METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+const POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name";
 
 export function requireApiServer() {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
@@ -50,7 +51,28 @@ export async function setEndpoint({ namespace, name }: ObjectName, address: stri
   // With externalTrafficPolicy: Local, a Node forwards only to the endpoints that name it.
   const { NODE_NAME: nodeName } = process.env;
   const endpoints = [{ addresses: [address], nodeName, conditions: { ready: true } }];
-  const response = await requestObject(path, { endpoints });
+  await patchObject(path, { endpoints });
+}
+
+/** Limits the eviction of the named pods. Without `pods`, the budget keeps its selector. */
+export interface DisruptionBudget {
+  readonly pods?: readonly string[];
+  readonly minAvailable: number | "100%";
+}
+
+export async function setDisruptionBudget(
+  { namespace, name }: ObjectName,
+  { pods, minAvailable }: DisruptionBudget,
+): Promise<void> {
+  const path = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${name}`;
+  const matchExpressions = [{ key: POD_NAME_LABEL, operator: "In", values: pods }];
+  // An empty list is invalid, and an empty selector would match every pod.
+  const selector = pods && (pods.length === 0 ? null : { matchExpressions });
+  await patchObject(path, { spec: { selector, minAvailable } });
+}
+
+async function patchObject(path: string, patch: object): Promise<void> {
+  const response = await requestObject(path, patch);
   await finished(response.resume());
   const { statusCode } = response;
   if (statusCode !== 200) throw new Error(`the API server responded with status ${statusCode}`);
