@@ -5,6 +5,7 @@
  * the pods of a lost or isolated Node as ready. These budgets name only the pods that the cluster
  * depends on, so any other pod can be evicted.
  */
+import { hostname } from "node:os";
 import { isDeepStrictEqual } from "node:util";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Job } from "../../cluster/jobs/job-runner.ts";
@@ -52,7 +53,7 @@ export function createBudgetJob(
       const podOf = (osd: OsdId) => leader.osds.entries.get(osd)?.stat.diskName?.split(":")[0];
       await Promise.all([
         write(`${release}-data`, planOsdBudget(release, leader.pipeline.published, stats, podOf)),
-        write(`${release}-quorum`, planMonitorBudget(release, monitors)),
+        write(`${release}-quorum`, planMonitorBudget(release, monitors, hostname())),
       ]);
     },
   };
@@ -84,19 +85,21 @@ export function planOsdBudget(
   return { pods, minAvailable: hasSpare ? pods.length - 1 : pods.length };
 }
 
-/** Allows one eviction if a majority would remain. A monitor's name starts with that of its pod. */
+/** Allows one eviction if a majority would remain. */
 export function planMonitorBudget(
   release: string,
   monitors: readonly MonitorStatus[],
+  ownPod: string,
 ): DisruptionBudget {
   const members = monitors.filter(({ isInQuorum }) => isInQuorum);
   const majority = Math.floor(monitors.length / 2) + 1;
   // An active controller has a quorum, so the poll is missing or has timed out.
   if (members.length < majority) return NO_EVICTIONS;
-  const pods = selectPods(
-    `${release}-monitor-`,
-    members.map(({ name }) => name.split(".")[0]),
+  // A controller polls its own monitor on loopback, and the others by their pods' DNS names.
+  const names = members.map(({ name }) =>
+    name.startsWith("127.0.0.1:") ? ownPod : name.split(".")[0],
   );
+  const pods = selectPods(`${release}-monitor-`, names);
   return { pods, minAvailable: Math.max(pods.length - 1, Math.min(pods.length, majority)) };
 }
 

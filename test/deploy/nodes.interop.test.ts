@@ -15,7 +15,7 @@ import { type Json, Release } from "./release.ts";
 import { describeWithImage, withKubernetes } from "./suites.ts";
 
 const { KELP_LONG } = process.env;
-const POD_COUNT = 13;
+const POD_COUNT = 14;
 const DRAIN = "drain --ignore-daemonsets --delete-emptydir-data";
 const OUT_OF_SERVICE = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
 
@@ -60,7 +60,10 @@ async function install(directory: string): Promise<void> {
     release.createDisks("monitor", [1, 2, 3]),
     release.createDisks("osd", [1, 2, 3, 1]),
   ];
-  await release.helm("install", `nbd.enabled=true nfs.enabled=true ${disks.join(" ")}`);
+  await release.helm(
+    "install",
+    `nbd.enabled=true nbd.replicas=3 nfs.enabled=true ${disks.join(" ")}`,
+  );
   await release.waitForPods(POD_COUNT);
   await waitUntilHealthy(adminOn(1));
 }
@@ -99,10 +102,10 @@ async function startClients(directory: string): Promise<void> {
   await expectWrites("start");
 }
 
-async function expectWrites(event: string): Promise<void> {
+async function expectWrites(event: string, tolerated?: RegExp): Promise<void> {
   const waits = await clients.waitForWrites();
   process.stdout.write(`${[`${event}: ${waits}`, ...clients.takeSlowWrites()].join("\n  ")}\n`);
-  expect(clients.takeFailures()).toEqual([]);
+  expect(clients.takeFailures().filter((line) => !tolerated?.test(line))).toEqual([]);
 }
 
 /** Returns the UIDs of the monitor and OSD pods on a Node that are not being deleted. */
@@ -178,7 +181,8 @@ async function loseNode(): Promise<void> {
   await kubernetes.killNode(lost);
   await waitUntilProtected(lost);
   await expectDrainRefused(other);
-  await expectWrites(`node${lost} is lost`);
+  // The NBD Service leads to a lost pod until Kubernetes notices, which outlasts the client's retries.
+  await expectWrites(`node${lost} is lost`, /^NBD .* TimeoutError/);
   await release.kubectl(`taint node node${lost} ${OUT_OF_SERVICE}`);
   await release.until(
     "the Node has no pods",
@@ -205,7 +209,8 @@ async function replaceDisk(): Promise<void> {
   await release.kubectl("delete pod/kelp-osd-1");
   const [, osd] = await release.until(
     "the health check names the pod",
-    async () => /osd\.(\d+).*kelp-osd-1/.exec(await admin("kelp health --detail || true")) ?? false,
+    async () =>
+      /osd\.(\d+) .*\s+kelp-osd-1:/.exec(await admin("kelp health --detail || true")) ?? false,
   );
   await admin(`kelp disk replace ${osd} --yes`);
   await expectWrites("the disk is removed");

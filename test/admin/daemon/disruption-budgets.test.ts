@@ -79,15 +79,16 @@ describe("K3: the budget of OSDs", () => {
 });
 
 describe("K3: the budget of monitors", () => {
-  /** Each character is a monitor, and "+" one in the quorum. */
+  /** Each character is a monitor, and "+" one in the quorum. The first runs the controller. */
   const plan = (states: string, prefix = "kelp-monitor") =>
     planMonitorBudget(
       "kelp",
       [...states].map((state, index) => ({
-        name: `${prefix}-${index}.kelp-monitor.kelp.svc.cluster.local:2181`,
+        name: index === 0 ? "127.0.0.1:2181" : `${prefix}-${index}.kelp-monitor.kelp.svc:2181`,
         isInQuorum: state === "+",
         isLeader: false,
       })),
+      `${prefix}-0`,
     );
 
   test.each([
