@@ -30,7 +30,10 @@ mount --make-rshared /
 # The CNI plug-in would enable this only for the first pod.
 echo 1 >/proc/sys/net/ipv4/ip_forward
 
-containerd --config=containerd.toml &>/var/log/containerd.log &
+: >/var/log/containerd.log
+containerd --config=containerd.toml &>>/var/log/containerd.log &
+# The kubelet exits if containerd is still recovering its state.
+until grep --quiet "Start streaming server" /var/log/containerd.log; do kill -0 $!; sleep 0.5; done
 for image in ../*.tar; do ctr --namespace=k8s.io --connect-timeout=3m images import "$image"; done
 kube-proxy --config=kube-proxy.json &>/var/log/kube-proxy.log &
 kubelet --config=kubelet.json --kubeconfig=../kubeconfig --node-ip="$address" &>/var/log/kubelet.log &
