@@ -1,5 +1,6 @@
 /** A background job in the guest that writes and fsyncs numbered files, and a check of the result. */
 import { execFile } from "node:child_process";
+import { hash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -39,6 +40,13 @@ export async function waitForFiles(guest: Guest, count: number): Promise<number>
     intervalMs: POLL_MS,
   });
   return total;
+}
+
+/** Checks the first `count` files in a guest that has restarted, and so has none in its cache. */
+export async function expectWrittenFiles(guest: Guest, count: number): Promise<void> {
+  const expected = Array.from({ length: count }, (_, file) => expectedContent(file)).join("");
+  const digest = await guest.run(`cd /data; cat $(seq 0 ${count - 1}) | md5sum | head -c 32`);
+  expect(digest).toBe(hash("md5", expected));
 }
 
 /** Checks the image of a guest that lost power: its file system, and the first `count` files. */
