@@ -102,6 +102,7 @@ stage_packages() {
 }
 
 stage_nodes() {
+  install_debian_packages story
   stage_cloud "$@"
 }
 

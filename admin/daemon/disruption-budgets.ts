@@ -24,6 +24,7 @@ import type { LeaderJobContext } from "../../controller/daemon/controller-proces
 const INTERVAL_MS = 2_000;
 /** An unchanged budget is written this often, in case it was recreated or a former controller wrote it. */
 const REWRITE_MS = 30_000;
+/** Keeps the previous selector. */
 const NO_EVICTIONS: DisruptionBudget = { minAvailable: "100%" };
 
 export function createBudgetJob(
@@ -60,7 +61,7 @@ export function createBudgetJob(
 }
 
 /**
- * Allows one eviction while every host could enter maintenance. Once an OSD is down, only the other
+ * Allows one eviction while the PGs can spare any one host. Once an OSD is down, only the other
  * OSDs of its host may follow. `podOf` returns undefined until the OSD has reported.
  */
 export function planOsdBudget(
@@ -76,8 +77,9 @@ export function planOsdBudget(
     if (up) running.set(host, [...(running.get(host) ?? []), osd]);
     else if (map.reweights.get(osd)?.weight) disrupted.add(host);
   }
+  // Unlike maintenance, a drain cannot warn that erasure-coded pools would refuse writes.
   const canStop = (host: string) =>
-    typeof assessStop(map, running.get(host) ?? [], stats, true) !== "string";
+    typeof assessStop(map, running.get(host) ?? [], stats, false) !== "string";
   const draining = [...disrupted].find((host) => running.has(host) && canStop(host));
   const needed = [...running].flatMap(([host, osds]) => (host === draining ? [] : osds));
   const pods = selectPods(`${release}-osd-`, needed.map(podOf));

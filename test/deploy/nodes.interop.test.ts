@@ -132,6 +132,7 @@ async function waitUntilProtected(node: number): Promise<void> {
 
 async function expectDrainRefused(node: number): Promise<void> {
   const before = await listDaemons(node);
+  expect(before).toHaveLength(node === 1 ? 3 : 2);
   await expect(release.kubectl(`${DRAIN} --timeout=20s node${node}`)).rejects.toThrow(
     "disruption budget",
   );

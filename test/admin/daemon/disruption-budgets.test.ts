@@ -4,6 +4,7 @@ import { epoch, type OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { pgState } from "../../../cluster/map/pg-state.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
+import { buildErasureMap } from "../../controller/commands/erasure-fixture.ts";
 import { cleanReports } from "../../controller/commands/fixture.ts";
 
 const NO_EVICTIONS = { minAvailable: "100%" };
@@ -60,6 +61,14 @@ describe("K3: the budget of OSDs", () => {
   test("allows no eviction while PGs are degraded or have no replica to spare", () => {
     expect(plan({ degraded: [0] }).minAvailable).toBe(6);
     expect(plan({ minSize: 3 }).minAvailable).toBe(6);
+  });
+
+  test("allows no eviction after which an erasure-coded pool would refuse writes", () => {
+    const map = buildErasureMap("2+1", [1, 1, 1]);
+    const stats = { reports: () => cleanReports(map), remappedAt: epoch(0) };
+    expect(planOsdBudget("kelp", map, stats, (osd) => `kelp-osd-${osd}`).minAvailable).toBe(
+      map.osds.size,
+    );
   });
 
   test("ignores a failed disk once its data has been rebuilt", () => {
