@@ -103,6 +103,11 @@ class KelpDriver(driver.ISCSIDriver):
         self._create(volume, source=f"{_name_of(snapshot.volume)}@{_name_of(snapshot)}")
 
     def _create(self, volume, **fields):
+        # For a migration, Cinder copies the source's record, whose location may name an adopted
+        # volume. Clear it first, so that cleaning up after a failure cannot delete the source.
+        if volume.provider_location:
+            volume.provider_location = None
+            volume.save()
         body = {"size": volume.size * units.Gi, "pool": self.configuration.kelp_pool, **fields}
         self._request("PUT", volume, body=body)
 

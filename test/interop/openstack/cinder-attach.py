@@ -105,6 +105,8 @@ with attach(original) as (disk, connection):
     driver.create_snapshot(snapshot)
     os.pwrite(disk.fileno(), CHANGED, 0)
     os.fsync(disk)
+    # Cinder creates some volumes from a copy of the record of an adopted one.
+    clone.provider_location = original.name
     driver.create_cloned_volume(clone, original)
     original.size = 3
     driver.extend_volume(original, original.size)
