@@ -91,6 +91,15 @@ install_java_libraries() {
   done
 }
 
+# A recent OpenStack release, for test/interop/openstack/release.ts.
+install_openstack_release() {
+  export KELP_OPENSTACK_VENV=$SCRATCH/openstack
+  [[ -x $KELP_OPENSTACK_VENV/bin/tempest ]] && return
+  /usr/bin/python3 -m venv "$KELP_OPENSTACK_VENV"
+  "$KELP_OPENSTACK_VENV/bin/pip" install --quiet cinder==29.0.0 os-brick==7.3.0 tempest==47.0.0 \
+    glance==33.0.0 'glance-store[swift,s3]==5.7.0' gunicorn==27.0.1
+}
+
 # The kernel of the guests in test/interop/vm. It is only unpacked, because installing it would run
 # the initramfs and boot loader hooks of this machine.
 unpack_guest_kernel() {

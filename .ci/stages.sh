@@ -101,6 +101,12 @@ stage_packages() {
   stage_cloud "$@"
 }
 
+stage_cinder() {
+  install_debian_packages system linux-guest openstack nbd-clients cinder
+  install_openstack_release
+  run_tests test:interop "$@"
+}
+
 stage_nova() {
   install_debian_packages system linux-guest vm nbd-clients openstack nova
   unpack_guest_kernel

@@ -59,6 +59,17 @@ describe("the suites", () => {
     expect(namesOf(full)).toContain(nova);
   });
 
+  test("include a recent Cinder release only in a full run or by name", () => {
+    const suites = selectSuites(available, ["cinder"]);
+    const cloud = namesOf(selectSuites(available, ["cloud"]));
+    expect(suites).toHaveLength(6);
+    for (const { name, args } of suites) {
+      expect(namesOf(sampled)).not.toContain(name);
+      expect(namesOf(full)).toContain(name);
+      expect(cloud.includes(args[0] ?? "")).toBe(!name.includes("cinder-services"));
+    }
+  });
+
   test("run the floating address tests with KELP_LONG, which all of them need", () => {
     const suites = selectSuites(sampled, ["test/interop/vm/floating-address."]);
     expect(suites).toMatchObject([{ stage: { isLong: true } }]);

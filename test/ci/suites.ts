@@ -37,7 +37,7 @@ export interface Inventory {
 }
 
 /** This many shards keep each under an hour on a machine that takes twice the estimates. */
-export const FULL_SHARDS = 30;
+export const FULL_SHARDS = 31;
 
 interface FileStage extends Stage {
   readonly files: RegExp;
@@ -108,6 +108,13 @@ const FILE_STAGES: readonly FileStage[] = [
     workers: 2,
     setupSeconds: 120,
   },
+  {
+    name: "cinder",
+    files: /\/cinder-services\.interop\./,
+    parts: { tempest: "Tempest's volume tests", "tempest-admin": "Tempest's volume.admin tests" },
+    isOnRequest: true,
+    setupSeconds: 240,
+  },
   { name: "cloud", files: /\/(?:openstack|deploy)\/.*\.interop\./, workers: 2, setupSeconds: 150 },
   {
     name: "locks",
@@ -120,6 +127,10 @@ const FILE_STAGES: readonly FileStage[] = [
   { name: "java", files: /\/java\/.*\.interop\./, isOnRequest: true, setupSeconds: 180 },
   { name: "interop", files: /\.interop\./, workers: 2, setupSeconds: 90 },
 ];
+
+/** Repeats these files of test/interop/openstack with a newer OpenStack release than Debian's. */
+const CINDER: Stage = { name: "cinder", isOnRequest: true, workers: 2, setupSeconds: 240 };
+const CINDER_FILES = ["cinder", "cinder-attach", "cinder-client"];
 
 const SIMULATIONS: Stage = { name: "simulations", isGate: true, workers: 2 };
 /** A killer must work without KELP_LONG, as it does in `npm run mutants`. */
@@ -209,6 +220,9 @@ export function listSuites({ testFiles, mutants, durations }: Inventory, isFull:
     ...listSeedRanges(isFull),
     ...listKillerSeeds(mutants),
     ...files,
+    ...CINDER_FILES.map((name) =>
+      createSuite(`cinder/${name}`, CINDER, [`test/interop/openstack/${name}.interop.test.ts`]),
+    ),
     createSuite("workflows", { name: "workflows" }, []),
     ...campaigns,
     ...mutants.map(toSuite),

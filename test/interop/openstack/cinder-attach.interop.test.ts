@@ -14,7 +14,7 @@ import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { GUEST_TIMEOUT_MS } from "../vm/guest.ts";
 import { bootLinux, describeWithLinux, startIscsi, startMultipath } from "../vm/linux-guest.ts";
 import { backendSettings, pythonCommand } from "./cinder.ts";
-import { pythonPackage } from "./keystone.ts";
+import { releasePackage } from "./release.ts";
 
 async function startCluster(ip: string) {
   const directory = temporaryDirectory();
@@ -38,7 +38,7 @@ async function startCluster(ip: string) {
 }
 
 describeWithLinux("os-brick", () =>
-  interopTool(pythonPackage("cinder"))("Cinder driver", () => {
+  interopTool(releasePackage("cinder"))("Cinder driver", () => {
     test.each(["a single path", "multipath"])(
       "copies images, and reads back data over %s",
       async (mode) => {

@@ -10,7 +10,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { interopTool } from "../../harness/interop.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { pythonCommand } from "./cinder.ts";
-import { pythonPackage } from "./keystone.ts";
+import { releasePackage } from "./release.ts";
 
 const run = promisify(execFile);
 const error = (code: string, message = "") => JSON.stringify({ code, message });
@@ -42,7 +42,7 @@ const CASES: [servers: string, outcome: string, options?: object][] = [
   ["ok", "Unavailable", { ca_file: "" }],
 ];
 
-interopTool(pythonPackage("cinder"))("Cinder driver", () => {
+interopTool(releasePackage("cinder"))("Cinder driver", () => {
   test("fails over, retries, verifies TLS, and trusts only Kelp's 404", {
     timeout: 120_000,
   }, async () => {

@@ -14,33 +14,17 @@ import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { temporaryDirectory, useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { BACKENDS, Cinder, MICROVERSION } from "./cinder.ts";
-import { Keystone, pythonPackage } from "./keystone.ts";
+import { Cinder, TEMPEST_SETTINGS } from "./cinder.ts";
+import { Keystone } from "./keystone.ts";
+import { IS_RECENT_RELEASE, readCinderVersion, releasePackage } from "./release.ts";
 import { runTempestPackage, TEMPEST_TIMEOUT_MS } from "./tempest.ts";
 
 vi.setConfig({ testTimeout: TEMPEST_TIMEOUT_MS, hookTimeout: TEMPEST_TIMEOUT_MS });
 
 const GIB = 2 ** 30;
 const { accessKey, secretKey } = apiKeyOf("cinder");
-const TEMPEST_SETTINGS = {
-  service_available: { cinder: true, glance: false, nova: false },
-  volume: {
-    backend_names: BACKENDS.join(),
-    vendor_name: "Kelp",
-    max_microversion: MICROVERSION,
-    manage_snapshot_ref: "source-name,snapshot-%s",
-  },
-  "volume-feature-enabled": {
-    backup: false,
-    multi_backend: true,
-    manage_volume: true,
-    manage_snapshot: true,
-    extend_attached_volume: true,
-    extend_attached_encrypted_volume: true,
-  },
-};
 
-interopTool(pythonPackage("cinder"))("Cinder", () => {
+interopTool(releasePackage("cinder"))("Cinder", () => {
   const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
   const directory = useTemporaryDirectory(beforeAll);
   let keystone: Keystone;
@@ -75,8 +59,9 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
     return attachment;
   }
 
-  interopTool(pythonPackage("tempest"))("Tempest", () => {
-    test.each(["volume", "volume.admin"])(
+  interopTool(releasePackage("tempest"))("Tempest", () => {
+    // On a recent release, cinder-services.interop.test.ts runs these packages with more services.
+    test.skipIf(IS_RECENT_RELEASE).each(["volume", "volume.admin"])(
       "%s passes, except for tests that need other services",
       async (name) => {
         const { passed, failed, skipped } = await runTempestPackage(
@@ -101,7 +86,7 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
         ];
         expect(reasons).toHaveLength(nova + glance + backups);
         expect(readFileSync("docs/reference/support.md", "utf8")).toContain(
-          `| \`tempest.api.${name}\` | ${passed.length} | ${nova} | ${glance} | ${backups} |`,
+          `| ${readCinderVersion()} | \`tempest.api.${name}\` | ${passed.length} | ${nova} | ${glance} | ${backups} |`,
         );
         await expect.poll(() => readKelp(""), { timeout: 60_000 }).toEqual({ volumes: [] });
       },

@@ -8,21 +8,19 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { formatIni, type Ini } from "../../harness/ini.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { S3Cluster } from "../s3/s3-cluster.ts";
 import { replayS3Requests, replaySwiftRequests } from "./cloudstack.ts";
+import { readGuideFiles } from "./guide.ts";
 import { Keystone, type KeystoneUser, PASSWORD, PYTHON, pythonPackage } from "./keystone.ts";
 import { runTempest, TEMPEST_TEST_COUNT, TEMPEST_TIMEOUT_MS } from "./tempest.ts";
 
 /** Generous, because it only delays a failure on a busy machine. */
 const TIMEOUT_MS = 180_000;
 vi.setConfig({ testTimeout: TIMEOUT_MS, hookTimeout: TIMEOUT_MS });
-
-const GUIDE = readFileSync("docs/how-to/openstack.md", "utf8");
 
 let cluster: S3Cluster;
 let keystone: Keystone;
@@ -288,17 +286,6 @@ function writeFileCommand(name: string, text: string): string {
 
 /** Returns the configuration files in a section of the guide, with real addresses and credentials. */
 function readSettings(heading: string): string[] {
-  const [, section] = GUIDE.split(`\n## ${heading}\n`);
-  const [text = ""] = assertDefined(section, heading).split("\n## ");
-  const blocks = text.split("```ini\n").slice(1);
-  return blocks.map((block) =>
-    block
-      .slice(0, block.indexOf("```"))
-      .replace("http://kelp:9000", cluster.endpoint)
-      .replace("http://keystone:5000/v3", keystone.url)
-      .replace("PROJECT:USER", `${member.project}:${member.name}`)
-      .replace("PASSWORD", PASSWORD)
-      .replace("ACCESS_KEY", cluster.access.accessKey)
-      .replace("SECRET_KEY", cluster.access.secretKey),
-  );
+  const { endpoint, access } = cluster;
+  return readGuideFiles(heading, { endpoint, keys: access, keystone, user: member });
 }

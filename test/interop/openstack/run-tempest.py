@@ -35,6 +35,8 @@ class Result(unittest.TestResult):
 
 
 def run_class(tests):
+    # Only the tests that need Nova use this network. Tempest 47 would skip their whole class without Neutron.
+    type(tests[0]).create_default_network = False
     result = Result()
     unittest.TestSuite(tests).run(result)
     failed = {name_of(test): trace for test, trace in result.errors + result.failures}

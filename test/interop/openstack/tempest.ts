@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { formatIni, type Ini } from "../../harness/ini.ts";
-import { type Keystone, PASSWORD, PYTHON } from "./keystone.ts";
+import { type Keystone, PASSWORD } from "./keystone.ts";
+import { RELEASE_PYTHON } from "./release.ts";
 
 const SCRIPT = fileURLToPath(new URL("run-tempest.py", import.meta.url));
 export const TEMPEST_TEST_COUNT = 141;
@@ -42,6 +43,7 @@ export async function runTempestPackage(
   name: string,
   settings: Ini,
   directory: string,
+  timeoutMs = TEMPEST_TIMEOUT_MS,
 ): Promise<TempestOutcomes> {
   const config = formatIni({
     DEFAULT: { log_dir: directory, log_file: "tempest.log" },
@@ -57,10 +59,10 @@ export async function runTempestPackage(
   });
   await writeFile(join(directory, "tempest.conf"), config);
   const output = join(directory, "outcomes.json");
-  await promisify(execFile)(PYTHON, ["-B", "-Wignore", SCRIPT, name, output], {
+  await promisify(execFile)(RELEASE_PYTHON, ["-B", "-Wignore", SCRIPT, name, output], {
     cwd: directory,
     env: { TEMPEST_CONFIG_DIR: directory },
-    timeout: TEMPEST_TIMEOUT_MS,
+    timeout: timeoutMs,
   });
   return JSON.parse(await readFile(output, "utf8"));
 }
