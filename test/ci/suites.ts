@@ -51,7 +51,7 @@ const FILE_STAGES: readonly FileStage[] = [
   { name: "critical", files: /\.critical\./, isGate: true, workers: 3, setupSeconds: 15 },
   { name: "journey", files: /\/journey\.browser\./, isGate: true },
   { name: "browser", files: /\.browser\./, workers: 1, setupSeconds: 15 },
-  // The files of these four stages skip all their tests without KELP_LONG.
+  // The files of these five stages skip all their tests without KELP_LONG.
   { name: "nova", files: /\/nova\.interop\./, isLong: true, isOnRequest: true, setupSeconds: 150 },
   {
     name: "nodes",

@@ -103,8 +103,8 @@ class KelpDriver(driver.ISCSIDriver):
         self._create(volume, source=f"{_name_of(snapshot.volume)}@{_name_of(snapshot)}")
 
     def _create(self, volume, **fields):
-        # For a migration, Cinder copies the source's record, whose location may name an adopted
-        # volume. Clear it first, so that cleaning up after a failure cannot delete the source.
+        # For a migration or an image, Cinder copies the source's record, whose location may name
+        # an adopted volume.
         if volume.provider_location:
             volume.provider_location = None
             volume.save()
@@ -115,6 +115,9 @@ class KelpDriver(driver.ISCSIDriver):
         self._request("PATCH", volume, body={"size": int(new_size) * units.Gi})
 
     def delete_volume(self, volume):
+        # A copied record still names its source if the creation failed before `_create`.
+        if _shares_location(volume):
+            return
         try:
             with suppress(NotFound):
                 self._request("DELETE", volume)
@@ -255,6 +258,14 @@ class KelpDriver(driver.ISCSIDriver):
 
 def _name_of(resource):
     return resource.provider_location or resource.name
+
+
+def _shares_location(volume):
+    if not volume.provider_location:
+        return False
+    filters = {"provider_location": volume.provider_location}
+    records = objects.VolumeList.get_all(cinder_context.get_admin_context(), filters=filters)
+    return any(each.id != volume.id for each in records)
 
 
 def _size_gib(entry):

@@ -113,6 +113,14 @@ with attach(original) as (disk, connection):
     brick.extend_volume(connection)
     assert disk.seek(0, os.SEEK_END) == 3 * GIB, "the device did not grow"
 
+# Deleting an unfinished copy of an adopted volume's record must keep the volume.
+leftover = new_volume(1)
+for each in (original, leftover):
+    each.provider_location = original.name
+    each.save()
+driver.delete_volume(leftover)
+leftover.destroy()
+
 # Ending one of Cinder's own connections must not fence an instance on the same host.
 access = driver.initialize_connection(original, host)
 objects.VolumeAttachment(
