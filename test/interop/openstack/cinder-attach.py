@@ -12,7 +12,7 @@ from cinder import objects
 objects.register_all()
 
 import os_brick.privileged
-from cinder import context, coordination, utils
+from cinder import context, coordination, privsep, utils
 from cinder.common.config import CONF
 from cinder.db import migration
 from cinder.volume import configuration, volume_utils
@@ -29,6 +29,7 @@ log.setup(CONF, "cinder")
 os_brick.setup(CONF)
 # Root needs neither sudo nor a privsep daemon.
 os_brick.privileged.default.set_client_mode(False)
+privsep.sys_admin_pctxt.set_client_mode(False)
 utils.get_root_helper = lambda: "env"
 # Without a preexec_fn, Python uses vfork. In User-Mode Linux, a fork of this process takes seconds.
 popen = subprocess.Popen.__init__
