@@ -6,6 +6,8 @@ import os
 import shutil
 import subprocess
 from contextlib import contextmanager
+from importlib.metadata import version
+from unittest import TestCase
 
 from cinder import objects
 
@@ -17,6 +19,7 @@ from cinder.common.config import CONF
 from cinder.db import migration
 from cinder.volume import configuration, volume_utils
 from kelp_cinder.driver import OPTIONS, KelpDriver
+from os_brick.exception import BrickException
 from oslo_log import log
 
 GIB = 1 << 30
@@ -111,8 +114,14 @@ with attach(original) as (disk, connection):
     driver.create_cloned_volume(clone, original)
     original.size = 3
     driver.extend_volume(original, original.size)
-    brick.extend_volume(connection)
-    assert disk.seek(0, os.SEEK_END) == 3 * GIB, "the device did not grow"
+    if uses_multipath and int(version("os-brick").split(".")[0]) >= 7:
+        # This release reads from every path before it resizes, and a standby path refuses reads.
+        with TestCase().assertRaisesRegex(BrickException, "All paths"):
+            brick.extend_volume(connection)
+        assert disk.seek(0, os.SEEK_END) == GIB, "the device changed its size"
+    else:
+        brick.extend_volume(connection)
+        assert disk.seek(0, os.SEEK_END) == 3 * GIB, "the device did not grow"
 
 # Ending one of Cinder's own connections must not fence an instance on the same host.
 access = driver.initialize_connection(original, host)
@@ -130,6 +139,7 @@ with attach(original) as (disk, _):
     assert images.uploaded == (IMAGE, 3 * GIB), "the image differs from the snapshot"
     assert os.listdir("/sys/class/iscsi_session") != [], "the instance lost its session"
     assert disk.read(len(IMAGE)) == IMAGE, "the volume differs from its snapshot"
+    assert disk.seek(0, os.SEEK_END) == 3 * GIB, "the new attachment has the old size"
 driver.delete_snapshot(snapshot)
 driver.delete_volume(original)
 
