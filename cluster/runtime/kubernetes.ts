@@ -67,8 +67,9 @@ export async function setDisruptionBudget(
   const path = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${name}`;
   const matchExpressions = [{ key: POD_NAME_LABEL, operator: "In", values: pods }];
   // An empty list is invalid, and an empty selector would match every pod.
-  const selector = pods && (pods.length === 0 ? null : { matchExpressions });
-  await patchObject(path, { spec: { selector, minAvailable } });
+  const selector = pods && (pods.length === 0 ? null : { matchExpressions, matchLabels: null });
+  // In a merge patch, null removes a field that someone else has set.
+  await patchObject(path, { spec: { selector, minAvailable, maxUnavailable: null } });
 }
 
 async function patchObject(path: string, patch: object): Promise<void> {

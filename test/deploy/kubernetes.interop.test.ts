@@ -299,6 +299,14 @@ async function checkExternalMode(coordinator: string): Promise<void> {
   await (await storeObject(admin, await release.addressOf("kelp-s3")))();
   expect(await listOsdLocations(admin)).toEqual(Array(2).fill("root=default host=node0"));
 
+  // By the end of this test, the controller must have overwritten this edit.
+  const edit = {
+    minAvailable: null,
+    maxUnavailable: 2,
+    selector: { matchLabels: { app: "other" } },
+  };
+  await release.kubectl("patch pdb/kelp-data --type=merge --patch", JSON.stringify({ spec: edit }));
+
   // Both NFS servers are ready, but the Service leads only to the active one.
   const { items: pods } = await release.get("pods");
   const findEndpoint = async (): Promise<string | undefined> => {
@@ -331,4 +339,7 @@ async function checkExternalMode(coordinator: string): Promise<void> {
   await release.kubectl(`delete pod/${standby}`);
   await release.helm("upgrade", values);
   expect(await findEndpoint(), "an upgrade keeps the endpoint").toBe(standby);
+  await expect
+    .poll(async () => (await release.get("pdb/kelp-data")).status, { timeout: 60_000 })
+    .toMatchObject({ currentHealthy: 2, disruptionsAllowed: 0 });
 }

@@ -93,6 +93,15 @@ spec:
         storage: {{ .size | quote }}
 {{- end }}
 
+{{/*
+The API server would fill in the alias serviceAccount itself. It would then outlast a rollback to a
+chart without this account, and no pod could start.
+*/}}
+{{- define "kelp.controllerAccount" -}}
+serviceAccountName: {{ include "kelp.name" . }}-controller
+serviceAccount: {{ include "kelp.name" . }}-controller
+{{- end }}
+
 {{- define "kelp.serviceAccountVolume" -}}
 - name: service-account
   projected:

@@ -19,7 +19,7 @@ spec:
       annotations:
         {{- include "kelp.scrapeAnnotations" . | nindent 8 }}
     spec:
-      serviceAccountName: {{ include "kelp.name" . }}-controller
+      {{- include "kelp.controllerAccount" . | nindent 6 }}
       {{- include "kelp.pod" $self | nindent 6 }}
         {{- include "kelp.serviceAccountVolume" . | nindent 8 }}
       containers:

@@ -27,7 +27,7 @@ spec:
         checksum/settings: {{ include "kelp.monitorSettings" . | sha256sum | quote }}
     spec:
       {{- if $hasController }}
-      serviceAccountName: {{ $name }}-controller
+      {{- include "kelp.controllerAccount" . | nindent 6 }}
       {{- end }}
       {{- include "kelp.pod" $self | nindent 6 }}
         - name: config
