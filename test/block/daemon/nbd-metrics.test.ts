@@ -1,6 +1,6 @@
-import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { expect, test } from "vitest";
 import { addRequestMetrics, addServerMetrics } from "../../../block/daemon/nbd-metrics.ts";
+import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { DISK_SIZE, startServer } from "../nbd/server-fixture.ts";
 

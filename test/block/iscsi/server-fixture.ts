@@ -1,11 +1,12 @@
 /** iSCSI servers on loopback, in front of an in-memory cluster with one volume, "disk". */
-import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
+
 import { expect, onTestFinished } from "vitest";
 import { createMeteredIscsiServer } from "../../../block/daemon/iscsi-metrics.ts";
 import { targetNameOf } from "../../../block/volume/initiators.ts";
 import { TextSeal } from "../../../cluster/auth/text-seal.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { FEATURES } from "../../../cluster/map/features.ts";
 import { Budget, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";

@@ -1,5 +1,5 @@
-import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { expect, test } from "vitest";
+import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { addNfsMetrics, type ServerState } from "../../../fs/daemon/nfs-metrics.ts";
 
