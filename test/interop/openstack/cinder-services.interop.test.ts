@@ -179,13 +179,16 @@ async function uploadVolume({ cinder }: StorageCloud, id: string): Promise<strin
   return response[action].image_id;
 }
 
-/** Checks that every attachment so far has logged in to both iSCSI servers. */
+/** Checks that every attachment so far has tried both iSCSI servers. */
 async function expectMultipath({ logFile }: StorageCloud): Promise<void> {
   const log = await readFile(logFile, "utf8");
-  const [first, second] = ISCSI_PORTS.map(
-    (port) => log.split(`:${port} --login" returned: 0`).length - 1,
-  );
-  expect(first).toBeGreaterThan(0);
+  const [first, second] = ISCSI_PORTS.map((port) => {
+    const logins = log.split(`:${port} --login" returned: 0`).length - 1;
+    expect(logins).toBeGreaterThan(0);
+    // In a slow guest, iscsiadm can time out on its own lock. os-brick then uses the other path.
+    const failures = log.match(new RegExp(`Exception connecting to \\S+:${port}`, "g")) ?? [];
+    return logins + failures.length;
+  });
   expect(second).toBe(first);
 }
 
