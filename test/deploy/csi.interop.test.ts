@@ -253,17 +253,20 @@ async function waitUntilUnmounted(guest: Guest): Promise<void> {
 
 async function checkDeletion(guests: readonly Guest[]): Promise<void> {
   const admin = kelp.shellOf("kelp-monitor-0");
-  const getStoredBytes = async (): Promise<number> => {
+  const sumPools = async (field: "storedBytes" | "objects"): Promise<number> => {
     const { pools } = JSON.parse(await admin("kelp df --json"));
-    return pools.reduce((sum: number, pool: Json) => sum + pool.storedBytes, 0);
+    return pools.reduce((sum: number, pool: Json) => sum + pool[field], 0);
   };
-  expect(await getStoredBytes()).toBeGreaterThan(10 << 20);
+  expect(await sumPools("storedBytes")).toBeGreaterThan(10 << 20);
   await app.kubectl("delete pods,pvc,volumesnapshots --all --wait=false");
   await app.until(
     "the volumes are deleted",
     async () => !(await app.kubectl("get pv,volumesnapshotcontents")).includes("app"),
   );
   for (const guest of guests) await waitUntilUnmounted(guest);
-  await kelp.until("only the catalogs are left", async () => (await getStoredBytes()) < 4096);
+  await kelp.until(
+    "only two catalogs and the saved charts are left",
+    async () => (await sumPools("objects")) === 3,
+  );
   await waitUntilHealthy(admin);
 }

@@ -206,12 +206,15 @@ async function checkOffSite(
   const vault = containers.shellOf("vault");
   const args = ["--read-only", "--cap-drop=all", "--volume=vault:/var/lib/kelp", "kelp"];
   await containers.start({ name: "vault", host, args }).waitForLine(/^Ready/);
-  const keys = "--access-key sender --secret-key password";
-  const copyKeys = "--access-key copier --secret-key password";
-  const createUsers = `kelp user create sender ${keys} && kelp user create copier ${copyKeys}`;
+  const keyOf = (user: string, remote: string) =>
+    `--access-key ${user} --secret-key ${remote}-password`;
+  const createUsers = (remote: string) =>
+    ["sender", "copier"]
+      .map((user) => `kelp user create ${user} ${keyOf(user, remote)}`)
+      .join("; ");
   const protect = async (shell: Shell, remote: string, address: string, bucket: string) => {
-    await shell(`kelp remote create ${remote} http://${address} ${keys}`);
-    await shell(`kelp remote create ${remote}-copies http://${address} ${copyKeys}`);
+    await shell(`kelp remote create ${remote} http://${address} ${keyOf("sender", remote)}`);
+    await shell(`kelp remote create ${remote}-copies http://${address} ${keyOf("copier", remote)}`);
     await shell(`kelp bucket replicate photos ${remote}-copies/${bucket}`);
     await shell(`kelp backup enable ${remote}/backups --yes`);
     await shell("kelp backup key | kelp backup key --check -");
@@ -223,11 +226,11 @@ async function checkOffSite(
       );
     });
   };
-  await vault(createUsers);
+  await vault(createUsers("vault"));
   await protect(main, "vault", `${host.address}:9000`, "photos");
 
   const key = (await main("kelp backup key")).trim();
-  await vault(`kelp remote create vault http://${host.address}:9000 ${keys}`);
+  await vault(`kelp remote create vault http://${host.address}:9000 ${keyOf("sender", "vault")}`);
   await vault(`echo ${key} | kelp backup restore --from vault/backups --backup-key -`);
   await vault("kelp bucket failover photos");
   await checkObject(`${host.address}:9000`);
@@ -235,7 +238,7 @@ async function checkOffSite(
     shell("kelp volume export disk /dev/shm/disk >&2; md5sum /dev/shm/disk");
   expect(await digest(vault)).toBe(await digest(main));
 
-  await main(createUsers);
+  await main(createUsers("home"));
   await protect(vault, "home", gateway, "returned");
   await containers.remove("vault");
 }
