@@ -19,6 +19,8 @@ async function formCluster(site: Site): Promise<string> {
   expect((await first.try(set(site.ipOf(254)))).err).toMatch(/already\sin\s+use/);
   expect(await first.json("kelp endpoint info")).toEqual({});
   await first.run(set(site.ip));
+  // A join can be faster than keepalived's first election.
+  await expect.poll(site.listHolders, WAIT).toEqual([1]);
   await site.host(2).run(join);
   expect(site.listHolders()).toEqual([1]);
   await site.restart("gateway", 1);
