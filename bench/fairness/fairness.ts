@@ -216,7 +216,12 @@ function measureJoin(settings: Settings): Promise<Measurement[]> {
         "--no-nfs",
       );
       const run = { kelp, coordinator: `${host}:2181`, ...settings };
-      return await measurePort(run, "join", await prepareJoin(kelp, host));
+      try {
+        return await measurePort(run, "join", await prepareJoin(kelp, host));
+      } finally {
+        // The cluster cannot spare its only host.
+        await kelp.run("down", "--yes");
+      }
     }),
   );
 }
