@@ -202,6 +202,10 @@ export class History {
       if (listed.some(([other]) => other === id) || !copies.delete(site)) continue;
       deletedAt.add(site);
       if (replication?.isReplica) written.hasUnreplicatedRemoval = true;
+      // The source does not keep this marker, so no scrub can restore it (invariant G44).
+      if (written.isQueuedMarker && method === "remove")
+        for (const hidden of known.values())
+          if (!hidden.copies.has(otherThan(site))) hidden.hasUnreplicatedRemoval = true;
       if (isCopy) this.#report(`a copy removed version ${id}`);
       if (method !== "expireVersion") continue;
       this.count("expirations");
