@@ -7,40 +7,38 @@
  */
 import { hostname } from "node:os";
 import { isDeepStrictEqual } from "node:util";
+import type { Clock } from "../../cluster/base/clock.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Job } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { MonitorStatus } from "../../cluster/message/query.ts";
-import {
-  type DisruptionBudget,
-  type ObjectName,
-  setDisruptionBudget,
-} from "../../cluster/runtime/kubernetes.ts";
-import type { PgReports } from "../../controller/commands/command-context.ts";
-import { assessStop } from "../../controller/commands/osd-safety.ts";
+import { type DisruptionBudget, setDisruptionBudget } from "../../cluster/runtime/kubernetes.ts";
+import type { PgReport, PgReports } from "../../controller/commands/command-context.ts";
+import { assessReports, collectCurrentReports } from "../../controller/commands/osd-safety.ts";
 import { listPgReports } from "../../controller/core/operator-messages.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 
 const INTERVAL_MS = 2_000;
 /** An unchanged budget is written this often, in case it was recreated or a former controller wrote it. */
 const REWRITE_MS = 30_000;
-/** Keeps the previous selector. */
-const NO_EVICTIONS: DisruptionBudget = { minAvailable: "100%" };
+
+export interface Release {
+  readonly namespace: string;
+  /** The prefix of the names of its objects. */
+  readonly name: string;
+  /** The label `app.kubernetes.io/instance` of its pods. */
+  readonly instance: string;
+}
 
 export function createBudgetJob(
   { client: { clock }, controller }: LeaderJobContext,
-  { namespace, name: release }: ObjectName,
+  release: Release,
 ): Job {
-  const written = new Map<string, { budget: DisruptionBudget; atMs: number }>();
-  const write = async (name: string, budget: DisruptionBudget): Promise<void> => {
-    const last = written.get(name);
-    const atMs = clock.nowMs();
-    if (last && isDeepStrictEqual(last.budget, budget) && atMs - last.atMs < REWRITE_MS) return;
-    // A request that fails may still take effect.
-    written.delete(name);
-    await setDisruptionBudget({ namespace, name }, budget);
-    written.set(name, { budget, atMs });
+  const createWriter = (suffix: string) => {
+    const name = { namespace: release.namespace, name: `${release.name}-${suffix}` };
+    return skipRepeatedWrites(clock, (budget) => setDisruptionBudget(name, budget));
   };
+  const [writeData, writeQuorum] = [createWriter("data"), createWriter("quorum")];
   return {
     name: "update of the Kubernetes disruption budgets",
     deletesData: false,
@@ -53,10 +51,24 @@ export function createBudgetJob(
       // A disk's name starts with the name of its machine, which here is the pod.
       const podOf = (osd: OsdId) => leader.osds.entries.get(osd)?.stat.diskName?.split(":")[0];
       await Promise.all([
-        write(`${release}-data`, planOsdBudget(release, leader.pipeline.published, stats, podOf)),
-        write(`${release}-quorum`, planMonitorBudget(release, monitors, hostname())),
+        writeData(planOsdBudget(release, leader.pipeline.published, stats, podOf)),
+        writeQuorum(planMonitorBudget(release, monitors, hostname())),
       ]);
     },
+  };
+}
+
+type WriteBudget = (budget: DisruptionBudget) => Promise<void>;
+
+export function skipRepeatedWrites(clock: Pick<Clock, "nowMs">, write: WriteBudget): WriteBudget {
+  let last: { budget: DisruptionBudget; atMs: number } | undefined;
+  return async (budget) => {
+    const atMs = clock.nowMs();
+    if (last && isDeepStrictEqual(last.budget, budget) && atMs - last.atMs < REWRITE_MS) return;
+    // A request that fails may still take effect.
+    last = undefined;
+    await write(budget);
+    last = { budget, atMs };
   };
 }
 
@@ -65,7 +77,7 @@ export function createBudgetJob(
  * OSDs of its host may follow. `podOf` returns undefined until the OSD has reported.
  */
 export function planOsdBudget(
-  release: string,
+  release: Release,
   map: OsdMap,
   stats: PgReports,
   podOf: (osd: OsdId) => string | undefined,
@@ -73,36 +85,64 @@ export function planOsdBudget(
   const running = new Map<string, OsdId[]>();
   const disrupted = new Set<string>();
   for (const [osd, { up, host }] of map.osds) {
-    if (up && podOf(osd) === undefined) return NO_EVICTIONS;
+    if (up && podOf(osd) === undefined) return forbidEvictions(release, "osd");
     if (up) running.set(host, [...(running.get(host) ?? []), osd]);
     else if (map.reweights.get(osd)?.weight) disrupted.add(host);
   }
-  // Unlike maintenance, a drain cannot warn that erasure-coded pools would refuse writes.
-  const canStop = (host: string) =>
-    typeof assessStop(map, running.get(host) ?? [], stats, false) !== "string";
-  const draining = [...disrupted].find((host) => running.has(host) && canStop(host));
+  const spare = findSpareHosts(map, running, stats);
+  const draining = [...disrupted].find((host) => spare.has(host));
   const needed = [...running].flatMap(([host, osds]) => (host === draining ? [] : osds));
-  const pods = selectPods(`${release}-osd-`, needed.map(podOf));
-  const hasSpare = pods.length > 0 && disrupted.size === 0 && [...running.keys()].every(canStop);
+  const pods = selectPods(`${release.name}-osd-`, needed.map(podOf));
+  if (pods.length === 0 && needed.length > 0) return forbidEvictions(release, "osd");
+  const hasSpare = pods.length > 0 && disrupted.size === 0 && spare.size === running.size;
   return { pods, minAvailable: hasSpare ? pods.length - 1 : pods.length };
+}
+
+/** Returns the hosts that could each stop alone. The cost is linear in the number of PGs. */
+function findSpareHosts(
+  map: OsdMap,
+  running: ReadonlyMap<string, readonly OsdId[]>,
+  stats: PgReports,
+): Set<string> {
+  const spare = new Set<string>();
+  const reports = collectCurrentReports(map, [...running.values()].flat(), stats);
+  if (typeof reports === "string") return spare;
+  const byHost = new Map(Array.from(running.keys(), (host) => [host, [] as PgReport[]]));
+  for (const report of reports)
+    for (const osd of report.acting) byHost.get(map.osds.get(osd)?.host ?? "")?.push(report);
+  // Unlike maintenance, a drain cannot warn that erasure-coded pools would refuse writes.
+  for (const [host, osds] of running)
+    if (typeof assessReports(map, osds, byHost.get(host) ?? [], false) !== "string")
+      spare.add(host);
+  return spare;
 }
 
 /** Allows one eviction if a majority would remain. */
 export function planMonitorBudget(
-  release: string,
+  release: Release,
   monitors: readonly MonitorStatus[],
   ownPod: string,
 ): DisruptionBudget {
   const members = monitors.filter(({ isInQuorum }) => isInQuorum);
   const majority = Math.floor(monitors.length / 2) + 1;
   // An active controller has a quorum, so the poll is missing or has timed out.
-  if (members.length < majority) return NO_EVICTIONS;
+  if (members.length < majority) return forbidEvictions(release, "monitor");
   // A controller polls its own monitor on loopback, and the others by their pods' DNS names.
   const names = members.map(({ name }) =>
     name.startsWith("127.0.0.1:") ? ownPod : name.split(".")[0],
   );
-  const pods = selectPods(`${release}-monitor-`, names);
+  const pods = selectPods(`${release.name}-monitor-`, names);
   return { pods, minAvailable: Math.max(pods.length - 1, Math.min(pods.length, majority)) };
+}
+
+/** Selects by label, for when the names of the needed pods are unknown. */
+function forbidEvictions({ instance }: Release, component: string): DisruptionBudget {
+  const labels = {
+    "app.kubernetes.io/name": "kelp",
+    "app.kubernetes.io/instance": instance,
+    "app.kubernetes.io/component": component,
+  };
+  return { labels, minAvailable: "100%" };
 }
 
 /** Omits the daemons that run outside the StatefulSet. */

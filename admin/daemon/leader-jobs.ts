@@ -25,7 +25,6 @@ import { BackupScheduler } from "../backup/scheduler.ts";
 import type { LoadRecorder } from "../load/recorder.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 import { SnapshotScheduler } from "../recovery/snapshot-scheduler.ts";
-import { createBudgetJob } from "./disruption-budgets.ts";
 
 /** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
 const PAUSE_FACTOR = 10;
@@ -46,8 +45,7 @@ export class LeaderJobs {
     const hasHistory = () => context.map()?.features.has("history") ?? false;
     context.jobs.start(createHistoryClockJob(context.client, hasHistory));
     this.#start().catch(context.fail);
-    const { KELP_NAMESPACE: namespace, KELP_RELEASE: name } = process.env;
-    if (namespace && name) context.jobs.start(createBudgetJob(context, { namespace, name }));
+    this.#startBudgetJob().catch(context.fail);
   }
 
   get backupTimeMs(): number | undefined {
@@ -68,6 +66,15 @@ export class LeaderJobs {
     this.#backups.cancelBackup();
     for (const checks of this.#checks) checks.stop();
     this.#osds?.close().catch(this.#context.fail);
+  }
+
+  /** Only the Helm chart sets these variables. */
+  async #startBudgetJob(): Promise<void> {
+    const { KELP_NAMESPACE: namespace, KELP_RELEASE: name, KELP_INSTANCE: instance } = process.env;
+    if (!(namespace && name && instance)) return;
+    const { createBudgetJob } = await import("./disruption-budgets.ts");
+    if (this.#stopped.signal.aborted) return;
+    this.#context.jobs.start(createBudgetJob(this.#context, { namespace, name, instance }));
   }
 
   /** The delay keeps the loading of these modules out of a monitor's startup. */

@@ -54,21 +54,26 @@ export async function setEndpoint({ namespace, name }: ObjectName, address: stri
   await patchObject(path, { endpoints });
 }
 
-/** Limits the eviction of the named pods. Without `pods`, the budget keeps its selector. */
-export interface DisruptionBudget {
-  readonly pods?: readonly string[];
-  readonly minAvailable: number | "100%";
-}
+/** Limits the eviction of the named pods, or forbids that of all pods with the labels. */
+export type DisruptionBudget =
+  | { readonly pods: readonly string[]; readonly minAvailable: number }
+  | { readonly labels: Readonly<Record<string, string>>; readonly minAvailable: "100%" };
 
 export async function setDisruptionBudget(
   { namespace, name }: ObjectName,
-  { pods, minAvailable }: DisruptionBudget,
+  budget: DisruptionBudget,
 ): Promise<void> {
   const path = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${name}`;
-  const matchExpressions = [{ key: POD_NAME_LABEL, operator: "In", values: pods }];
+  const requirements =
+    "pods" in budget
+      ? [[POD_NAME_LABEL, budget.pods] as const]
+      : Object.entries(budget.labels).map(([key, value]) => [key, [value]] as const);
+  const matchExpressions = requirements.map(([key, values]) => ({ key, operator: "In", values }));
   // An empty list is invalid, and an empty selector would match every pod.
-  const selector = pods && (pods.length === 0 ? null : { matchExpressions, matchLabels: null });
+  const isEmpty = matchExpressions.some(({ values }) => values.length === 0);
   // In a merge patch, null removes a field that someone else has set.
+  const selector = isEmpty ? null : { matchExpressions, matchLabels: null };
+  const { minAvailable } = budget;
   await patchObject(path, { spec: { selector, minAvailable, maxUnavailable: null } });
 }
 

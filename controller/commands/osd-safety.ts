@@ -148,9 +148,18 @@ export function assessStop(
   stats: PgReports,
   isMinimal: boolean,
 ): string | StopEffect {
-  const targets = new Set(osds);
   const reports = collectCurrentReports(pending, osds, stats);
-  if (typeof reports === "string") return reports;
+  return typeof reports === "string" ? reports : assessReports(pending, osds, reports, isMinimal);
+}
+
+/** Like `assessStop`, given current reports that include every PG of the OSDs. */
+export function assessReports(
+  pending: OsdMap,
+  osds: readonly OsdId[],
+  reports: readonly PgReport[],
+  isMinimal: boolean,
+): string | StopEffect {
+  const targets = new Set(osds);
   const affected = reports.filter(({ acting }) => acting.some((osd) => targets.has(osd)));
   // The controller does not know which replicas of a degraded PG are complete, so stopping any of
   // its OSDs is unsafe.

@@ -1,5 +1,9 @@
-import { describe, expect, test } from "vitest";
-import { planMonitorBudget, planOsdBudget } from "../../../admin/daemon/disruption-budgets.ts";
+import { describe, expect, test, vi } from "vitest";
+import {
+  planMonitorBudget,
+  planOsdBudget,
+  skipRepeatedWrites,
+} from "../../../admin/daemon/disruption-budgets.ts";
 import { epoch, type OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { pgState } from "../../../cluster/map/pg-state.ts";
@@ -7,7 +11,16 @@ import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { buildErasureMap } from "../../controller/commands/erasure-fixture.ts";
 import { cleanReports } from "../../controller/commands/fixture.ts";
 
-const NO_EVICTIONS = { minAvailable: "100%" };
+const RELEASE = { namespace: "storage", name: "kelp", instance: "main" };
+
+const noEvictions = (component: string) => ({
+  labels: {
+    "app.kubernetes.io/name": "kelp",
+    "app.kubernetes.io/instance": "main",
+    "app.kubernetes.io/component": component,
+  },
+  minAvailable: "100%",
+});
 
 describe("K3: the budget of OSDs", () => {
   const build = (minSize: number) =>
@@ -42,7 +55,7 @@ describe("K3: the budget of OSDs", () => {
     const reports = cleanReports(out.length > 0 ? map : base, ({ acting }) =>
       acting.some((osd) => degraded.includes(osd)) ? { state: pgState("active", "degraded") } : {},
     );
-    return planOsdBudget("kelp", map, { reports: () => reports, remappedAt: epoch(0) }, podOf);
+    return planOsdBudget(RELEASE, map, { reports: () => reports, remappedAt: epoch(0) }, podOf);
   }
 
   test("allows one eviction in a clean cluster", () => {
@@ -66,7 +79,7 @@ describe("K3: the budget of OSDs", () => {
   test("allows no eviction after which an erasure-coded pool would refuse writes", () => {
     const map = buildErasureMap("2+1", [1, 1, 1]);
     const stats = { reports: () => cleanReports(map), remappedAt: epoch(0) };
-    expect(planOsdBudget("kelp", map, stats, (osd) => `kelp-osd-${osd}`).minAvailable).toBe(
+    expect(planOsdBudget(RELEASE, map, stats, (osd) => `kelp-osd-${osd}`).minAvailable).toBe(
       map.osds.size,
     );
   });
@@ -77,8 +90,12 @@ describe("K3: the budget of OSDs", () => {
 
   test("allows no eviction until the pod of every running OSD is known", () => {
     expect(plan({ podOf: (osd) => (osd === 1 ? undefined : `kelp-osd-${osd}`) })).toEqual(
-      NO_EVICTIONS,
+      noEvictions("osd"),
     );
+  });
+
+  test("allows no eviction if no running OSD has the name of a pod", () => {
+    expect(plan({ podOf: () => "node1" })).toEqual(noEvictions("osd"));
   });
 
   test("names only pods of the release, each once", () => {
@@ -91,7 +108,7 @@ describe("K3: the budget of monitors", () => {
   /** Each character is a monitor, and "+" one in the quorum. The first runs the controller. */
   const plan = (states: string, prefix = "kelp-monitor") =>
     planMonitorBudget(
-      "kelp",
+      RELEASE,
       [...states].map((state, index) => ({
         name: index === 0 ? "127.0.0.1:2181" : `${prefix}-${index}.kelp-monitor.kelp.svc:2181`,
         isInQuorum: state === "+",
@@ -111,10 +128,35 @@ describe("K3: the budget of monitors", () => {
   });
 
   test.each(["", "+--"])("allows no eviction after the poll %j", (states) => {
-    expect(plan(states)).toEqual(NO_EVICTIONS);
+    expect(plan(states)).toEqual(noEvictions("monitor"));
   });
 
   test("names no pod of an external ZooKeeper", () => {
     expect(plan("+++", "zk")).toEqual({ pods: [], minAvailable: 0 });
+  });
+});
+
+describe("K3: writing a budget", () => {
+  const OPEN = { pods: ["a", "b"], minAvailable: 1 };
+  const CLOSED = { ...OPEN, minAvailable: 2 };
+
+  test("repeats an unchanged budget only periodically", async () => {
+    let nowMs = 0;
+    const send = vi.fn(async () => {});
+    const write = skipRepeatedWrites({ nowMs: () => nowMs }, send);
+    for (const budget of [OPEN, { ...OPEN }, CLOSED]) await write(budget);
+    nowMs += 60_000;
+    await write(CLOSED);
+    expect(send.mock.calls).toEqual([[OPEN], [CLOSED], [CLOSED]]);
+  });
+
+  test("writes the previous budget again after a failed request", async () => {
+    const send = vi.fn(async () => {});
+    const write = skipRepeatedWrites({ nowMs: () => 0 }, send);
+    await write(CLOSED);
+    send.mockRejectedValueOnce(new Error("timeout"));
+    await expect(write(OPEN)).rejects.toThrow();
+    await write(CLOSED);
+    expect(send.mock.calls).toEqual([[CLOSED], [OPEN], [CLOSED]]);
   });
 });

@@ -227,6 +227,8 @@ env:
     value: {{ $.Release.Namespace | quote }}
   - name: KELP_RELEASE
     value: {{ include "kelp.name" $ | quote }}
+  - name: KELP_INSTANCE
+    value: {{ $.Release.Name | quote }}
   - name: POD_INDEX
     valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
   {{- end }}
