@@ -5,7 +5,7 @@
 
 import { randomBytes } from "node:crypto";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
-import { emptyBucket } from "../../client/s3/deletion.ts";
+import { BUCKET_ID_HEADER, emptyBucket } from "../../client/s3/deletion.ts";
 import { S3Client } from "../../client/s3/s3-client.ts";
 import { toHttpServer } from "../../client/s3/transport.ts";
 import { readTrustedAuthorities } from "../../cluster/auth/https-certificate.ts";
@@ -15,6 +15,7 @@ import { OperationError, refusalError } from "../../cluster/base/operation-error
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict } from "../../gateway/service-error.ts";
+import { ignoreMissingBucket } from "../../gateway/store/bucket-errors.ts";
 import { storedQuota } from "../../gateway/store/bucket-quota.ts";
 import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gateway/users/user.ts";
 import type { OperationContext } from "../core/context.ts";
@@ -116,7 +117,9 @@ export const listManagedBuckets = defineOperation({
 /** The bucket of another user is refused, because the client takes 404 for success. */
 async function openManagedBucket(context: OperationContext, name: string) {
   const { buckets } = await openIndex(context);
-  const found = await buckets.get({ tenant: "", name });
+  const read = () => buckets.get({ tenant: "", name });
+  // The cached record may lack a new object lock, or belong to an earlier bucket with this name.
+  const found = (await buckets.reload(await read()).catch(ignoreMissingBucket)) ?? (await read());
   const owner = await findManagedUser(context, found.owner);
   if (owner === undefined) throw new OperationError("DENIED", `bucket ${name} is not managed`);
   return { buckets, bucket: found, owner };
@@ -157,8 +160,8 @@ export const removeManagedBucket = defineOperation({
       { ...server, ...credentials, region: "us-east-1" },
       new Map(),
     );
-    // Another user may take the name during the purge. A Swift name can also mean another bucket in S3.
-    const headers = { "x-amz-expected-bucket-owner": owner.id };
+    // During the purge, the bucket may change its owner, or a new bucket may take its name.
+    const headers = { "x-amz-expected-bucket-owner": owner.id, [BUCKET_ID_HEADER]: bucket.id };
     const remove = () => client.send({ method: "DELETE", bucket: name, headers });
     // Trying the deletion first saves the objects of a bucket that its owner may not delete.
     const removal = remove().catch(async (error: unknown) => {

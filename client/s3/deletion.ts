@@ -16,6 +16,11 @@ const MAX_BATCH_KEYS = 500;
 const CONCURRENCY = 2;
 
 export const BYPASS_HEADERS = { "x-amz-bypass-governance-retention": "true" };
+/**
+ * A Kelp gateway returns a bucket's ID in this header of HeadBucket. It refuses a request with the
+ * header if the name now belongs to a bucket with another ID.
+ */
+export const BUCKET_ID_HEADER = "x-kelp-bucket-id";
 
 export interface DeleteOptions {
   /** Sent with every deletion. */
@@ -128,15 +133,26 @@ async function deleteBatch(
   );
 }
 
-/** Aborts all multipart uploads, and deletes all versions and delete markers. */
+/** Returns headers that bind requests to the bucket that has this name now, if the server can. */
+export async function pinBucket(client: S3Client, bucket: string): Promise<Headers> {
+  const response = await ignoreStatus(client.send({ method: "HEAD", bucket }), 400, 403, 404);
+  const id = response?.headers[BUCKET_ID_HEADER];
+  return typeof id === "string" ? { [BUCKET_ID_HEADER]: id } : {};
+}
+
+/**
+ * Aborts all multipart uploads, and deletes all versions and delete markers. Without
+ * BUCKET_ID_HEADER in the options, it would continue in a new bucket with the same name.
+ */
 export async function emptyBucket(
   client: S3Client,
   bucket: string,
   options: DeleteOptions,
 ): Promise<void> {
+  const abort = { method: "DELETE", bucket, headers: options.headers } as const;
   for await (const uploads of listUploads(client, bucket)) {
     await forEachConcurrently(uploads, new Semaphore(CONCURRENCY), ({ key, uploadId }) =>
-      ignoreStatus(client.send({ method: "DELETE", bucket, key, query: { uploadId } }), 404),
+      ignoreStatus(client.send({ ...abort, key, query: { uploadId } }), 404),
     );
   }
   await deleteObjects(client, bucket, listVersions(client, bucket), options);

@@ -2,7 +2,12 @@
 import { type Command, Option } from "@commander-js/extra-typings";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { createBucket } from "../../../client/s3/create-bucket.ts";
-import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../../client/s3/deletion.ts";
+import {
+  BYPASS_HEADERS,
+  deleteObjects,
+  emptyBucket,
+  pinBucket,
+} from "../../../client/s3/deletion.ts";
 import { listObjects } from "../../../client/s3/listing.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
@@ -41,9 +46,10 @@ export function registerBucketRemove(group: Command): void {
           );
         }
         const deleted = await countDeletions(async (onDeleted) => {
-          const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
+          const pinned = flags.force ? await pinBucket(client, url.bucket) : {};
+          const headers = { ...pinned, ...(flags.bypassGovernance && BYPASS_HEADERS) };
           if (flags.force) await emptyBucket(client, url.bucket, { headers, onDeleted });
-          await client.send({ method: "DELETE", ...url });
+          await client.send({ method: "DELETE", ...url, headers: pinned });
         });
         const contents = deleted === 0 ? "" : ` and ${formatQuantity(deleted, "object version")}`;
         await printLine(
@@ -134,8 +140,9 @@ async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Prom
 async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
   const directory = asDirectory(url);
   const name = formatS3Url(directory);
+  const headers = await pinBucket(client, url.bucket);
   const deleted = await countDeletions((onDeleted) =>
-    deleteObjects(client, url.bucket, listObjects(client, directory), { headers: {}, onDeleted }),
+    deleteObjects(client, url.bucket, listObjects(client, directory), { headers, onDeleted }),
   );
   if (deleted === 0 && url.key !== "") {
     throw new OperationError("REJECTED", `no keys start with ${name}`);

@@ -1,6 +1,7 @@
 /** Handlers for listing, creating and deleting buckets, and for their location and versioning. */
 
 import { HISTORY_HEADER } from "../../../client/s3/create-bucket.ts";
+import { BUCKET_ID_HEADER } from "../../../client/s3/deletion.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
@@ -111,7 +112,7 @@ function bucketExists(cause: Error): S3Error {
 
 export async function headBucket(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
-  const headers = { "x-amz-bucket-region": call.gateway.region };
+  const headers = { "x-amz-bucket-region": call.gateway.region, [BUCKET_ID_HEADER]: bucket.id };
   // read-stats is an RGW extension.
   if (call.query.get("read-stats") !== "true") return { status: 200, headers };
   const { objects, bytes } = await call.gateway.buckets.usage(bucket);

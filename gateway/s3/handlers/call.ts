@@ -4,6 +4,7 @@
  */
 
 import type { Readable } from "node:stream";
+import { BUCKET_ID_HEADER } from "../../../client/s3/deletion.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import {
@@ -191,6 +192,8 @@ export class ApiCall implements CommitGuard {
     assert(bucket !== undefined, "the route must have a bucket");
     const found = await this.findBucket({ bucket, tenant });
     checkExpectedOwner(getAccessSettings(found), this.headers["x-amz-expected-bucket-owner"]);
+    if (found.id !== (this.headers[BUCKET_ID_HEADER] ?? found.id))
+      throw new S3Error("PreconditionFailed", `Bucket ${bucket} was deleted and created again.`);
     this.#bucket = found;
     attributeToBucket(this.ticket, found);
     return found;

@@ -416,6 +416,25 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "admin/rgw-purges-by-name",
+    invariant: "A17: a purge cannot continue in a later bucket with the same name.",
+    file: "admin/s3/rgw-admin.ts",
+    find: ", [BUCKET_ID_HEADER]: bucket.id }",
+    replace: ', [BUCKET_ID_HEADER.slice(1)]: "" }',
+    killedBy: {
+      test: "test/admin/s3/bucket-purge.cluster.test.ts",
+      title: "spares a bucket that is recreated",
+    },
+  },
+  {
+    name: "admin/rgw-bucket-id-ignored",
+    invariant: "A17: a gateway refuses a request that names the ID of an earlier bucket.",
+    file: "gateway/s3/handlers/call.ts",
+    find: "found.id !== (this.headers[BUCKET_ID_HEADER] ?? found.id)",
+    replace: 'this.headers[BUCKET_ID_HEADER] === ""',
+    killedBy: { test: "test/gateway/s3/handlers/call.test.ts", title: "a later bucket" },
+  },
+  {
     name: "admin/rgw-plaintext-secret",
     invariant: "A3: a gateway cannot read the secret of an RGW admin key.",
     file: "admin/s3/users.ts",

@@ -35,6 +35,18 @@ test("enforces x-amz-expected-bucket-owner", async () => {
   expect((await alice.get("/bucket/key", expecting("bob"))).outcome).toBe("403 AccessDenied");
 });
 
+test("a request with a bucket's ID cannot reach a later bucket with the same name", async () => {
+  const alice = (await startBucket("key")).caller();
+  const { "x-kelp-bucket-id": id = "" } = (await alice.head("/bucket")).headers;
+  const pinned = { "x-kelp-bucket-id": id };
+  expect((await alice.delete("/bucket/key", pinned)).outcome).toBe("204");
+  await alice.delete("/bucket");
+  await alice.put("/bucket");
+  await alice.put("/bucket/key", "new");
+  expect((await alice.delete("/bucket/key", pinned)).outcome).toBe("412 PreconditionFailed");
+  expect((await alice.get("/bucket/key")).text).toBe("new");
+});
+
 test("the public URL determines aws:SecureTransport and Location behind a proxy", async () => {
   const fixture = await startBucket("key");
   const publicUrls = [{ isSecure: true, host: "s3.test", pathPrefix: "/files" }];

@@ -1,0 +1,65 @@
+/** A purge that stalls must not continue in a new bucket with the same name and owner. */
+import { randomUUID } from "node:crypto";
+import { S3 } from "@aws-sdk/client-s3";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { OperationContext } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { createManagedUser, removeManagedBucket } from "../../../admin/s3/rgw-admin.ts";
+import { withContext } from "../../../cli/connect/controller.ts";
+import { FaultyProxy } from "../../cli/commands/s3/faulty-proxy.ts";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+
+const cluster = useLocalCluster("--single");
+
+function asManager<T>(body: (context: OperationContext) => Promise<T>): Promise<T> {
+  const caller = { role: "rgwAdmin", userId: "cloud", author: "cloud" } as const;
+  return withContext({ dir: cluster.directory }, ({ session }) =>
+    body(new OperationContext(session, caller)),
+  );
+}
+
+const PURGES = {
+  "RGW's admin API": (bucket: string, url: string) =>
+    asManager((context) =>
+      runOperation(context, removeManagedBucket, { bucket, purgesObjects: true }, new URL(url)),
+    ),
+  "kelp bucket rm": (bucket: string, url: string) =>
+    cluster.kelp("bucket", "rm", bucket, "--force", "--yes", "--endpoint", url),
+};
+
+for (const [name, purge] of Object.entries(PURGES)) {
+  test.each([
+    ["lists uploads", /^GET .*uploads/],
+    ["deletes objects", /^POST .*delete/],
+  ])(`${name} spares a bucket that is recreated before it %s`, async (_, stalledRequest) => {
+    const Bucket = randomUUID();
+    const { keys } = await asManager((context) =>
+      runOperation(context, createManagedUser, { uid: Bucket }),
+    );
+    const { access_key: accessKeyId = "", secret_key: secretAccessKey = "" } = keys[0] ?? {};
+    const { endpoint } = cluster.info.s3;
+    const credentials = { accessKeyId, secretAccessKey };
+    const s3 = new S3({ endpoint, credentials, region: "us-east-1", forcePathStyle: true });
+    const proxy = new FaultyProxy();
+    vi.stubEnv("AWS_ACCESS_KEY_ID", accessKeyId).stubEnv("AWS_SECRET_ACCESS_KEY", secretAccessKey);
+    onTestFinished(() => {
+      vi.unstubAllEnvs();
+      proxy.close();
+    });
+    await expect.poll(() => s3.createBucket({ Bucket })).toBeDefined();
+    await s3.putObject({ Bucket, Key: "a", Body: "old" });
+    proxy.inject(stalledRequest, async ({ forward }) => {
+      await s3.deleteObject({ Bucket, Key: "a" });
+      await s3.deleteBucket({ Bucket });
+      await s3.createBucket({ Bucket });
+      await s3.putObject({ Bucket, Key: "a", Body: "new" });
+      await s3.createMultipartUpload({ Bucket, Key: "b" });
+      return await forward();
+    });
+    const outcome = await purge(Bucket, await proxy.listen(new URL(endpoint).host)).catch(String);
+    const { Body } = await s3.getObject({ Bucket, Key: "a" });
+    expect(await Body?.transformToString()).toBe("new");
+    expect((await s3.listMultipartUploads({ Bucket })).Uploads).toHaveLength(1);
+    expect(outcome).toContain("created again");
+  });
+}
