@@ -8,7 +8,7 @@ import { usageError } from "../../cluster/base/operation-error.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { MAX_RGW_BODY_BYTES } from "../../gateway/http/rgw-admin.ts";
-import { Authenticator } from "../../gateway/s3/auth/authenticator.ts";
+import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
 import { findRgwSecret } from "../../gateway/users/user.ts";
 import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
@@ -21,6 +21,11 @@ import { limitOperations, type RouteContext } from "./routing.ts";
 
 type Query = Readonly<Record<string, string | undefined>>;
 
+interface SignedCall {
+  readonly request: FastifyRequest;
+  readonly identity: Identity;
+}
+
 export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { context }) => {
   const { users, options } = context;
   const seal = createRgwSeal(options.keyring);
@@ -30,13 +35,12 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
       return secret === undefined ? undefined : { secretKey: new Secret(secret) };
     },
   });
-  const authenticate = (request: FastifyRequest): OperationContext => {
+  const verifySignature = ({ raw, originalUrl }: FastifyRequest): Identity => {
     context.requireQuorum();
     const time = { nowMs: Date.now(), hostBucket: undefined };
-    const { accessKey = "", via } = authenticator.authenticate(
-      toHttpRequest(request.raw, request.originalUrl),
-      time,
-    );
+    return authenticator.authenticate(toHttpRequest(raw, originalUrl), time);
+  };
+  const authorize = (request: FastifyRequest, { accessKey = "", via }: Identity) => {
     const manager = users.byApiKey(accessKey);
     if (manager === undefined || via !== "header") throw accessDenied("Sign the request.");
     const caller = toCaller(request, { user: manager, method: "apiKey", source: accessKey });
@@ -46,12 +50,13 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
   const limit = limitOperations();
   const add = (
     route: string,
-    handle: (caller: OperationContext, query: Query, body: unknown) => Promise<unknown>,
+    handle: (caller: OperationContext, query: Query, call: SignedCall) => Promise<unknown>,
   ) => {
     const [method = "", url = ""] = route.split(" ");
     const handler = async (request: FastifyRequest) => {
-      const caller = authenticate(request);
-      const run = () => handle(caller, request.query as Query, request.body);
+      const identity = verifySignature(request);
+      const caller = authorize(request, identity);
+      const run = () => handle(caller, request.query as Query, { request, identity });
       return (await limit(run, caller.caller.userId ?? "")) ?? {};
     };
     scope.route({ method, url, config: { audience: "signed" }, schema: { hide: true }, handler });
@@ -75,14 +80,14 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
     allowOnly(query, "stats");
     return runOperation(caller, rgw.listManagedBuckets, {});
   });
-  add("PUT /admin/bucket", (caller, query, body) => {
+  add("PUT /admin/bucket", (caller, query, { request }) => {
     const { bucket = "", quota } = allowOnly(query, "quota", "uid", "bucket");
     if (quota === undefined) throw usageError("Only a bucket's quota can be changed.");
-    return runOperation(caller, rgw.setManagedQuota, { bucket, ...parseQuota(`${body}`) });
+    return runOperation(caller, rgw.setManagedQuota, { bucket, ...parseQuota(`${request.body}`) });
   });
-  add("DELETE /admin/bucket", (caller, query) => {
+  add("DELETE /admin/bucket", (caller, query, { identity }) => {
     const { bucket = "", "purge-objects": purge } = allowOnly(query, "bucket", "purge-objects");
-    const input = { bucket, purgesObjects: purge === "true" };
+    const input = { bucket, purgesObjects: purge === "true", signedAtMs: identity.signedAtMs ?? 0 };
     return runOperation(caller, rgw.removeManagedBucket, input, new URL(selectGatewayUrl(context)));
   });
 };

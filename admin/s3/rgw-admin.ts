@@ -27,6 +27,8 @@ import { findUser, openUsers } from "./users.ts";
 
 export const MAX_MANAGED_USERS = 10_000;
 const CONCURRENT_READS = 32;
+/** The date of a signature is rounded down to whole seconds. */
+const DATE_RESOLUTION_MS = 1_000;
 
 const allow = ["rgwAdmin"] as const;
 /** Other IDs could name a tenant, a Keystone project, or a user that a policy already mentions. */
@@ -148,9 +150,9 @@ export const removeManagedBucket = defineOperation({
   name: "rgw.bucket.remove",
   summary: "Delete a managed user's bucket, and optionally its objects",
   allow,
-  input: { bucket, purgesObjects: json.boolean() },
+  input: { bucket, purgesObjects: json.boolean(), signedAtMs: count },
   output: "internal",
-  async run(context, { bucket: name, purgesObjects }, gatewayUrl: URL) {
+  async run(context, { bucket: name, purgesObjects, signedAtMs }, gatewayUrl: URL) {
     const { bucket, owner } = await openManagedBucket(context, name);
     const { keyring } = context.session;
     const server = toHttpServer(gatewayUrl, await readTrustedAuthorities(keyring));
@@ -169,6 +171,12 @@ export const removeManagedBucket = defineOperation({
       // A purge that stopped at a lock would leave the bucket half empty.
       const mayPurge = purgesObjects && !bucket.settings.has("objectLock");
       if (!hasObjects || !mayPurge) throw error;
+      // A replayed or delayed call was meant for an earlier bucket with this name.
+      if (bucket.createdMs >= signedAtMs + DATE_RESOLUTION_MS)
+        throw refusalError(
+          `bucket ${name} was created after the request was signed`,
+          "Check the client's clock, and send a new request.",
+        );
       await context.audit(`began to purge bucket ${name}`);
       await emptyBucket(client, name, { headers, onDeleted: () => {} });
       await remove();

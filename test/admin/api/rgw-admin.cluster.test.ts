@@ -21,8 +21,8 @@ interface Key {
 }
 
 /** Signs as radosgw-admin4j does, with version 2 and without the query. */
-function sign(key: Key, method: string, path: string) {
-  const date = new Date().toUTCString();
+function sign(key: Key, method: string, path: string, nowMs = Date.now()) {
+  const date = new Date(nowMs).toUTCString();
   const hmac = createHmac("sha1", key.secretKey).update(`${method}\n\n\n${date}\n${path}`);
   return { date, authorization: `AWS ${key.accessKey}:${hmac.digest("base64")}` };
 }
@@ -136,6 +136,19 @@ test("a bucket whose policy forbids its deletion is not purged", async () => {
   const Statement = [{ Effect: "Deny", Principal: "*", Action: "s3:DeleteBucket", Resource }];
   await s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Statement }) });
   const status = await statusOf(cloud, `DELETE /admin/bucket?bucket=${Bucket}&purge-objects=true`);
+  expect([status, await codeOf(s3.headObject({ Bucket, Key: "a" }))]).toEqual([409, "ok"]);
+});
+
+test("a replayed purge spares a bucket that was created after it was signed", async () => {
+  const headers = sign(cloud, "DELETE", "/admin/bucket", Date.now() - 2_000);
+  const { s3 } = await createAccount(cloud);
+  const Bucket = "recreated";
+  await s3.createBucket({ Bucket });
+  await s3.putObject({ Bucket, Key: "a", Body: "data" });
+  const url = new URL(
+    `${cluster.info.s3.endpoint}/admin/bucket?bucket=${Bucket}&purge-objects=true`,
+  );
+  const { status } = await fetchBounded(url, { method: "DELETE", headers, ca: readCa() });
   expect([status, await codeOf(s3.headObject({ Bucket, Key: "a" }))]).toEqual([409, "ok"]);
 });
 

@@ -19,10 +19,10 @@ function asManager<T>(body: (context: OperationContext) => Promise<T>): Promise<
 }
 
 const PURGES = {
-  "RGW's admin API": (bucket: string, url: string) =>
-    asManager((context) =>
-      runOperation(context, removeManagedBucket, { bucket, purgesObjects: true }, new URL(url)),
-    ),
+  "RGW's admin API": (bucket: string, url: string) => {
+    const input = { bucket, purgesObjects: true, signedAtMs: Date.now() };
+    return asManager((context) => runOperation(context, removeManagedBucket, input, new URL(url)));
+  },
   "kelp bucket rm": (bucket: string, url: string) =>
     cluster.kelp("bucket", "rm", bucket, "--force", "--yes", "--endpoint", url),
 };
