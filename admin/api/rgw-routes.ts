@@ -42,7 +42,8 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
   };
   const authorize = (request: FastifyRequest, { accessKey = "", via }: Identity) => {
     const manager = users.byApiKey(accessKey);
-    if (manager === undefined || via !== "header") throw accessDenied("Sign the request.");
+    if (manager === undefined || via !== "header")
+      throw accessDenied("Sign the request with a valid RGW admin key.");
     const caller = toCaller(request, { user: manager, method: "apiKey", source: accessKey });
     const author = USER_AUTHOR_PREFIX + caller.author;
     return new OperationContext(context.session, { role: "rgwAdmin", userId: manager.id, author });
@@ -85,10 +86,13 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
     if (quota === undefined) throw usageError("Only a bucket's quota can be changed.");
     return runOperation(caller, rgw.setManagedQuota, { bucket, ...parseQuota(`${request.body}`) });
   });
-  add("DELETE /admin/bucket", (caller, query, { identity }) => {
+  add("DELETE /admin/bucket", (caller, query, { request, identity }) => {
     const { bucket = "", "purge-objects": purge } = allowOnly(query, "bucket", "purge-objects");
     const input = { bucket, purgesObjects: purge === "true", signedAtMs: identity.signedAtMs ?? 0 };
-    return runOperation(caller, rgw.removeManagedBucket, input, new URL(selectGatewayUrl(context)));
+    const url = new URL(selectGatewayUrl(context));
+    return runOperation(caller, rgw.removeManagedBucket, input, url, () =>
+      authorize(request, identity),
+    );
   });
 };
 

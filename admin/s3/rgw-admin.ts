@@ -21,7 +21,6 @@ import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gatewa
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json } from "../view/json-schema.ts";
-import { credentialsOf } from "./buckets.ts";
 import { openIndex } from "./gateway.ts";
 import { findUser, openUsers } from "./users.ts";
 
@@ -145,21 +144,35 @@ export const setManagedQuota = defineOperation({
   audit: ({ bucket, ...quota }) => `changed bucket ${bucket}: ${JSON.stringify({ quota })}`,
 });
 
-/** Acts as the owner through S3, so that history, locks and policies apply as to any deletion. */
+/**
+ * Acts as the owner through S3, so that history, locks and policies apply as to any deletion.
+ * `reauthorize` runs after each batch of a purge, and throws if the manager has lost its access.
+ */
 export const removeManagedBucket = defineOperation({
   name: "rgw.bucket.remove",
   summary: "Delete a managed user's bucket, and optionally its objects",
   allow,
   input: { bucket, purgesObjects: json.boolean(), signedAtMs: count },
   output: "internal",
-  async run(context, { bucket: name, purgesObjects, signedAtMs }, gatewayUrl: URL) {
+  async run(
+    context,
+    { bucket: name, purgesObjects, signedAtMs },
+    gatewayUrl: URL,
+    reauthorize: () => void,
+  ) {
     const { bucket, owner } = await openManagedBucket(context, name);
+    const key = findUnscopedKey(owner);
+    if (key === undefined || owner.isSuspended)
+      throw refusalError(
+        `user ${owner.id}, who owns bucket ${name}, is suspended or has no unrestricted key`,
+        "See kelp user info.",
+      );
     const { keyring } = context.session;
     const server = toHttpServer(gatewayUrl, await readTrustedAuthorities(keyring));
-    const credentials = { sessionToken: undefined, ...credentialsOf(keyring, owner) };
+    const credentials = { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
     const client = new S3Client(
       gatewayUrl,
-      { ...server, ...credentials, region: "us-east-1" },
+      { ...server, ...credentials, sessionToken: undefined, region: "us-east-1" },
       new Map(),
     );
     // During the purge, the bucket may change its owner, or a new bucket may take its name.
@@ -178,7 +191,7 @@ export const removeManagedBucket = defineOperation({
           "Check the client's clock, and send a new request.",
         );
       await context.audit(`began to purge bucket ${name}`);
-      await emptyBucket(client, name, { headers, onDeleted: () => {} });
+      await emptyBucket(client, name, { headers, onDeleted: reauthorize });
       await remove();
     });
     // An earlier request that has timed out may finish first.

@@ -152,6 +152,19 @@ test("a replayed purge spares a bucket that was created after it was signed", as
   expect([status, await codeOf(s3.headObject({ Bucket, Key: "a" }))]).toEqual([409, "ok"]);
 });
 
+test("a bucket is not purged after its owner's key is revoked", async () => {
+  const { uid, s3, user } = await createAccount(cloud);
+  const Bucket = "frozen";
+  await s3.createBucket({ Bucket });
+  await s3.putObject({ Bucket, Key: "a", Body: "data" });
+  await kelp(`user key rm ${uid} ${user.keys[0].access_key}`);
+  const remove = () => statusOf(cloud, `DELETE /admin/bucket?bucket=${Bucket}&purge-objects=true`);
+  expect(await remove()).toBe(409);
+  const owner = connect(await kelp(`user key create ${uid}`));
+  await expect.poll(() => codeOf(owner.headObject({ Bucket, Key: "a" }))).toBe("ok");
+  expect(await remove()).toBe(200);
+});
+
 test("the key lacks its user's role in the admin API", async () => {
   const key = await createManager("promoted");
   await kelp("user set promoted --role admin");

@@ -1,4 +1,4 @@
-/** A purge that stalls must not continue in a new bucket with the same name and owner. */
+/** Purges during which the bucket is replaced, or the caller loses its access. */
 import { randomUUID } from "node:crypto";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -21,11 +21,36 @@ function asManager<T>(body: (context: OperationContext) => Promise<T>): Promise<
 const PURGES = {
   "RGW's admin API": (bucket: string, url: string) => {
     const input = { bucket, purgesObjects: true, signedAtMs: Date.now() };
-    return asManager((context) => runOperation(context, removeManagedBucket, input, new URL(url)));
+    return asManager((context) =>
+      runOperation(context, removeManagedBucket, input, new URL(url), () => {}),
+    );
   },
   "kelp bucket rm": (bucket: string, url: string) =>
     cluster.kelp("bucket", "rm", bucket, "--force", "--yes", "--endpoint", url),
 };
+
+async function createOwner(uid: string) {
+  const { keys } = await asManager((context) => runOperation(context, createManagedUser, { uid }));
+  const { access_key: accessKeyId = "", secret_key: secretAccessKey = "" } = keys[0] ?? {};
+  const [{ endpoint }, credentials] = [cluster.info.s3, { accessKeyId, secretAccessKey }];
+  const s3 = new S3({ endpoint, credentials, region: "us-east-1", forcePathStyle: true });
+  await expect.poll(() => s3.createBucket({ Bucket: uid })).toBeDefined();
+  return { s3, endpoint, ...credentials };
+}
+
+test("a purge stops when its manager loses access", async () => {
+  const Bucket = randomUUID();
+  const { s3, endpoint } = await createOwner(Bucket);
+  await s3.putObject({ Bucket, Key: "a", Body: "data" });
+  const input = { bucket: Bucket, purgesObjects: true, signedAtMs: Date.now() };
+  const purge = asManager((context) =>
+    runOperation(context, removeManagedBucket, input, new URL(endpoint), () => {
+      throw new Error("revoked");
+    }),
+  );
+  await expect(purge).rejects.toThrow("revoked");
+  await s3.headBucket({ Bucket });
+});
 
 for (const [name, purge] of Object.entries(PURGES)) {
   test.each([
@@ -33,20 +58,13 @@ for (const [name, purge] of Object.entries(PURGES)) {
     ["deletes objects", /^POST .*delete/],
   ])(`${name} spares a bucket that is recreated before it %s`, async (_, stalledRequest) => {
     const Bucket = randomUUID();
-    const { keys } = await asManager((context) =>
-      runOperation(context, createManagedUser, { uid: Bucket }),
-    );
-    const { access_key: accessKeyId = "", secret_key: secretAccessKey = "" } = keys[0] ?? {};
-    const { endpoint } = cluster.info.s3;
-    const credentials = { accessKeyId, secretAccessKey };
-    const s3 = new S3({ endpoint, credentials, region: "us-east-1", forcePathStyle: true });
+    const { s3, endpoint, accessKeyId, secretAccessKey } = await createOwner(Bucket);
     const proxy = new FaultyProxy();
     vi.stubEnv("AWS_ACCESS_KEY_ID", accessKeyId).stubEnv("AWS_SECRET_ACCESS_KEY", secretAccessKey);
     onTestFinished(() => {
       vi.unstubAllEnvs();
       proxy.close();
     });
-    await expect.poll(() => s3.createBucket({ Bucket })).toBeDefined();
     await s3.putObject({ Bucket, Key: "a", Body: "old" });
     proxy.inject(stalledRequest, async ({ forward }) => {
       await s3.deleteObject({ Bucket, Key: "a" });
