@@ -111,10 +111,23 @@ function readUid(query: Query, ...others: string[]) {
 /** The values can be strings. A negative one means no limit. */
 function parseQuota(body: string) {
   try {
-    const { enabled, max_size_kb: kibibytes = -1, max_objects: objects = -1 } = JSON.parse(body);
+    const quota = JSON.parse(body);
+    const {
+      enabled = true,
+      max_size_kb: kibibytes = -1,
+      max_objects: objects = -1,
+      ...rest
+    } = quota;
+    const isValid =
+      quota.constructor === Object &&
+      Object.keys(rest).length === 0 &&
+      /^(?:true|false)$/.test(enabled) &&
+      [kibibytes, objects].every((value) => /^-?\d+$/.test(value));
+    if (!isValid) throw new SyntaxError(body);
     const toLimit = (value: number) => (`${enabled}` === "false" || value < 0 ? undefined : value);
     return { bytesMax: toLimit(1_024 * Number(kibibytes)), objectsMax: toLimit(Number(objects)) };
   } catch (cause) {
-    throw usageError("The quota must be a JSON object.", cause);
+    const fields = "the boolean enabled and the integers max_size_kb and max_objects";
+    throw usageError(`The quota must be a JSON object with only ${fields}.`, cause);
   }
 }

@@ -90,6 +90,8 @@ test("creates a user without a role, and reports and limits its bucket", async (
     });
   const put = () => codeOf(s3.putObject({ Bucket, Key: "b", Body: Buffer.alloc(2_048) }));
   expect([await setQuota("lots"), await setQuota("3")]).toEqual([400, 200]);
+  for (const body of [[], { max_size: 5 }, { max_objects: null }, { enabled: "no" }])
+    expect(await statusOf(cloud, `PUT /admin/bucket?quota&bucket=${Bucket}`, body)).toBe(400);
   await expect.poll(put).toBe("QuotaExceeded");
   await setQuota("-1");
   await expect.poll(put).toBe("ok");
