@@ -15,7 +15,7 @@ export const MAX_UNRESERVED_BYTES = 64 << 10;
 /** Covers a typical request or response document with 1,000 entries. */
 const BULK_BYTES = 1 << 20;
 
-export type WorkKind = "bulk" | "read" | "manifest" | "xml" | "keystone";
+export type WorkKind = "bulk" | "read" | "manifest" | "xml" | "keystone" | "admin";
 
 export interface Ticket {
   /** What the request counts for in `kelp top`. */

@@ -117,6 +117,8 @@ export class Admission {
       // An element tree can take 80 times the memory of its text, so only one is built at a time.
       xml: slots("xml", 1),
       keystone: slots("keystone", 64),
+      // Calls of RGW's admin API are not authenticated until the admin API has responded.
+      admin: slots("admin", 64),
     };
     this.turns = new Turns(clock);
     this.rates = new RateLimiter(clock, ratePeers);

@@ -43,7 +43,7 @@ export async function forwardRgwAdminCall(
   const body = method === "PUT" ? decodeUtf8Lossy(bytes) : undefined;
   const entries = Object.entries(request.headers).filter(([name]) => FORWARDED_HEADERS.test(name));
   const headers = Object.fromEntries(entries) as Record<string, string>;
-  return await ticket.run("keystone", async () => {
+  return await ticket.run("admin", async () => {
     const ca = await dashboard?.readAuthorities();
     if (trusted === undefined || trusted.ca !== ca)
       trusted = { ca, context: createSecureContext({ ca }) };

@@ -295,6 +295,21 @@ test("guessed Keystone tokens delay neither other addresses nor known tokens", a
   expect(await statuses).toEqual([204, 204]);
 });
 
+test("forged RGW admin calls take no slots from Keystone", async () => {
+  const { fixture, gateway, admission, stall } = await start(1);
+  const apiKeys = [{ accessKey: "MANAGER", secretHash: "", createdMs: 0, rgwSecret: "sealed" }];
+  fixture.changeUser("alice", { apiKeys });
+  const stalled = new Latch();
+  const readAuthorities = vi.fn(() => stalled.released.then(() => ""));
+  const dashboard = { unwrap: () => undefined, listUrls: () => [], readAuthorities };
+  Object.assign(gateway, { dashboard });
+  stall("GET /admin/bucket HTTP/1.1\r\nhost: s3.test\r\nauthorization: AWS MANAGER:x\r\n\r\n");
+  await until(() => expect(readAuthorities).toHaveBeenCalled());
+  const { used } = admission.slots.keystone;
+  stalled.release();
+  expect(used).toBe(0);
+});
+
 test("S3 and Swift share a user's request limit, which delays and then refuses", async () => {
   const { fixture, gateway, clock, events, as } = await start(1);
   const { "x-auth-token": token = "" } = (await requestToken(gateway, "alice")).headers;
