@@ -435,6 +435,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/s3/handlers/call.test.ts", title: "a later bucket" },
   },
   {
+    name: "admin/rgw-purge-replayed",
+    invariant: "A17: a call cannot purge a bucket that is newer than its signature.",
+    file: "admin/api/rgw-routes.ts",
+    find: "identity.signedAtMs ?? 0",
+    replace: "Date.now()",
+    killedBy: { test: "test/admin/api/rgw-admin.cluster.test.ts", title: "a replayed purge" },
+  },
+  {
     name: "admin/rgw-plaintext-secret",
     invariant: "A3: a gateway cannot read the secret of an RGW admin key.",
     file: "admin/s3/users.ts",
