@@ -25,6 +25,9 @@ test("a disk path cannot add a line to the unit", () => {
   expect(() => formatUnit(["kelp"], "/var/lib/kelp", layout)).toThrow(/control character/);
 });
 
+/** `openOsdDisks` returns paths in /proc. */
+const linuxTest = test.runIf(process.platform === "linux");
+
 async function listOsdDisks(layout: Parameters<typeof openOsdDisks>[0]): Promise<string[]> {
   const paths: string[] = [];
   for await (const path of openOsdDisks(layout)) paths.push(realpathSync.native(path));
@@ -39,7 +42,7 @@ test("a symbolic link cannot pass off a system directory as a disk", async () =>
   expect(await listOsdDisks(layoutOf(`${root}/link/../etc`))).toEqual([]);
 });
 
-test("only directories that hold an OSD change their owner", async () => {
+linuxTest("only directories that hold an OSD change their owner", async () => {
   const disk = temporaryDirectory();
   await claimDirectory(disk, "cluster");
   expect(await listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
@@ -68,7 +71,7 @@ test("S8: a host that may get a monitor later holds the dashboard's port for it"
   expect(unitsOf(false)).not.toContain("kelp.socket");
 });
 
-test("a metadata disk changes its owner only if it holds nothing else", async () => {
+linuxTest("a metadata disk changes its owner only if it holds nothing else", async () => {
   const mount = temporaryDirectory();
   const metadata = metadataPathOf(mount, randomUUID());
   const layout = { ...layoutOf(), daemons: [{ name: "osd.0", metadata }] };

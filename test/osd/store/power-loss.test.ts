@@ -47,7 +47,10 @@ describe("file I/O budgets", () => {
     return disk.files.takeCosts();
   }
 
-  test("concurrent writes share one sequential append and one sync", () =>
+  // On macOS, each append takes a second sync to flush the drive cache.
+  const testSyncCount = test.skipIf(process.platform === "darwin");
+
+  testSyncCount("concurrent writes share one sequential append and one sync", () =>
     simulate(async (host) => {
       const store = await createPartitions(host);
       await store.write([blobOf(1)]);
@@ -58,7 +61,8 @@ describe("file I/O budgets", () => {
         bytesRead: 0,
         bytesWritten: 4096,
       });
-    }));
+    }),
+  );
 
   test("an append flushes the drive cache on macOS", () =>
     simulate(async (host) => {
@@ -109,11 +113,12 @@ describe("file I/O budgets", () => {
     expect(onUnhandled).not.toHaveBeenCalled();
   });
 
-  test("cleaning reads only live blobs, and takes eight syncs", () =>
+  testSyncCount("cleaning reads only live blobs, and takes eight syncs", () =>
     simulate(async (host) => {
       const store = await createPartitions(host, [1, 2, 3]);
       await store.delete([1, 2]);
       const costs = await measure(host, () => clean(store));
       expect(costs).toMatchObject({ bytesRead: BLOB_BYTES, syncs: 8 });
-    }));
+    }),
+  );
 });
