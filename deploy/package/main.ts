@@ -1,4 +1,4 @@
-/** `npm run package -- [--out DIR] [--base IMAGE] [--release]`: see RELEASING.md. */
+/** `npm run package -- [--out DIR] [--node DIR] [--base IMAGE] [--release]`: see RELEASING.md. */
 import { createHash } from "node:crypto";
 import {
   appendFileSync,
@@ -22,6 +22,7 @@ import { succeeds } from "./system.ts";
 const CHECKSUMS = "SHA256SUMS";
 const OPTIONS = {
   out: { type: "string" },
+  node: { type: "string" },
   base: { type: "string", default: `node:${NODE_VERSION}-slim` },
   release: { type: "boolean" },
 } as const;
@@ -57,7 +58,7 @@ try {
   for (const path of stale) rmSync(path, { recursive: true, force: true });
   mkdirSync(partial, { recursive: true });
   const release = join(staging, "src");
-  packages.stageRelease(record(packages.buildTarball(partial)), release);
+  packages.stageRelease(record(packages.buildTarball(partial)), release, values.node);
   record(packages.buildArchive(release, partial));
   record(packages.buildChart(release, partial));
   for (const name of [SBOM, LICENSES]) {

@@ -10,10 +10,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { LICENSES, listDependencies, writeNotices } from "./notices.ts";
-import { NODE_VERSION, stageNode } from "./runtime.ts";
+import { NODE_VERSION, readArchitecture, stageNode } from "./runtime.ts";
 import { readText, run, succeeds } from "./system.ts";
 
-const PLATFORM = `linux-${process.arch}`;
 /** Files of dependencies that are not loaded at run time. */
 const UNUSED_FILE = /^\/(?:docs|test|node_modules)$|\.(?:map|ts|cts|mts|c|cc|h)$/;
 
@@ -67,22 +66,22 @@ function removeUntrackedFiles(root: string): void {
 }
 
 /** Fills the directory `release` with the tarball's files, their dependencies and Node. */
-export function stageRelease(tarball: string, release: string): void {
+export function stageRelease(tarball: string, release: string, officialNode?: string): void {
   mkdirSync(release);
   run("tar", "-xzf", tarball, "-C", release, "--strip-components=1");
-  copyDependencies(release);
-  writeNotices(join(release, "dist"), readVersion(release), stageNode(release));
+  writeNotices(join(release, "dist"), readVersion(release), stageNode(release, officialNode));
+  copyDependencies(release, `linux-${readArchitecture(release).node}`);
   cpSync("deploy/package/kelp", join(release, "bin/kelp"));
   cpSync("deploy/package/install", join(release, "install"));
   run("chmod", "-R", "u=rwX,go=rX", release);
 }
 
-function copyDependencies(release: string): void {
+function copyDependencies(release: string, platform: string): void {
   for (const [path, version] of listDependencies()) {
     if (readVersion(path) !== version) throw new Error(`${path} is not ${version}; run npm ci`);
     const filter = (file: string) =>
       file.includes("/prebuilds/")
-        ? file.includes(PLATFORM)
+        ? file.includes(`/prebuilds/${platform}`)
         : !UNUSED_FILE.test(file.slice(path.length));
     cpSync(path, join(release, path), { recursive: true, filter });
   }
@@ -90,7 +89,7 @@ function copyDependencies(release: string): void {
 
 /** Returns the path of the self-contained archive. */
 export function buildArchive(release: string, out: string): string {
-  const name = `kelp-${readVersion(release)}-${PLATFORM}`;
+  const name = `kelp-${readVersion(release)}-linux-${readArchitecture(release).node}`;
   return pack(join(out, `${name}.tar.gz`), release, name);
 }
 
@@ -106,10 +105,12 @@ export function buildImage(context: string, out: string, base: string): string {
   const version = readVersion(join(context, "src"));
   const tag = `kelp:${version}`;
   const inputs = [`--build-arg=BASE=${base}`, `--build-context=build=${context}`, context];
+  const { node, debian } = readArchitecture(join(context, "src"));
+  if (node !== process.arch) inputs.unshift(`--platform=linux/${debian}`);
   // The OCI format has no HEALTHCHECK.
   if (engine !== "docker") inputs.unshift("--format=docker");
   run(engine, "build", "--file=deploy/Containerfile", `--tag=${tag}`, ...inputs);
-  const path = join(out, `kelp-image-${version}-${process.arch}.tar`);
+  const path = join(out, `kelp-image-${version}-${node}.tar`);
   if (engine === "buildah") run(engine, "push", tag, `docker-archive:${path}:${tag}`);
   else run(engine, "save", `--output=${path}`, tag);
   return path;
@@ -119,7 +120,7 @@ export function buildImage(context: string, out: string, base: string): string {
 export function buildDeb(release: string, out: string, compression = "gzip"): string {
   // Debian sorts a version with "~" before the release, as SemVer does with "-".
   const version = readVersion(release).replaceAll("-", "~");
-  const architecture = run("dpkg", "--print-architecture");
+  const architecture = readArchitecture(release).debian;
   const control = `Package: kelp
 Version: ${version}
 Architecture: ${architecture}

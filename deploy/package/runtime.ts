@@ -1,5 +1,13 @@
-/** Provides the pinned Node: the running one if it is that official binary, or conda-forge's. */
-import { cpSync, existsSync, mkdtempSync, readdirSync, realpathSync, rmSync } from "node:fs";
+/** Provides the pinned Node: an official binary that is given or running, or conda-forge's. */
+import {
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+} from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { type Component, findLicenseFiles } from "./notices.ts";
 import { readText, run, succeeds } from "./system.ts";
@@ -7,20 +15,43 @@ import { readText, run, succeeds } from "./system.ts";
 export const NODE_VERSION = readText("deploy/package/node-version").trim();
 const GPL = "/usr/share/common-licenses/GPL-3";
 
-/** Writes libexec/node and its libraries below `root`, and returns what they consist of. */
-export function stageNode(root: string): Component[] {
+/** The ELF header's `e_machine`, and the names that Node and Debian or OCI use for it. */
+const ARCHITECTURES = [
+  { machine: 62, node: "x64", debian: "amd64" },
+  { machine: 183, node: "arm64", debian: "arm64" },
+];
+
+/** Returns the architecture of the Node below `root`, which this machine may be unable to run. */
+export function readArchitecture(root: string): { node: string; debian: string } {
+  const machine = readFileSync(join(root, "libexec/node")).readUInt16LE(18);
+  const architecture = ARCHITECTURES.find((each) => each.machine === machine);
+  if (architecture !== undefined) return architecture;
+  throw new Error(`unsupported ELF machine ${machine}; use a Node for Linux on x64 or arm64`);
+}
+
+/**
+ * Writes libexec/node and its libraries below `root`, and returns what they consist of.
+ * `official` is an unpacked official archive of Node, for any architecture.
+ */
+export function stageNode(root: string, official?: string): Component[] {
   if (process.platform !== "linux") throw new Error("packages can be built only on Linux");
+  if (official !== undefined) {
+    const header = readText(join(official, "include/node/node_version.h"));
+    const version = header
+      .match(/(?<=^#define NODE_(?:MAJOR|MINOR|PATCH)_VERSION )\d+/gm)
+      ?.join(".");
+    if (version !== NODE_VERSION)
+      throw new Error(`${official} contains Node ${version}; use ${NODE_VERSION}`);
+    return stageOfficialNode(root, join(official, "bin/node"), join(official, "LICENSE"));
+  }
   const isShared = Object.entries(process.config.variables).some(
     ([name, value]) => name.startsWith("node_shared") && value === true,
   );
   const license = ["../LICENSE", "../share/doc/nodejs/LICENSE"]
     .map((path) => join(dirname(process.execPath), path))
     .find(existsSync);
-  if (process.versions.node === NODE_VERSION && !isShared && license !== undefined) {
-    cpSync(process.execPath, join(root, "libexec/node"));
-    const texts = [readText(license)];
-    return [{ origin: "generic", name: "nodejs", version: NODE_VERSION, license: "MIT", texts }];
-  }
+  if (process.versions.node === NODE_VERSION && !isShared && license !== undefined)
+    return stageOfficialNode(root, process.execPath, license);
   if (!succeeds("micromamba", "--version"))
     throw new Error(`run this with the official Node ${NODE_VERSION}, or install micromamba`);
   const scratch = realpathSync(mkdtempSync(`${root}-node`));
@@ -29,6 +60,12 @@ export function stageNode(root: string): Component[] {
   } finally {
     rmSync(scratch, { recursive: true });
   }
+}
+
+function stageOfficialNode(root: string, node: string, license: string): Component[] {
+  cpSync(realpathSync(node), join(root, "libexec/node"));
+  const texts = [readText(license)];
+  return [{ origin: "generic", name: "nodejs", version: NODE_VERSION, license: "MIT", texts }];
 }
 
 function stageCondaNode(root: string, prefix: string): Component[] {
