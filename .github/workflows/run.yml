@@ -5,11 +5,12 @@ on:
     inputs:
       arguments: { type: string, required: true }
       node: { type: string, default: pinned }
+      runner: { type: string, default: ubuntu-24.04 }
 permissions:
   contents: read
 jobs:
   run:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ inputs.runner }}
     timeout-minutes: 120
     # The stages install Debian 12's packages, and create namespaces, loop devices and overlays.
     container:

@@ -12,7 +12,10 @@ jobs:
     uses: ./.github/workflows/nightly.yml
   package:
     needs: [gate, full]
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v6
         with: { fetch-depth: 0, persist-credentials: false }
@@ -21,4 +24,4 @@ jobs:
       - run: npm ci --ignore-scripts
       - run: npm run package -- --release
       - uses: actions/upload-artifact@v7
-        with: { name: packages, path: packages }
+        with: { name: "packages-${{ runner.arch }}", path: packages }
