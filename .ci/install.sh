@@ -100,6 +100,16 @@ install_openstack_release() {
     glance==33.0.0 'glance-store[swift,s3]==5.7.0' gunicorn==27.0.1
 }
 
+# Node 24 for arm64 with its libraries. Debian 12 and 13 have older versions.
+unpack_arm64_node() {
+  local mirror
+  export KELP_ARM64_ROOT=$SCRATCH/arm64
+  update_package_lists
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed --quiet 1p)
+  mmdebstrap --variant=extract --architectures=arm64 --include=nodejs,dash,coreutils \
+    --aptopt="$(apt-config dump Acquire)" forky "$KELP_ARM64_ROOT" "$mirror"
+}
+
 # The kernel of the guests in test/interop/vm. It is only unpacked, because installing it would run
 # the initramfs and boot loader hooks of this machine.
 unpack_guest_kernel() {

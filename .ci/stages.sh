@@ -101,6 +101,12 @@ stage_packages() {
   stage_cloud "$@"
 }
 
+stage_arm64() {
+  install_debian_packages system arm64
+  unpack_arm64_node
+  run_tests test:interop "$@"
+}
+
 stage_nodes() {
   install_debian_packages story
   stage_cloud "$@"

@@ -106,6 +106,7 @@ const OTHER_ENTRY_POINTS = [
   "test/campaigns/damage/preload.ts",
   "test/campaigns/fuzz/client-record.ts",
   "test/campaigns/fuzz/main.ts",
+  "test/deploy/kernel-digests.ts",
   "test/interop/s3-tests/main.ts",
   "test/interop/swift-tests/main.ts",
   "test/interop/zookeeper/main.ts",

@@ -122,6 +122,7 @@ const FILE_STAGES: readonly FileStage[] = [
     isOnRequest: true,
     setupSeconds: 240,
   },
+  { name: "arm64", files: /\/arm64\.interop\./, isOnRequest: true, setupSeconds: 60 },
   { name: "cloud", files: /\/(?:openstack|deploy)\/.*\.interop\./, workers: 2, setupSeconds: 150 },
   {
     name: "locks",
