@@ -46,7 +46,7 @@ export class Log {
     assert(slot >= this.#first, `slot ${slot} is trimmed; the log begins at ${this.#first}`);
     assert(slot <= this.last + 1, `slot ${slot} would leave a gap after ${this.last}`);
     this.#bytes += entry.value.byteLength - (this.entry(slot)?.value.byteLength ?? 0);
-    this.#entries[slot - this.#first + this.#trimmedCount] = entry;
+    this.#entries[slot - this.#first + this.#trimmedCount] = detachFromSlab(entry);
   }
 
   /** Drops all slots up to and including `slot`. */
@@ -91,3 +91,13 @@ export class Log {
 }
 
 const EMPTY: LogEntry = { round: 0, value: new Uint8Array(0) };
+
+/**
+ * A small value is usually a view of an encoder's slab or of a socket read. It is copied, because
+ * otherwise the log would keep the whole buffer in memory, while `Log.bytes` counts only the view.
+ */
+function detachFromSlab(entry: LogEntry): LogEntry {
+  const { round, value } = entry;
+  if (value.buffer.byteLength <= 2 * value.byteLength) return entry;
+  return { round, value: new Uint8Array(value) };
+}

@@ -46,6 +46,20 @@ describe("a log", () => {
     expect([log.last, log.bytes]).toEqual([3, 6]);
   });
 
+  test("does not keep the slab of a small value in memory", () => {
+    const log = new Log(1);
+    log.put(1, { round: 3, value: Buffer.alloc(8 << 10, "a").subarray(100, 104) });
+    expect(log.entry(1)?.value.buffer.byteLength).toBe(log.bytes);
+    expect(log.entry(1)).toEqual(entry("aaaa", 3));
+  });
+
+  test("does not copy a value that fills most of its buffer", () => {
+    const log = new Log(1);
+    const value = new Uint8Array(8 << 10).subarray(100);
+    log.put(1, { round: 1, value });
+    expect(log.entry(1)?.value).toBe(value);
+  });
+
   test("rejects gaps and trimmed slots", () => {
     const log = logOf("a", "b", "c");
     log.trimTo(2);
