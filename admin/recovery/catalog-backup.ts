@@ -175,7 +175,8 @@ export async function storeBackup(
 
 export function encodePartition(entries: readonly OmapEntry[]): Uint8Array {
   const data = encode(partition, { entries });
-  if (data.byteLength <= MAX_TRANSACTION_BYTES) return data;
+  // The controller keeps every partition, and a view would keep the encoder's whole slab in memory.
+  if (data.byteLength <= MAX_TRANSACTION_BYTES) return new Uint8Array(data);
   throw new ClusterError("OVERLOADED", "a partition of the backup is too large for a znode");
 }
 

@@ -111,6 +111,13 @@ test("a backup follows its source, and outlives it", async () => {
   expect(await change({ type: "remove" })).toEqual(["b"]);
 });
 
+test("the partitions that a copier has written retain only their own bytes", async () => {
+  const { change, copier } = await setUp("catalog");
+  await change(putKey("a"), putKey("b"));
+  const partitions = [...(copier.backup?.partitions.values() ?? [])];
+  expect(partitions.map((data) => data.buffer.byteLength - data.byteLength)).toEqual([0, 0]);
+});
+
 test("the backup of the volume catalog has no CHAP secret, heartbeat or corrupt record", async () => {
   const { change, load } = await setUp(
     "catalog",
