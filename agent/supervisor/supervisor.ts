@@ -187,8 +187,9 @@ export class Supervisor {
     log: number | "ignore",
     events: ProcessEvents,
   ): DaemonProcess {
-    const dashboardFd = layer === LAYER.monitor ? this.#options.dashboardFd : undefined;
-    const child = spawnDaemon([...this.#options.program, ...args], log, events, dashboardFd);
+    const { program, dashboardFd } = this.#options;
+    const options = layer === LAYER.monitor ? { dashboardFd, flags: MONITOR_V8_FLAGS } : {};
+    const child = spawnDaemon([...program, ...args], log, events, options);
     this.#options.onSpawn?.(name, child);
     return child;
   }
@@ -220,19 +221,24 @@ export class Supervisor {
 
 /** Daemons share a host's cores, and each of V8's four default threads keeps about 1 MiB. */
 const V8_THREADS = Math.min(4, Math.ceil(availableParallelism() / 4));
+/**
+ * Limits a monitor's young generation to 32 MiB, as in Node 20. Under sustained load, Node 24 grows
+ * it towards 128 MiB, which is more than the rest of the monitor's memory.
+ */
+const MONITOR_V8_FLAGS = "--max-semi-space-size=16";
 
 /** If `log` is "pipe", the daemon's standard error goes to `onLog`. */
 export function spawnDaemon(
   [command, ...args]: readonly [string, ...string[]],
   log: number | "ignore" | "pipe",
   { onReady, onLog, onExit }: ProcessEvents,
-  dashboardFd?: number,
+  { dashboardFd, flags = "" }: { dashboardFd?: number | undefined; flags?: string } = {},
 ): ChildProcess {
   const stdio: StdioOptions = ["ignore", "pipe", log, "ipc"];
   const { NODE_OPTIONS = "" } = process.env;
   let env: NodeJS.ProcessEnv = {
     ...process.env,
-    NODE_OPTIONS: `--v8-pool-size=${V8_THREADS} ${NODE_OPTIONS}`,
+    NODE_OPTIONS: `--v8-pool-size=${V8_THREADS} ${flags} ${NODE_OPTIONS}`,
   };
   if (dashboardFd !== undefined) {
     env = { ...env, KELP_DASHBOARD_FD: `${stdio.length}` };

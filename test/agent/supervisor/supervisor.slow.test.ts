@@ -2,6 +2,7 @@ import { existsSync } from "node:fs";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { LAYER } from "../../../agent/layout/daemons.ts";
 import { Supervisor } from "../../../agent/supervisor/supervisor.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -102,6 +103,26 @@ test("reports the exit reason of a daemon that fails before it is ready", async 
   broken.run(DAEMON);
   expect(await broken.waitForStartup("osd.0")).toMatch(/^exit code 7 \(.*osd\.0\.log\)$/);
   await broken.close();
+});
+
+test("limits the young generation of monitors only", async () => {
+  const script = `${PROGRAM}\nconsole.error(process.env.NODE_OPTIONS);`;
+  await supervisor.close();
+  supervisor = new Supervisor({
+    program: [process.execPath, "-e", script],
+    logDirectory: join(directory, "log"),
+    clock: realClock,
+    notify: () => {},
+  });
+  supervisor.run({ ...DAEMON, name: "mon.1", layer: LAYER.monitor });
+  supervisor.run(DAEMON);
+  await Promise.all([pidOf("mon.1"), pidOf("osd.0")]);
+  await supervisor.close();
+  expect(await readFile(join(directory, "log", "mon.1.log"), "utf8")).toContain(
+    "--max-semi-space-size=16",
+  );
+  expect(await logText()).toContain("--v8-pool-size");
+  expect(await logText()).not.toContain("--max-semi-space-size=16");
 });
 
 test("waitForStartup gives up after the given number of attempts", async () => {
