@@ -6,7 +6,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { readGuides } from "../../harness/guides.ts";
 import { attachByHand } from "../../interop/vm/iscsi-site.ts";
-import { bootLinux, startIscsi } from "../../interop/vm/linux-guest.ts";
+import { bootLinux, type LinuxGuest, startIscsi } from "../../interop/vm/linux-guest.ts";
 import { Clients } from "./clients.ts";
 import { Server } from "./server.ts";
 
@@ -110,7 +110,7 @@ export class Site {
   }
 
   /** Creates the volume `web`, and writes to it with a path to each of the three servers. */
-  async startIscsiClient(): Promise<void> {
+  async startIscsiClient(): Promise<LinuxGuest> {
     const [host1] = this.servers;
     const guest = await bootLinux(this.#net, 61);
     const initiator = await startIscsi(guest);
@@ -118,6 +118,7 @@ export class Site {
     const access = await host1.run(`kelp volume grant web ${initiator} --json`);
     await attachByHand(guest, JSON.parse(access));
     await this.clients.addIscsi(guest);
+    return guest;
   }
 
   /** Waits until exactly one server has the floating address on its interface. */

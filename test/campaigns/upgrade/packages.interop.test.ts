@@ -1,21 +1,29 @@
-/** Upgrades three servers from the previous release's .deb to this build's, under load. */
+/** Upgrades three servers from an earlier release's .deb to this build's, under load. */
+import { randomUUID } from "node:crypto";
 import { copyFileSync, readdirSync } from "node:fs";
 import { basename, join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { beforeEach, expect, test, vi } from "vitest";
 import type { ProtectionItem } from "../../../admin/view/protection.ts";
 import type { VersionReport } from "../../../cli/commands/cluster/versions.ts";
-import { BASELINE, FEATURES } from "../../../cluster/map/features.ts";
+import { FEATURES } from "../../../cluster/map/features.ts";
 import { buildCurrentDeb } from "../../deploy/debs.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { describeWithLinux } from "../../interop/vm/linux-guest.ts";
+import { describeWithLinux, type LinuxGuest } from "../../interop/vm/linux-guest.ts";
 import type { Server } from "../story/server.ts";
 import { Site, WAIT } from "../story/site.ts";
-import { buildPreviousDeb, hasPreviousCommit, PREVIOUS_COMMIT } from "./previous-build.ts";
+import {
+  buildPreviousDeb,
+  COMMIT_0_2_0,
+  hasPreviousCommit,
+  PREVIOUS_COMMIT,
+} from "./previous-build.ts";
 
 const TIMEOUT_MS = 45 * 60_000;
+const SNAPSHOT_WAIT_MS = 30_000;
 const INSTALL = "apt install ./kelp_*.deb";
-const PREVIOUS_RELEASE = "0.1.0";
+const RESTART = "kelp restart --rolling";
 const VAULT_KEYS = "--access-key VAULT --secret-key test-only";
 
 const root = useTemporaryDirectory(beforeEach);
@@ -25,7 +33,8 @@ function copyPackage(site: Site, deb: string): void {
   copyFileSync(deb, join(site.directory, basename(deb)));
 }
 
-async function createCluster(site: Site): Promise<void> {
+/** Returns a guest that can mount the file systems. */
+async function createCluster(site: Site, backupOptions = ""): Promise<LinuxGuest> {
   const [host1, host2, host3] = site.servers;
   await Promise.all(site.servers.map((server) => server.powerOn()));
   await Promise.all(site.servers.map((server) => site.follow(server, INSTALL)));
@@ -34,21 +43,22 @@ async function createCluster(site: Site): Promise<void> {
   await host3.run(`kelp join ${/kelp1_\S+/.exec(output)} --disk /mnt/disk* --blob-store files`);
   await site.waitForHealth();
   await site.startClients();
-  await site.startIscsiClient();
+  const guest = await site.startIscsiClient();
   await host1.run(`kelp env > s3.env; mkdir large; kelp s3 mb s3://large
     kelp user create vault ${VAULT_KEYS}`);
   // The cluster is its own remote.
   const remote = `kelp remote create vault https://s3.example.com:9000 ${VAULT_KEYS} --ca-file ca.pem`;
   await vi.waitFor(() => host1.run(remote), WAIT);
-  await host1.run("kelp backup enable vault/backups");
+  await host1.run(`kelp backup enable vault/backups ${backupOptions}`);
   await site.follow(
     host1,
     "(umask 077 && kelp backup key > backup.key)",
     "kelp backup key --check backup.key",
   );
-  // The previous release changes only the URL. Its gateways have no option to listen on this port.
+  // 0.1.0 changes only the URL. Its gateways have no option to listen on this port.
   await site.follow(host1, "kelp endpoint set --port 443");
   await finishStep(site, host1, "the setup");
+  return guest;
 }
 
 /** Adds a multipart object with the command of `server`, and requires that no client has failed. */
@@ -61,42 +71,69 @@ async function finishStep(site: Site, server: Server, event: string): Promise<vo
 
 async function readVersions({ servers: [host1] }: Site) {
   const { builds, features }: VersionReport = JSON.parse(await host1.run("kelp versions --json"));
-  const upgraded = builds.filter(({ build }) => build && build.release !== PREVIOUS_RELEASE);
+  const osds = builds.filter(({ kind }) => kind === "osd");
+  const releases = osds.flatMap(({ build, daemons }) =>
+    daemons.map((name) => [name, build?.release]),
+  );
   return {
-    upgradedOsds: upgraded.flatMap(({ kind, daemons }) => (kind === "osd" ? daemons : [])),
+    releases: Object.fromEntries(releases) as Record<string, string | undefined>,
     features: features.flatMap(({ name, isEnabled }) => (isEnabled ? name : [])),
   };
 }
 
-async function restartDaemons(site: Site, server: Server, upgradedOsds: string[]): Promise<void> {
-  await site.follow(server, "kelp restart --rolling");
-  await checkRestart(site, server, upgradedOsds);
-}
-
 /** Like a reboot, this also replaces the supervisor. */
-async function restartService(site: Site, server: Server, upgradedOsds: string[]): Promise<void> {
+async function restartService(server: Server): Promise<void> {
   await server.run(`kelp host maintenance enter ${server.name}; systemctl restart kelp`);
   await vi.waitFor(() => server.run(`kelp host maintenance exit ${server.name}`), WAIT);
-  await checkRestart(site, server, upgradedOsds);
 }
 
-async function checkRestart(site: Site, server: Server, upgradedOsds: string[]): Promise<void> {
-  await finishStep(site, server, `the restart of ${server.name}`);
-  // Only the supervisor may keep its release.
-  const outdated = await server.run(`find /proc/[0-9]*/exe -lname '/usr/lib/kelp/*' \\
-    ! -lname "$(realpath /usr/lib/kelp/current)/*" \\
-    ! -path /proc/$(systemctl show --value --property=MainPID kelp)/exe || true`);
-  expect.soft(outdated, server.name).toBe("");
-  expect(await readVersions(site)).toEqual({ upgradedOsds, features: BASELINE });
+/** Upgrades every host, but enables no feature. `whileRolledBack` runs when host3 has the old package again. */
+async function upgradeHosts(site: Site, deb: string, whileRolledBack?: () => Promise<void>) {
+  const [host1, host2, host3] = site.servers;
+  const before = await readVersions(site);
+  const check = async (server: Server, upgradedOsds: string[]) => {
+    await finishStep(site, server, `the restart of ${server.name}`);
+    // Only the supervisor may keep its release.
+    const outdated = await server.run(`find /proc/[0-9]*/exe -lname '/usr/lib/kelp/*' \\
+      ! -lname "$(realpath /usr/lib/kelp/current)/*" \\
+      ! -path /proc/$(systemctl show --value --property=MainPID kelp)/exe || true`);
+    expect.soft(outdated, server.name).toBe("");
+    const { releases, features } = await readVersions(site);
+    const changed = Object.keys(releases).filter((osd) => releases[osd] !== before.releases[osd]);
+    expect({ changed: changed.sort(), features }).toEqual({
+      changed: upgradedOsds,
+      features: before.features,
+    });
+  };
+  await host1.run("mkdir old; mv kelp_*.deb old");
+  copyPackage(site, deb);
+  await site.follow(
+    host1,
+    "kelp config set controller auto-enable-features false",
+    INSTALL,
+    RESTART,
+  );
+  await check(host1, ["osd.0"]);
+  await site.follow(host2, INSTALL);
+  await restartService(host2);
+  await check(host2, ["osd.0", "osd.1"]);
+  await site.follow(host3, INSTALL);
+  await restartService(host3);
+  await check(host3, ["osd.0", "osd.1", "osd.2"]);
+
+  // host1 runs new daemons under an old supervisor. The rollback makes host3 do the reverse.
+  await host3.run("echo 'APT::Get::Assume-Yes true;' > /etc/apt/apt.conf");
+  await site.follow(host3, "apt install --allow-downgrades ./old/kelp_*.deb", RESTART);
+  await check(host3, ["osd.0", "osd.1"]);
+  await whileRolledBack?.();
+  await site.follow(host3, INSTALL, RESTART);
+  await check(host3, ["osd.0", "osd.1", "osd.2"]);
 }
 
 async function enableFeatures(site: Site): Promise<void> {
-  const [host1, , host3] = site.servers;
-  const listSegments = () => host3.run("find /mnt/disk1 -name '*.seg'");
-  expect(await listSegments()).not.toBe("");
+  const [host1] = site.servers;
   await site.follow(host1, "kelp config set controller auto-enable-features true");
   await expect.poll(() => readVersions(site), WAIT).toMatchObject({ features: FEATURES });
-  await expect.poll(listSegments, WAIT).toBe("");
   for (const server of site.servers)
     await expect.poll(() => server.run("ss -Hltn sport = 443"), WAIT).not.toBe("");
   await finishStep(site, host1, "enabling the features");
@@ -127,7 +164,7 @@ async function useHistory(site: Site): Promise<void> {
 async function extendBackups(site: Site): Promise<void> {
   const [host1] = site.servers;
   await site.follow(host1, "kelp backup enable vault/backups --yes");
-  // The previous release has not tested its backups of the volumes. A scheduled run may be in progress.
+  // 0.1.0 has not tested its backups of the volumes. A scheduled run may be in progress.
   await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
   const listProtected = async (): Promise<string[]> => {
     const status = await host1.run("kelp backup status --json || true");
@@ -140,44 +177,100 @@ async function extendBackups(site: Site): Promise<void> {
     .toEqual(expect.arrayContaining(["photos", "large", "disk", "web", "shared"]));
 }
 
-describeWithLinux("servers with the previous release's package", () => {
-  test("upgrade and roll back without a failed request", { timeout: TIMEOUT_MS }, async ({
-    skip,
-  }) => {
+/** Fills a bucket, a volume and a file system, backs them up, and deletes their data. Returns a time before that. */
+async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string> {
+  const [host1] = site.servers;
+  // This period takes a snapshot every 11 seconds.
+  await host1.run(
+    site.localize(`mkdir archive; for size in 1K 3M 9M; do head -c $size /dev/urandom > archive/$size; done
+    kelp config set global default-history 2h
+    kelp volume import archive/9M archive; kelp fs create archive --clients 10.0.0.0/24`),
+  );
+  await vi.waitFor(() => host1.run("kelp s3 mb s3://archive"), WAIT);
+  await host1.run("for file in archive/*; do kelp s3 cp $file s3://$file; done");
+  await guest.run(`${mount(site, "archive")}; cp ${site.directory}/archive/* /mnt; sync`);
+  await delay(SNAPSHOT_WAIT_MS);
+  await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
+  // The remote dates objects to the second.
+  await delay(2_000);
+  const at = new Date().toISOString();
+  await guest.run("rm /mnt/*; umount /mnt");
+  await host1.run("kelp s3 rm -r s3://archive/; kelp volume rm archive --yes");
+  return at;
+}
+
+function mount(site: Site, name: string): string {
+  return site.localize(`mount -t nfs 10.0.0.100:/${name} /mnt`);
+}
+
+/** Restores the deleted data from the history and from the backups, and compares it. */
+async function restoreDeletedData(site: Site, guest: LinuxGuest, server: Server, at: string) {
+  for (const source of ["", "--from-backup"]) {
+    const copy = `copy-${randomUUID().slice(0, 8)}`;
+    for (const scheme of ["s3://", "volume:", "fs:"])
+      await server.run(`kelp restore ${scheme}archive --at ${at} --to ${scheme}${copy} ${source}`);
+    await server.run(
+      site.localize(`. ./s3.env
+      for file in $(ls archive); do kelp s3 cat s3://${copy}/$file | cmp archive/$file; done
+      kelp volume export ${copy} ${copy}.img; cmp archive/9M ${copy}.img
+      kelp fs set ${copy} --clients 10.0.0.0/24`),
+    );
+    await vi.waitFor(() => guest.run(mount(site, copy)), WAIT);
+    await guest.run(`diff -r ${site.directory}/archive /mnt && umount /mnt`);
+    site.log(`${server.name}: restored the deleted data ${source}`);
+  }
+}
+
+async function verifyData(site: Site): Promise<void> {
+  const [host1, , host3] = site.servers;
+  await finishStep(site, host1, "using the features");
+  site.log(await site.clients.verify());
+  expect(site.clients.takeFailures()).toEqual([]);
+  await host1.run("for file in large/*; do kelp s3 cat s3://$file | cmp $file; done");
+  site.log(await host1.run("kelp check"));
+  // Reads would hide a bad replica on the converted store.
+  await host3.run("systemctl stop kelp; kelp osd fsck --dir /mnt/disk1");
+}
+
+function prepareSite(commit: string) {
+  const [previous, current] = [buildPreviousDeb(commit), buildCurrentDeb(root)];
+  const site = new Site(root, [1, 1, 1]);
+  onCleanup(() => site.close(".ci/out/upgrade"));
+  copyPackage(site, previous);
+  return { site, current };
+}
+
+describeWithLinux("servers upgrade and roll back without a failed request", () => {
+  beforeEach(({ skip }) => {
     skip(!hasPreviousCommit(), `needs commit ${PREVIOUS_COMMIT}; run git fetch --unshallow`);
-    const [previous, current] = [buildPreviousDeb(), buildCurrentDeb(root)];
-    const site = new Site(root, [1, 1, 1]);
-    onCleanup(() => site.close(".ci/out/upgrade"));
-    const [host1, host2, host3] = site.servers;
-    copyPackage(site, previous);
+  });
+
+  test("from 0.1.0", { timeout: TIMEOUT_MS }, async () => {
+    const { site, current } = prepareSite(PREVIOUS_COMMIT);
     await createCluster(site);
-
-    await host1.run("mkdir old; mv kelp_*.deb old");
-    copyPackage(site, current);
-    await site.follow(host1, "kelp config set controller auto-enable-features false", INSTALL);
-    await restartDaemons(site, host1, ["osd.0"]);
-    await site.follow(host2, INSTALL);
-    await restartService(site, host2, ["osd.0", "osd.1"]);
-    await site.follow(host3, INSTALL);
-    await restartService(site, host3, ["osd.0", "osd.1", "osd.2"]);
-
-    // host1 runs new daemons under an old supervisor. The rollback makes host3 do the reverse.
-    await host3.run("echo 'APT::Get::Assume-Yes true;' > /etc/apt/apt.conf");
-    await site.follow(host3, "apt install --allow-downgrades ./old/kelp_*.deb");
-    await restartDaemons(site, host3, ["osd.0", "osd.1"]);
-    await site.follow(host3, INSTALL);
-    await restartDaemons(site, host3, ["osd.0", "osd.1", "osd.2"]);
-
+    await upgradeHosts(site, current);
+    const listSegments = () => site.servers[2].run("find /mnt/disk1 -name '*.seg'");
+    expect(await listSegments()).not.toBe("");
     await enableFeatures(site);
+    await expect.poll(listSegments, WAIT).toBe("");
     await useHistory(site);
     await extendBackups(site);
-    await finishStep(site, host1, "using the features");
+    await verifyData(site);
+  });
 
-    site.log(await site.clients.verify());
-    expect(site.clients.takeFailures()).toEqual([]);
-    await host1.run("for file in large/*; do kelp s3 cat s3://$file | cmp $file; done");
-    site.log(await host1.run("kelp check"));
-    // Reads would hide a bad replica on the converted store.
-    await host3.run("systemctl stop kelp; kelp osd fsck --dir /mnt/disk1");
+  test("from 0.2.0, whose history and backups still restore", { timeout: TIMEOUT_MS }, async () => {
+    const { site, current } = prepareSite(COMMIT_0_2_0);
+    const [host1, , host3] = site.servers;
+    const guest = await createCluster(site, "--yes");
+    const at = await createDeletedData(site, guest);
+    await upgradeHosts(site, current, async () => {
+      // The old release must be able to read what the new one has added to the backups.
+      await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
+      await restoreDeletedData(site, guest, host3, at);
+    });
+    await enableFeatures(site);
+    await extendBackups(site);
+    await restoreDeletedData(site, guest, host1, at);
+    await verifyData(site);
   });
 });

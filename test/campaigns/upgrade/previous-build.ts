@@ -15,6 +15,8 @@ import { compiledPath } from "../../harness/kelp-script.ts";
 
 /** Clusters of this commit must upgrade to this build, and roll back, one daemon at a time. */
 export const PREVIOUS_COMMIT = "7fd12bd48c524cf874729b97660505d3f9a2d622";
+/** The first builds with history and with backups of buckets and file systems. */
+export const COMMIT_0_2_0 = "3257727bff2d90cb4e3516e8074828dc7c9fdd62";
 
 /** Git refuses another user's checkout by default, as in a container. */
 const GIT_OPTIONS = ["-c", `safe.directory=${process.cwd()}`];
@@ -28,17 +30,17 @@ export function hasPreviousCommit(): boolean {
 /** Returns the path of the build's `kelp` script. */
 export function buildPreviousRelease(): string {
   const root = compiledPath(`releases/${PREVIOUS_COMMIT}`);
-  buildOnce(root, UNNEEDED, compile);
+  buildOnce(PREVIOUS_COMMIT, root, UNNEEDED, compile);
   // Without a node_modules of its own, the build resolves packages in the checkout's.
   if (!sharesDependencies(root) && !existsSync(join(root, "node_modules/.package-lock.json")))
     execFileSync("npm", ["ci", "--omit=dev", "--ignore-scripts"], { cwd: root });
   return join(root, "dist/cli/main.js");
 }
 
-/** Returns the path of the .deb that the previous release's own `npm run package` builds. */
-export function buildPreviousDeb(): string {
-  const root = compiledPath(`releases/${PREVIOUS_COMMIT}-packages`);
-  buildOnce(root, [], (cwd, output) => {
+/** Returns the path of the .deb that an earlier commit's own `npm run package` builds. */
+export function buildPreviousDeb(commit: string): string {
+  const root = compiledPath(`releases/${commit}-packages`);
+  buildOnce(commit, root, [], (cwd, output) => {
     execFileSync("npm", ["ci", "--include=dev", "--ignore-scripts"], { cwd });
     execFileSync("npm", ["run", "package", "--", "--out", output], { cwd, stdio: "inherit" });
   });
@@ -48,6 +50,7 @@ export function buildPreviousDeb(): string {
 
 /** Unless `root` exists, extracts the sources, and renames the output of `build` to `root`. */
 function buildOnce(
+  commit: string,
   root: string,
   excludedFolders: readonly string[],
   build: (source: string, output: string) => void,
@@ -58,7 +61,7 @@ function buildOnce(
   const [archive, output] = [join(source, "source.tar"), join(source, "output")];
   try {
     const paths = excludedFolders.map((folder) => `:!${folder}`);
-    execFileSync("git", [...GIT_OPTIONS, "archive", "-o", archive, PREVIOUS_COMMIT, ...paths]);
+    execFileSync("git", [...GIT_OPTIONS, "archive", "-o", archive, commit, ...paths]);
     execFileSync("tar", ["-xf", archive, "-C", source]);
     mkdirSync(output);
     build(source, output);
