@@ -72,6 +72,10 @@ stage_drills() {
   stage_cluster "$@"
 }
 
+stage_year() {
+  run_tests test:cluster "$@"
+}
+
 stage_story() {
   install_debian_packages system linux-guest story s3-clients nbd-clients
   run_tests test:interop "$@"

@@ -10,6 +10,7 @@ import { getHeapStatistics } from "node:v8";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, configError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ROLES, type Role } from "../../cluster/base/principal.ts";
@@ -147,6 +148,8 @@ export interface RunningMonitor {
 export interface RunOptions {
   /** The network for client and peer connections. */
   readonly network?: StreamNetwork;
+  /** The clock of the replica and of its client sessions. */
+  readonly clock?: Clock;
   readonly config: MonitorConfig;
   /** Members to exclude when bootstrapping the ensemble (`kelp monitor form --without`). */
   readonly absent?: readonly NodeId[];
@@ -187,7 +190,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const keyring = options.keyring ?? (await loadKeyring(cfg, log));
   const settings = buildTreeSettings(cfg, keyring);
   const server = await buildServerOptions(cfg, keyring);
-  const { network = DEFAULT_MACHINE.network } = options;
+  const { network = DEFAULT_MACHINE.network, clock = realClock } = options;
   const secureNetwork = await openSecureNetwork(cfg, { network, keyring, log });
   const isAlone = members.length === 1 || options.forceStandalone === true;
   const store = options.store ?? (await openRecordedStore(cfg, isAlone));
@@ -202,7 +205,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     absent: options.absent ?? [],
     forceStandalone: options.forceStandalone,
     store,
-    clock: realClock,
+    clock,
     log,
     randomNumber,
     attach: peers.attach,
@@ -221,7 +224,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     memberId: member.id,
     client: member.client,
     version,
-    clock: realClock,
+    clock,
     maxOpenFiles,
     rejectedCount: () => clients.rejectedCount,
   });
@@ -230,7 +233,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const clients = new ClientPort({
     observe,
     network: openClientNetwork(config, { network, keyring, tree }),
-    clock: realClock,
+    clock,
     log,
     juteMaxBuffer: cfg.juteMaxBuffer,
     maxConnectionsPerAddress: cfg.maxClientCnxns,

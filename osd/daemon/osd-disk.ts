@@ -85,7 +85,7 @@ export function addReplacementHint(cause: unknown, osd: OsdId | undefined): unkn
 }
 
 /** A journal of size zero, so that all transactions go directly to the in-memory stores. */
-const NO_JOURNAL: JournalFile = {
+export const NO_JOURNAL: JournalFile = {
   id: 0n,
   size: 0,
   read: async () => new Uint8Array(),

@@ -45,13 +45,16 @@ interface FileStage extends Stage {
   readonly parts?: Readonly<Record<string, string>>;
 }
 
+/** The part "rest" is the seed that runs for a whole year. */
+const YEAR_SEEDS = Array.from({ length: 10 }, (_, index) => index + 1);
+
 /** A test file belongs to the first stage that matches. The gate runs the files that match none. */
 const FILE_STAGES: readonly FileStage[] = [
   { name: "property", files: /\.(?:prop|crash)\./, isGate: true, workers: 3 },
   { name: "critical", files: /\.critical\./, isGate: true, workers: 3, setupSeconds: 15 },
   { name: "journey", files: /\/journey\.browser\./, isGate: true },
   { name: "browser", files: /\.browser\./, workers: 1, setupSeconds: 15 },
-  // The files of these five stages skip all their tests without KELP_LONG.
+  // The files of these six stages skip all their tests without KELP_LONG.
   { name: "nova", files: /\/nova\.interop\./, isLong: true, isOnRequest: true, setupSeconds: 150 },
   {
     name: "nodes",
@@ -80,6 +83,14 @@ const FILE_STAGES: readonly FileStage[] = [
     isLong: true,
     setupSeconds: 45,
   },
+  {
+    name: "year",
+    files: /\/year\/year\.long\./,
+    parts: Object.fromEntries(YEAR_SEEDS.map((seed) => [seed, `seed ${seed} lives`])),
+    isLong: true,
+    isOnRequest: true,
+    setupSeconds: 15,
+  },
   { name: "cluster", files: /\.cluster\./, workers: 3, setupSeconds: 15 },
   { name: "long", files: /\.long\./, workers: 3, setupSeconds: 15 },
   {
@@ -99,6 +110,7 @@ const FILE_STAGES: readonly FileStage[] = [
   {
     name: "upgrade",
     files: /\/upgrade\/packages\.interop\./,
+    parts: { "0.2.0": "from 0.2.0" },
     isOnRequest: true,
     setupSeconds: 180,
   },

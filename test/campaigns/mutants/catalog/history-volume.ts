@@ -85,6 +85,14 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/history/timeline.test.ts", title: "a snapshot each day" },
   },
   {
+    name: "history-volume/no-snapshots-when-full",
+    invariant: "H14: History expires although its pool stays nearly full.",
+    file: "admin/history/timeline.ts",
+    find: "undefined && !isRecent;",
+    replace: "undefined && !isRecent && !slowdown.isNearlyFull;",
+    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "nearly full" },
+  },
+  {
     name: "history-volume/skipped-counts-as-idle",
     invariant: "H15: Only unchanged data extends an idle span.",
     file: "admin/history/volume-schedule.ts",

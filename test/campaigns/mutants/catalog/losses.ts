@@ -2,6 +2,14 @@ import type { Mutant } from "../mutant.ts";
 
 export const LOSS_MUTANTS: readonly Mutant[] = [
   {
+    name: "loss/shard-forgotten",
+    invariant: "C30: The replacement of a lost shard keeps an incident open.",
+    file: "gateway/check/shards.ts",
+    find: "await scan.context.recordLoss(bucketSubject(bucket), message, range);",
+    replace: "void [message, range];",
+    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "lost shard" },
+  },
+  {
     name: "loss/shard-replaced-first",
     invariant: "C30: A loss is durable before the repair hides it.",
     file: "gateway/check/shards.ts",

@@ -1,0 +1,78 @@
+/** Measures every table of a cluster, to find those that grow although the data does not. */
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { ignoreError } from "../../../cluster/zookeeper/recipe/retry.ts";
+import { readNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
+import type { World } from "./world.ts";
+
+const [KIB, MIB] = [1 << 10, 1 << 20];
+/** These bounds do not depend on the length of the run. Any other table gets DEFAULT_BOUND. */
+const BOUNDS: Readonly<Record<string, number>> = {
+  // The data of the usual workload, with its versions and history.
+  "pool gateway.data": 10 * MIB,
+  "pool filesystems": 4 * MIB,
+  "pool volumes": 8 * MIB,
+  "OSD extents": 3 * 26 * MIB,
+  "OSD keys o": 256 * KIB,
+  remote: 150 * MIB,
+  // Mostly the charts, which keep a year.
+  "pool gateway.index": 5 * MIB,
+  "OSD keys r": 8 * MIB,
+  // The PG log has 1,000 entries on each of three OSDs.
+  "OSD keys c, per PG": MIB,
+  "OSD keys l": 256 * KIB,
+  // The Paxos log, and the checkpoint of the tree.
+  "monitor keys c": 4 * MIB,
+  "monitor keys r": MIB,
+  // The last 1,000 events, and the last 500 epochs.
+  "znodes in /kelp/event": 256 * KIB,
+  "znodes in /kelp/map": 512 * KIB,
+  "znodes in /kelp/security": 64 * KIB,
+};
+const DEFAULT_BOUND = 16 * KIB;
+/** An empty znode still costs memory. */
+const ZNODE_BYTES = 100;
+
+/** Call this once deleted data has expired. The remote may still hold `retainedBytes` of it. */
+export async function listOversizedTables(world: World, retainedBytes: number): Promise<string[]> {
+  const census = await takeCensus(world);
+  census.set("remote", (census.get("remote") ?? 0) - retainedBytes);
+  const lines = Array.from(census, ([table, bytes]) => ({
+    line: `${table}: ${Math.round(bytes / KIB)} KiB`,
+    isOver: bytes > (BOUNDS[table] ?? DEFAULT_BOUND),
+  }));
+  world.trace(lines.map(({ line }) => line).join(", "));
+  return lines.filter(({ isOver }) => isOver).map(({ line }) => line);
+}
+
+/** Returns the bytes of each table. */
+async function takeCensus({ site, remote }: World): Promise<Map<string, number>> {
+  const census = new Map<string, number>();
+  const pgCount: number = (await site.json("pg ls")).length;
+  const add = (table: string, bytes: number) => census.set(table, (census.get(table) ?? 0) + bytes);
+  await site.withContext(async ({ session }) => {
+    for await (const { path, bytes } of walk(session.client, "/kelp"))
+      add(`znodes in ${path.split("/", 3).join("/")}`, ZNODE_BYTES + bytes);
+  });
+  // The first byte of a key tells its kind.
+  for (const [key, bytes] of site.monitorStore.sizes) add(`monitor keys ${key[0]}`, bytes);
+  for (const { stores } of site.disks) {
+    for (const [key, bytes] of stores.meta.sizes) {
+      if (key.startsWith("c")) add("OSD keys c, per PG", bytes / pgCount);
+      else add(`OSD keys ${key[0]}`, bytes);
+    }
+    add("OSD extents", stores.extents.bytes);
+  }
+  for (const { name, storedBytes } of (await site.json("df")).pools)
+    add(`pool ${name}`, storedBytes);
+  for (const { ownBytes } of remote.disks) add("remote", ownBytes);
+  return census;
+}
+
+async function* walk(
+  client: ZooKeeperClient,
+  path: string,
+): AsyncGenerator<{ path: string; bytes: number }> {
+  yield { path, bytes: (await readNode(client, path))?.data.byteLength ?? 0 };
+  const { children = [] } = (await ignoreError("NONODE", client.getChildren(path))) ?? {};
+  for (const child of children) yield* walk(client, `${path}/${child}`);
+}

@@ -1,0 +1,74 @@
+/** Stores in memory that know their size. */
+import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import type { KvStore } from "../../../cluster/kv/store.ts";
+import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import { memoryDisk, NO_JOURNAL, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
+import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
+
+const FULL_RATIO = 0.95;
+
+export class MeasuredStore {
+  bytes = 0;
+  readonly sizes = new Map<string, number>();
+  #store = new MemoryStore();
+
+  /** Closes the previous handle, like a restart of its daemon. */
+  open(): KvStore {
+    const store = new MemoryStore(this.#store);
+    const batch = store.batch.bind(store);
+    store.batch = async (writes) => {
+      await batch(writes);
+      for (const write of writes) {
+        const key = Buffer.from(write.key).toString("latin1");
+        const size = write.type === "put" ? key.length + write.value.length : 0;
+        this.bytes += size - (this.sizes.get(key) ?? 0);
+        if (size > 0) this.sizes.set(key, size);
+        else this.sizes.delete(key);
+      }
+    };
+    this.#store = store;
+    return store;
+  }
+}
+
+export class SmallDisk {
+  readonly host: string;
+  readonly disk: OsdDisk;
+  readonly totalBytes: number;
+  readonly stores = {
+    meta: new MeasuredStore(),
+    guards: new MeasuredStore(),
+    extents: new MeasuredStore(),
+  };
+  /** The space that other programs use. */
+  foreignBytes = 0;
+  /** When the OSD last found the disk full. */
+  fullAtMs = 0;
+
+  constructor(host: string, totalBytes: number) {
+    this.host = host;
+    this.totalBytes = totalBytes;
+    const { meta, guards, extents } = this.stores;
+    const open = () =>
+      openObjectStore({
+        meta: meta.open(),
+        guards: guards.open(),
+        blobs: new KvBlobStore(extents.open()),
+        journal: NO_JOURNAL,
+        name: `a store of ${host}`,
+        space: async () => {
+          if (this.usedRatio >= FULL_RATIO) this.fullAtMs = Date.now();
+          return { totalBytes, usedBytes: Math.floor(this.usedRatio * totalBytes) };
+        },
+      });
+    this.disk = { ...memoryDisk(`${host}:/mnt/disk`), open };
+  }
+
+  get usedRatio(): number {
+    return Math.min(1, (this.ownBytes + this.foreignBytes) / this.totalBytes);
+  }
+
+  get ownBytes(): number {
+    return Object.values(this.stores).reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+}

@@ -1,0 +1,123 @@
+/** Restores what Kelp reports as restorable, and compares it with the models. */
+import { expect } from "vitest";
+import { listKeptBackups } from "../../../admin/backup/kept-backups.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import {
+  formatInstant,
+  parseTarget,
+  type RestoreView,
+  type SubjectView,
+} from "../../../admin/view/history.ts";
+import { randomPick } from "../../../cluster/base/prng.ts";
+import { DAY_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
+import type { Subject, World } from "./world.ts";
+
+const HISTORY_MS = 7 * DAY_MS;
+/** The oldest snapshot stands for the start of the period, and a nearly full pool gets one a day. */
+const MAX_HISTORY_MS = HISTORY_MS + 3 * DAY_MS;
+/** An unfinished restore keeps its snapshot for 14 days (invariant H16). */
+const MAX_HOLD_MS = 15 * DAY_MS;
+/** The time that Kelp reports for a snapshot or a backup may differ this much from that of its data. */
+export const TOLERANCE_MS = 2 * MINUTE_MS;
+const REMOVE = { bucket: "bucket destroy", volume: "volume rm", fs: "fs rm" };
+
+export class Drills {
+  /** Times at which the jobs had caught up, and no user was writing. */
+  readonly quietTimes: number[] = [];
+  /** The subjects whose data was incomplete for a while, and when that was last. */
+  readonly damagedUntilMs = new Map<Subject, number>();
+  /** When a restore of a file system last failed for lack of space. */
+  readonly #refusedAtMs = new Map<Subject, number>();
+  readonly #world: World;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  async run(subject: Subject): Promise<void> {
+    await this.#world.expectContents(subject, Date.now());
+    await this.#restoreHistory(subject);
+    if (this.#world.isRemoteUp) await this.#restoreBackup(subject);
+  }
+
+  async listBackups({ target }: Subject) {
+    const { backups, problems } = await this.#world.site.withContext((context) =>
+      runOperation(context, listKeptBackups, { target }),
+    );
+    expect(problems, `the backups of ${target}`).toEqual([]);
+    return backups;
+  }
+
+  async #restoreHistory(subject: Subject): Promise<void> {
+    const { site, prng, isRemoteUp } = this.#world;
+    const { target } = subject;
+    const views: SubjectView[] = await site.json("history");
+    const { sinceMs = Infinity } =
+      views.find((view) => view.target === target && !view.removedAtMs) ?? {};
+    const outdatedMs = subject.model.findNextChange(sinceMs + TOLERANCE_MS);
+    const isHeld = Date.now() - (this.#refusedAtMs.get(subject) ?? 0) < MAX_HOLD_MS;
+    if (!isHeld)
+      expect(Date.now() - outdatedMs, `the history of ${target} expires`).toBeLessThan(
+        MAX_HISTORY_MS,
+      );
+    const firstMs = Math.max(sinceMs, this.damagedUntilMs.get(subject) ?? 0);
+    const times = this.quietTimes.filter(
+      (atMs) => atMs >= firstMs && subject.model.listNames(atMs).length > 0,
+    );
+    if (times.length === 0) return;
+    const atMs = randomPick(prng, times);
+    const line = `restore ${target} --at ${formatInstant(atMs)}`;
+    const preview = await this.#attempt(`${line} --dry-run --json`);
+    if (preview === undefined) return;
+    const { usedMs, warnings }: RestoreView = JSON.parse(preview);
+    const changedMs = subject.model.findNextChange(usedMs + TOLERANCE_MS);
+    // Thinning keeps six snapshots for each doubling of their age.
+    if (warnings.length === 0)
+      expect(atMs - changedMs, `${line} does not warn`).toBeLessThan(
+        DAY_MS + (Date.now() - atMs) / 3,
+      );
+    const backups = isRemoteUp ? await this.listBackups(subject) : [];
+    const newer = backups.filter(
+      ({ createdMs }) => createdMs > changedMs && createdMs < atMs - TOLERANCE_MS,
+    );
+    expect(newer, `${line} ignores a newer backup`).toEqual([]);
+    await this.#restoreCopy(subject, `${line} --to ${target}-copy`, usedMs);
+  }
+
+  /** Returns undefined if the cluster is too full for the restore. */
+  async #attempt(line: string): Promise<string | undefined> {
+    const world = this.#world;
+    const { exitCode, out, err } = await world.site.attempt(line);
+    if (exitCode === 0) return out;
+    expect(out + err, `kelp ${line}`).toMatch(/the restore needs|is full/);
+    world.count("restores without room");
+    return undefined;
+  }
+
+  /** Runs the command that the dashboard shows for a backup. */
+  async #restoreBackup(subject: Subject): Promise<void> {
+    const damagedMs = this.damagedUntilMs.get(subject) ?? 0;
+    const backups = (await this.listBackups(subject)).filter(
+      ({ command, createdMs }) => command && createdMs > damagedMs,
+    );
+    if (backups.length === 0) return;
+    const { command = "", createdMs } = randomPick(this.#world.prng, backups);
+    await this.#restoreCopy(subject, command.slice("kelp ".length), createdMs);
+  }
+
+  async #restoreCopy(subject: Subject, line: string, atMs: number): Promise<void> {
+    const world = this.#world;
+    const { site } = world;
+    const copy = line.split(" ").at(-1) ?? "";
+    const { kind, name } = parseTarget(copy);
+    world.trace(`drill: kelp ${line}`);
+    if ((await this.#attempt(`${line} --yes`)) !== undefined) {
+      // A restored file system admits no clients.
+      if (kind === "fs") await site.run(`fs set ${name} --clients 127.0.0.1 --trust-loopback`);
+      await world.expectContents(subject, atMs - TOLERANCE_MS, atMs + TOLERANCE_MS, copy);
+      world.count(line.includes("--from-backup") ? "restored backups" : "restored times");
+    } else if (kind === "fs") this.#refusedAtMs.set(subject, Date.now());
+    await site.attempt(`${REMOVE[kind]} ${name} --yes`);
+    await site.attempt(`history purge ${copy} --yes`);
+  }
+}

@@ -1,0 +1,301 @@
+/** Lets days pass, while a seed chooses what happens. See "A simulated year" in docs/internals/simulation.md. */
+import { expect, onTestFailed } from "vitest";
+import { openOsds } from "../../../admin/core/context.ts";
+import { openIndex } from "../../../admin/s3/gateway.ts";
+import { formatInstant } from "../../../admin/view/history.ts";
+import { requirePool } from "../../../cli/commands/pool/pool-list.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
+import {
+  forkPrng,
+  type Prng,
+  randomChance,
+  randomFloat,
+  randomPick,
+  randomShuffle,
+} from "../../../cluster/base/prng.ts";
+import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { listOversizedTables } from "./census.ts";
+import { withClient } from "./clients.ts";
+import { Drills, TOLERANCE_MS } from "./drills.ts";
+import { deleteBulk, Owner } from "./owner.ts";
+import { BULK, print, type Subject, World } from "./world.ts";
+
+const STEP_HOURS = [1, 11] as const;
+const STEPS_PER_RESTART = 60;
+const STEPS_PER_DRILL = 12;
+const OUTAGE_DAYS = 7;
+const MAX_INCIDENT_DAYS = 40;
+/** The days that the end of a run takes, during which deleted data expires. */
+const FINAL_DAYS = 22;
+/** A large item may be current for 40 days, and a locked backup of it lasts for up to 60 more. */
+const MAX_REMOTE_MS = 100 * DAY_MS;
+/** An alert's delays count at most this much of each step. */
+const ALERT_STEP_MS = 25_000;
+const BULK_BYTES = 512 << 10;
+
+const randomReal = (prng: Prng, min: number, max: number) => min + randomFloat(prng) * (max - min);
+
+export const EVENTS = ["growth", "lost capacity", "lost shard", "ransomware"] as const;
+export type YearEvent = (typeof EVENTS)[number];
+
+export class Year {
+  readonly #world: World;
+  /** Chooses the events. What the users and drills choose depends on the timing too. */
+  readonly #prng: Prng;
+  readonly #owner: Owner;
+  readonly #drills: Drills;
+  /** The day on which the remote next stops or returns. */
+  #outageDay = Infinity;
+  /** When each large item was written. */
+  readonly #bulkTimes: number[] = [];
+
+  private constructor(world: World) {
+    this.#world = world;
+    this.#prng = forkPrng(world.prng);
+    this.#owner = new Owner(world);
+    this.#drills = new Drills(world);
+  }
+
+  /** Resolves when the cluster has its first backups. A failed test prints the last events. */
+  static async start(seed: number): Promise<Year> {
+    const world = new World(seed);
+    onTestFailed(() => print(world.recentLines.join("\n")));
+    const year = new Year(world);
+    await world.start();
+    await year.#owner.subscribe();
+    await year.#live(3);
+    return year;
+  }
+
+  /** Every event happens at least once. The restarts and the remote's outages overlap them. */
+  async run(days: number): Promise<void> {
+    const world = this.#world;
+    this.#outageDay = randomReal(this.#prng, world.day, 70);
+    const lastDay = days - FINAL_DAYS;
+    const pending = randomShuffle(this.#prng, [...EVENTS]);
+    while (pending.length > 0 || world.day < lastDay - 20)
+      await this.happen(pending.pop() ?? randomPick(this.#prng, EVENTS));
+    await this.#live(lastDay - world.day);
+    while (!world.isRemoteUp) await this.#step();
+    this.#outageDay = Infinity;
+    await deleteBulk(world);
+    await this.#live(FINAL_DAYS);
+    await this.#expectCalm();
+    const recentBulk = this.#bulkTimes.filter((atMs) => Date.now() - atMs < MAX_REMOTE_MS);
+    expect(await listOversizedTables(world, recentBulk.length * BULK_BYTES)).toEqual([]);
+    await this.#expectEndsAnnounced();
+    await this.#loseEverything();
+    const counts = Array.from(world.counts, ([what, count]) => `${count} ${what}`);
+    print(`${Math.floor(world.day)} days: ${counts.join(", ")}`);
+  }
+
+  async happen(event: YearEvent): Promise<void> {
+    this.#world.trace(`=== ${event}`);
+    this.#world.count(event);
+    if (event === "growth") await this.#grow();
+    else if (event === "lost capacity") await this.#loseCapacity();
+    else if (event === "lost shard") await this.#loseShard();
+    else await this.#encrypt();
+    await this.#expectCalm();
+  }
+
+  async #step(): Promise<void> {
+    const world = this.#world;
+    const { prng, subjects } = world;
+    await world.time.skip(randomReal(prng, ...STEP_HOURS) * HOUR_MS);
+    this.#drills.quietTimes.push(Date.now());
+    await world.work();
+    await this.#owner.act();
+    const subject = randomPick(prng, subjects);
+    if (randomChance(prng, 1 / STEPS_PER_DRILL) && !subject.isAbandoned)
+      await this.#drills.run(subject);
+    if (randomChance(prng, 1 / STEPS_PER_RESTART)) await this.#restart();
+    if (world.day >= this.#outageDay) await this.#toggleRemote();
+    expect(world.failures).toEqual([]);
+  }
+
+  async #live(days: number): Promise<void> {
+    for (const endDay = this.#world.day + days; this.#world.day < endDay; ) await this.#step();
+  }
+
+  async #liveUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
+    for (let days = 0; !(await condition()); days++) {
+      if (days === MAX_INCIDENT_DAYS)
+        throw new Error(
+          `timed out until ${what}:\n${await this.#world.site.run("health --detail")}`,
+        );
+      await this.#live(1);
+    }
+  }
+
+  async #expectCalm(): Promise<void> {
+    await this.#liveUntil(
+      "every incident ends",
+      async () => (await this.#owner.listIncidents()).length === 0,
+    );
+    for (const subject of this.#world.subjects) await this.#drills.run(subject);
+  }
+
+  /** The end of an incident that has returned often is announced only after an hour. */
+  async #expectEndsAnnounced(): Promise<void> {
+    const { alerted } = this.#owner;
+    for (let waitedMs = 0; alerted.size > 0 && waitedMs < 2 * HOUR_MS; waitedMs += ALERT_STEP_MS) {
+      await this.#world.time.skip(ALERT_STEP_MS);
+      this.#owner.readAlerts();
+    }
+    expect([...alerted.values()]).toEqual([]);
+  }
+
+  async #restart(): Promise<void> {
+    const { site, prng, time, trace } = this.#world;
+    const isTotal = randomChance(prng, 0.3);
+    const names = isTotal ? site.daemonNames : [randomPick(prng, site.daemonNames)];
+    trace(`restart of ${names}`);
+    this.#world.count("restarts");
+    if (isTotal) await site.stopAll();
+    else for (const name of names) await site.stop(name);
+    if (isTotal) await time.skip(randomReal(prng, 0, 12) * HOUR_MS);
+    await site.startAll(names);
+  }
+
+  async #toggleRemote(): Promise<void> {
+    const { remote, isRemoteUp, prng, trace } = this.#world;
+    trace(`the remote ${isRemoteUp ? "stops" : "returns"}`);
+    this.#outageDay += isRemoteUp ? OUTAGE_DAYS : randomReal(prng, 40, 120);
+    await (isRemoteUp ? remote.stop("gateway") : remote.start("gateway"));
+  }
+
+  /** Users fill the cluster within a few days, and the owner returns after more than a history period. */
+  async #grow(): Promise<void> {
+    const world = this.#world;
+    const subject = randomPick(this.#prng, [world.share, world.logs]);
+    const ratio = randomReal(this.#prng, 0.9, 0.92);
+    this.#owner.awayUntilMs = Infinity;
+    while (world.site.usedRatio < ratio) {
+      await withClient(world.site, subject.target, async (client) => {
+        const stepRatio = Math.min(ratio, world.site.usedRatio + 0.08);
+        while (world.site.usedRatio < stepRatio)
+          await world.change(subject, client, BULK + this.#bulkTimes.push(Date.now()), BULK_BYTES);
+      });
+      await this.#step();
+    }
+    await this.#live(12);
+    for (const each of world.subjects) await this.#drills.run(each);
+    this.#owner.awayUntilMs = 0;
+  }
+
+  /** Another program fills a disk for a while. */
+  async #loseCapacity(): Promise<void> {
+    const [{ site }, prng] = [this.#world, this.#prng];
+    const disk = randomPick(prng, site.disks);
+    disk.foreignBytes = randomReal(prng, 0.88, 0.98) * disk.totalBytes - disk.ownBytes;
+    await this.#live(randomReal(prng, 2, 9));
+    disk.foreignBytes = 0;
+  }
+
+  /** Only the changes since the last backup may be lost with the index of a bucket. */
+  async #loseShard(): Promise<void> {
+    const world = this.#world;
+    const { site, photos } = world;
+    await this.#liveUntil("the remote returns", async () => world.isRemoteUp);
+    const [backup] = await this.#drills.listBackups(photos);
+    const objects: { name: string }[] = await site.json("object ls gateway.index");
+    await site.withContext(async (context) => {
+      const { id } = await (await openIndex(context)).buckets.get({ tenant: "", name: "photos" });
+      const shard = objects.find(({ name }) => name.startsWith(`index.${id}.`));
+      const { pool } = requirePool(await context.map(), "gateway.index");
+      const object = assertDefined(shard, "the shard").name;
+      await (await openOsds(context)).operate({ pool, object }, [{ type: "remove" }]);
+    });
+    photos.isAbandoned = true;
+    const alertCount = world.counts.get("alert loss");
+    await this.#liveUntil(
+      "the loss is reported",
+      async () => world.counts.get("alert loss") !== alertCount,
+    );
+    await this.#liveUntil("the loss ends", async () =>
+      (await this.#owner.listIncidents()).every(({ id }) => id !== "loss"),
+    );
+    await this.#adopt(photos, assertDefined(backup, "a backup").createdMs - TOLERANCE_MS);
+    this.#drills.damagedUntilMs.set(photos, Date.now());
+  }
+
+  /** Ransomware overwrites or deletes every item. The users may notice only after the history has expired. */
+  async #encrypt(): Promise<void> {
+    const world = this.#world;
+    const subject = randomPick(this.#prng, [world.photos, world.volume, world.share]);
+    const unnoticedDays = randomPick(this.#prng, [1, 5, 12]);
+    await this.#liveUntil("the remote returns", async () => world.isRemoteUp);
+    await this.#live(2);
+    const atMs = assertDefined(this.#drills.quietTimes.at(-1), "a time");
+    await withClient(world.site, subject.target, async (client) => {
+      for (const name of subject.model.listNames(Date.now()))
+        await world.change(
+          subject,
+          client,
+          name,
+          randomChance(world.prng, 0.8) ? subject.maxBytes : 0,
+        );
+    });
+    subject.isAbandoned = true;
+    await this.#live(unnoticedDays);
+    await this.#liveUntil("the remote returns", async () => world.isRemoteUp);
+    const startMs = Date.now();
+    const flags = subject === world.volume ? "" : " --delete";
+    const { usedMs } = await world.site.json(
+      `restore ${subject.target} --at ${formatInstant(atMs)}${flags} --yes`,
+    );
+    const changedMs = subject.model.findNextChange(usedMs + TOLERANCE_MS);
+    expect(atMs - changedMs, "the lost changes").toBeLessThan(2 * DAY_MS);
+    await this.#adopt(
+      subject,
+      usedMs - TOLERANCE_MS,
+      Math.min(atMs, usedMs + TOLERANCE_MS),
+      startMs,
+    );
+  }
+
+  /** Expects that the subject has returned to an earlier state, and lets its users continue. */
+  async #adopt(
+    subject: Subject,
+    fromMs: number,
+    untilMs?: number,
+    startMs = Date.now(),
+  ): Promise<void> {
+    const contents = await this.#world.expectContents(subject, fromMs, untilMs);
+    subject.model.adopt(contents, startMs, Date.now());
+    subject.isAbandoned = false;
+    await sleep(realClock, 2);
+  }
+
+  /** Follows "Recover from a lost cluster" in the manual. */
+  async #loseEverything(): Promise<void> {
+    const world = this.#world;
+    world.trace("=== total loss");
+    const newestMs = new Map<Subject, number>();
+    for (const subject of world.subjects) {
+      const [{ createdMs = 0 } = {}] = await this.#drills.listBackups(subject);
+      expect(Date.now() - createdMs, `the age of the backup of ${subject.target}`).toBeLessThan(
+        2 * DAY_MS,
+      );
+      newestMs.set(subject, createdMs);
+    }
+    const { key } = world.site;
+    await world.site.stopAll();
+    await world.buildSite();
+    await world.site.run(
+      `backup restore --from vault/backups --backup-key ${this.#owner.keyFile} --yes`,
+    );
+    world.site.key = key;
+    await world.time.skip(10_000);
+    for (const [subject, atMs] of newestMs)
+      await world.expectContents(
+        subject,
+        atMs - TOLERANCE_MS,
+        subject.nameCount ? atMs + TOLERANCE_MS : undefined,
+      );
+    expect((await world.site.attempt("check")).exitCode).toBe(0);
+  }
+}
