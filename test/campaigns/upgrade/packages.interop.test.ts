@@ -177,8 +177,8 @@ async function extendBackups(site: Site): Promise<void> {
     .toEqual(expect.arrayContaining(["photos", "large", "disk", "web", "shared"]));
 }
 
-/** Fills a bucket, a volume and a file system, backs them up, and deletes their data. Returns a time before that. */
-async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string> {
+/** Fills a bucket, a volume and a file system, backs them up, and deletes their data. Returns the options that restore it. */
+async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string[]> {
   const [host1] = site.servers;
   // This period takes a snapshot every 11 seconds.
   await host1.run(
@@ -190,13 +190,15 @@ async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string>
   await host1.run("for file in archive/*; do kelp s3 cp $file s3://$file; done");
   await guest.run(`${mount(site, "archive")}; cp ${site.directory}/archive/* /mnt; sync`);
   await delay(SNAPSHOT_WAIT_MS);
+  // No backup has the data yet, so a restore to this time must use the history.
+  const sources = [`--at ${new Date().toISOString()}`];
   await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
   // The remote dates objects to the second.
   await delay(2_000);
-  const at = new Date().toISOString();
+  sources.push(`--at ${new Date().toISOString()} --from-backup`);
   await guest.run("rm /mnt/*; umount /mnt");
-  await host1.run("kelp s3 rm -r s3://archive/; kelp volume rm archive --yes");
-  return at;
+  await host1.run("kelp s3 rm -r s3://archive/ --yes; kelp volume rm archive --yes");
+  return sources;
 }
 
 function mount(site: Site, name: string): string {
@@ -204,11 +206,16 @@ function mount(site: Site, name: string): string {
 }
 
 /** Restores the deleted data from the history and from the backups, and compares it. */
-async function restoreDeletedData(site: Site, guest: LinuxGuest, server: Server, at: string) {
-  for (const source of ["", "--from-backup"]) {
+async function restoreDeletedData(
+  site: Site,
+  guest: LinuxGuest,
+  server: Server,
+  sources: string[],
+) {
+  for (const source of sources) {
     const copy = `copy-${randomUUID().slice(0, 8)}`;
     for (const scheme of ["s3://", "volume:", "fs:"])
-      await server.run(`kelp restore ${scheme}archive --at ${at} --to ${scheme}${copy} ${source}`);
+      await server.run(`kelp restore ${scheme}archive --to ${scheme}${copy} ${source}`);
     await server.run(
       site.localize(`. ./s3.env
       for file in $(ls archive); do kelp s3 cat s3://${copy}/$file | cmp archive/$file; done
@@ -262,15 +269,19 @@ describeWithLinux("servers upgrade and roll back without a failed request", () =
     const { site, current } = prepareSite(COMMIT_0_2_0);
     const [host1, , host3] = site.servers;
     const guest = await createCluster(site, "--yes");
-    const at = await createDeletedData(site, guest);
+    const sources = await createDeletedData(site, guest);
     await upgradeHosts(site, current, async () => {
       // The old release must be able to read what the new one has added to the backups.
       await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
-      await restoreDeletedData(site, guest, host3, at);
+      await delay(2_000);
+      await host3.run(`. ./s3.env
+        kelp restore s3://large --from-backup --at ${new Date().toISOString()} --to s3://large-copy
+        for file in $(ls large); do kelp s3 cat s3://large-copy/$file | cmp large/$file; done`);
+      await restoreDeletedData(site, guest, host3, sources);
     });
     await enableFeatures(site);
     await extendBackups(site);
-    await restoreDeletedData(site, guest, host1, at);
+    await restoreDeletedData(site, guest, host1, sources);
     await verifyData(site);
   });
 });

@@ -10,7 +10,7 @@ import {
 } from "../../../admin/view/history.ts";
 import { randomPick } from "../../../cluster/base/prng.ts";
 import { DAY_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
-import type { Subject, World } from "./world.ts";
+import { BULK, type Subject, type World } from "./world.ts";
 
 const HISTORY_MS = 7 * DAY_MS;
 /** The oldest snapshot stands for the start of the period, and a nearly full pool gets one a day. */
@@ -19,6 +19,7 @@ const MAX_HISTORY_MS = HISTORY_MS + 3 * DAY_MS;
 const MAX_HOLD_MS = 15 * DAY_MS;
 /** The time that Kelp reports for a snapshot or a backup may differ this much from that of its data. */
 export const TOLERANCE_MS = 2 * MINUTE_MS;
+const MIN_REFUSING_RATIO = 0.8;
 const REMOVE = { bucket: "bucket destroy", volume: "volume rm", fs: "fs rm" };
 
 export class Drills {
@@ -54,25 +55,35 @@ export class Drills {
     const views: SubjectView[] = await site.json("history");
     const { sinceMs = Infinity } =
       views.find((view) => view.target === target && !view.removedAtMs) ?? {};
+    const damagedMs = this.damagedUntilMs.get(subject) ?? 0;
+    const promisedMs = Math.max(
+      Date.now() - HISTORY_MS,
+      this.#world.startMs + 2 * DAY_MS,
+      damagedMs,
+    );
+    if (promisedMs < Date.now())
+      expect(sinceMs, `the start of the history of ${target}`).toBeLessThan(
+        promisedMs + TOLERANCE_MS,
+      );
     const outdatedMs = subject.model.findNextChange(sinceMs + TOLERANCE_MS);
     const isHeld = Date.now() - (this.#refusedAtMs.get(subject) ?? 0) < MAX_HOLD_MS;
     if (!isHeld)
       expect(Date.now() - outdatedMs, `the history of ${target} expires`).toBeLessThan(
         MAX_HISTORY_MS,
       );
-    const firstMs = Math.max(sinceMs, this.damagedUntilMs.get(subject) ?? 0);
+    const firstMs = Math.max(sinceMs, damagedMs);
     const times = this.quietTimes.filter(
       (atMs) => atMs >= firstMs && subject.model.listNames(atMs).length > 0,
     );
     if (times.length === 0) return;
     const atMs = randomPick(prng, times);
     const line = `restore ${target} --at ${formatInstant(atMs)}`;
-    const preview = await this.#attempt(`${line} --dry-run --json`);
+    const preview = await this.#attempt(`${line} --dry-run --json`, subject, atMs);
     if (preview === undefined) return;
     const { usedMs, warnings }: RestoreView = JSON.parse(preview);
     const changedMs = subject.model.findNextChange(usedMs + TOLERANCE_MS);
     // Thinning keeps six snapshots for each doubling of their age.
-    if (warnings.length === 0)
+    if (!warnings.some((warning) => warning.includes("skipped")))
       expect(atMs - changedMs, `${line} does not warn`).toBeLessThan(
         DAY_MS + (Date.now() - atMs) / 3,
       );
@@ -85,11 +96,14 @@ export class Drills {
   }
 
   /** Returns undefined if the cluster is too full for the restore. */
-  async #attempt(line: string): Promise<string | undefined> {
+  async #attempt(line: string, { model }: Subject, atMs: number): Promise<string | undefined> {
     const world = this.#world;
     const { exitCode, out, err } = await world.site.attempt(line);
     if (exitCode === 0) return out;
     expect(out + err, `kelp ${line}`).toMatch(/the restore needs|is full/);
+    const isLarge = model.listNames(atMs).some((name) => name.startsWith(BULK));
+    const isTight = isLarge || world.site.wasFull || world.site.usedRatio > MIN_REFUSING_RATIO;
+    expect(isTight, `kelp ${line} has room: ${err}`).toBe(true);
     world.count("restores without room");
     return undefined;
   }
@@ -111,7 +125,7 @@ export class Drills {
     const copy = line.split(" ").at(-1) ?? "";
     const { kind, name } = parseTarget(copy);
     world.trace(`drill: kelp ${line}`);
-    if ((await this.#attempt(`${line} --yes`)) !== undefined) {
+    if ((await this.#attempt(`${line} --yes`, subject, atMs)) !== undefined) {
       // A restored file system admits no clients.
       if (kind === "fs") await site.run(`fs set ${name} --clients 127.0.0.1 --trust-loopback`);
       await world.expectContents(subject, atMs - TOLERANCE_MS, atMs + TOLERANCE_MS, copy);

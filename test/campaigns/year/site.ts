@@ -113,6 +113,11 @@ export class Site {
     return Math.max(...this.disks.map(({ usedRatio }) => usedRatio));
   }
 
+  /** The map's flag lags behind the disks by a step. */
+  get wasFull(): boolean {
+    return this.disks.some(({ fullAtMs }) => Date.now() - fullAtMs < DAY_MS);
+  }
+
   connect() {
     const access = { coordinator: this.addresses.monitor, keyring: this.#storage.keyring };
     return openCoordinator({ ...access, ...DEFAULT_MACHINE, sessionTimeoutMs: 10_000 });

@@ -163,18 +163,15 @@ export class World {
   async change(subject: Subject, client: Client, name: string, size: number): Promise<void> {
     const data = size > 0 ? randomBytes(size) : undefined;
     const fromMs = Date.now();
-    let digest = data && digestOf(data);
+    const digest = data && digestOf(data);
     try {
       await (data ? client.put(name, data) : client.remove(name));
       this.count("changes");
     } catch (error) {
-      const isFull = this.site.disks.some(({ fullAtMs }) => Date.now() - fullAtMs < DAY_MS);
       // Zeroing a page that a snapshot shares needs space too.
-      if (!isFull || (!data && subject !== this.volume)) throw error;
+      if (!this.site.wasFull || (!data && subject !== this.volume)) throw error;
       this.count("refused writes");
-      const current = (await client.readAll()).get(name);
-      if (current !== digest) return;
-      digest = current;
+      if ((await client.readAll()).get(name) !== digest) return;
     }
     subject.model.record(name, { fromMs, untilMs: Date.now(), digest });
     if (subject.nameCount) return;

@@ -87,6 +87,9 @@ export class Year {
     expect(await listOversizedTables(world, recentBulk.length * BULK_BYTES)).toEqual([]);
     await this.#expectEndsAnnounced();
     await this.#loseEverything();
+    expect(world.failures).toEqual([]);
+    for (const drill of ["restored times", "restored backups"])
+      expect(world.counts.get(drill), drill).toBeGreaterThan(days / 10);
     const counts = Array.from(world.counts, ([what, count]) => `${count} ${what}`);
     print(`${Math.floor(world.day)} days: ${counts.join(", ")}`);
   }
