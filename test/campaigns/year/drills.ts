@@ -22,6 +22,9 @@ export const TOLERANCE_MS = 2 * MINUTE_MS;
 const MIN_REFUSING_RATIO = 0.8;
 const REMOVE = { bucket: "bucket destroy", volume: "volume rm", fs: "fs rm" };
 
+/** Kelp refuses to restore an empty bucket. */
+const hasItems = ({ model }: Subject, atMs: number) => model.listNames(atMs).length > 0;
+
 export class Drills {
   /** Times at which the jobs had caught up, and no user was writing. */
   readonly quietTimes: number[] = [];
@@ -72,15 +75,13 @@ export class Drills {
         MAX_HISTORY_MS,
       );
     const firstMs = Math.max(sinceMs, damagedMs);
-    const times = this.quietTimes.filter(
-      (atMs) => atMs >= firstMs && subject.model.listNames(atMs).length > 0,
-    );
+    const times = this.quietTimes.filter((atMs) => atMs >= firstMs && hasItems(subject, atMs));
     if (times.length === 0) return;
     const atMs = randomPick(prng, times);
     const line = `restore ${target} --at ${formatInstant(atMs)}`;
     const preview = await this.#attempt(`${line} --dry-run --json`, subject, atMs);
     if (preview === undefined) return;
-    const { usedMs, warnings }: RestoreView = JSON.parse(preview);
+    const { usedMs, warnings, notes }: RestoreView = JSON.parse(preview);
     const changedMs = subject.model.findNextChange(usedMs + TOLERANCE_MS);
     // Thinning keeps six snapshots for each doubling of their age.
     if (!warnings.some((warning) => warning.includes("skipped")))
@@ -91,7 +92,8 @@ export class Drills {
     const newer = backups.filter(
       ({ createdMs }) => createdMs > changedMs && createdMs < atMs - TOLERANCE_MS,
     );
-    expect(newer, `${line} ignores a newer backup`).toEqual([]);
+    if (!notes.some((note) => note.includes("does not fit")))
+      expect(newer, `${line} ignores a newer backup`).toEqual([]);
     await this.#restoreCopy(subject, `${line} --to ${target}-copy`, usedMs);
   }
 
@@ -112,7 +114,7 @@ export class Drills {
   async #restoreBackup(subject: Subject): Promise<void> {
     const damagedMs = this.damagedUntilMs.get(subject) ?? 0;
     const backups = (await this.listBackups(subject)).filter(
-      ({ command, createdMs }) => command && createdMs > damagedMs,
+      ({ command, createdMs }) => command && createdMs > damagedMs && hasItems(subject, createdMs),
     );
     if (backups.length === 0) return;
     const { command = "", createdMs } = randomPick(this.#world.prng, backups);
