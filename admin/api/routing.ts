@@ -172,6 +172,10 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
   const openApi = { summary, ...route.openApi };
   const isForUsers = operation?.allow.includes("apiUser");
   routes.app.route({
+    // A request without a body stays valid when its route gains an optional field.
+    preValidation: async (request) => {
+      if (!hasQuery) request.body ??= {};
+    },
     ...route.options,
     method,
     url: `/v1${path}`,
