@@ -23,7 +23,7 @@ const MIN_REFUSING_RATIO = 0.8;
 const REMOVE = { bucket: "bucket destroy", volume: "volume rm", fs: "fs rm" };
 
 /** Kelp refuses to restore an empty bucket. */
-const hasItems = ({ model }: Subject, atMs: number) => model.listNames(atMs).length > 0;
+const hasItems = ({ model }: Subject, atMs: number) => model.listNames(atMs - 1).length > 0;
 
 export class Drills {
   /** Times at which the jobs had caught up, and no user was writing. */
