@@ -107,6 +107,9 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 600_000 }, () => 
     expect(await host4.json(command)).toMatchObject({ isPending: true });
     expect(await host1.json(command)).toMatchObject({ isPaused: false });
     await waitFor(host4, "openssl x509 -text -in /var/lib/kelp/tls/gateway.host4.pem", ip(14));
+    // Without a quorum, a move starts from the addresses that the agent has saved.
+    const peers = host1.pathOf("var/lib/kelp/tls/peers");
+    await expect.poll(() => readFileSync(peers, "latin1"), POLL).toContain(`${ip(14)}:`);
 
     // Two monitors swap, the storage host moves back, and host3 misses it all.
     for (const host of hosts) host.kill();
