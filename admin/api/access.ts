@@ -17,6 +17,7 @@ import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
+import { EMPTY_SHA256 } from "../../gateway/s3/auth/signing-keys.ts";
 import { hashSecretKey } from "../../gateway/users/user.ts";
 import { findRefusal, roleOf, type SignIn } from "../s3/sign-ins.ts";
 import type { AdminContext } from "./context.ts";
@@ -114,6 +115,13 @@ export class Access {
     const { authorization: _, ...unsigned } = httpRequest.headers;
     const headers = readBasic(request) === undefined ? httpRequest.headers : unsigned;
     return this.#authenticator.authenticate({ ...httpRequest, headers }, context);
+  }
+
+  /** Without a body, Fastify skips the parser that compares it with the signed hash. */
+  checkMissingBody(request: FastifyRequest): void {
+    const { body } = this.verifySignature(request);
+    if (body.type === "sha256" && body.sha256 !== EMPTY_SHA256)
+      throw accessDenied("The request was signed with a body, but has none.");
   }
 
   /** Returns the origin at which the browser opened the dashboard. Throws for an unknown Host. */

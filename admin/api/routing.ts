@@ -176,7 +176,9 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
   routes.app.route({
     // A request without a body stays valid when its route gains an optional field.
     preValidation: async (request) => {
-      if (!hasQuery) request.body ??= {};
+      if (hasQuery || request.body !== undefined) return;
+      routes.access.checkMissingBody(request);
+      request.body = {};
     },
     ...route.options,
     method,

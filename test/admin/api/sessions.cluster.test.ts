@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { beforeAll, describe, expect, test, vi } from "vitest";
+import { sha256Hex, signRequest } from "../../../client/s3/protocol/signing.ts";
 import { formatBasic } from "../../../client/s3/protocol/timestamp.ts";
 import { sendHttp } from "../../gateway/http/http-fixture.ts";
 import { identityPolicyJson } from "../../gateway/s3/access/fixture.ts";
@@ -214,6 +215,19 @@ test("a user's own key has no more rights than the user's session", async () => 
   for (const path of ["/bobs/key", "/roots/a/key"]) expect((await s3.put(path)).status).toBe(403);
   const api = connect(new URL(cluster.info.dashboard));
   expect((await api.post("/v1/account/keys", "{}")).status).toBe(403);
+  expect((await bob.send("DELETE", `/v1/account/keys/${key.accessKey}`)).status).toBe(204);
+});
+
+test("a signed request for a limited key cannot be replayed without its body", async () => {
+  const body = JSON.stringify({ scope: { bucket: "bobs", access: "read" } });
+  const request = { endpoint: `${bob.origin}/v1/account`, bucket: "keys", method: "POST" };
+  const { path, headers } = signRequest(
+    { ...request, nowMs: Date.now(), headers: {}, payload: sha256Hex(body) },
+    keyPairOf("bob"),
+  );
+  const stranger = new CookieClient(bob.origin);
+  expect((await stranger.send("POST", path, undefined, headers)).status).toBe(403);
+  const { json: key } = await stranger.send("POST", path, JSON.parse(body), headers);
   expect((await bob.send("DELETE", `/v1/account/keys/${key.accessKey}`)).status).toBe(204);
 });
 

@@ -416,6 +416,22 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "admin/signed-body-removed",
+    invariant: "A signature covers the body, also if the body has been removed.",
+    file: "admin/api/routing.ts",
+    find: "routes.access.checkMissingBody(request);",
+    replace: "",
+    killedBy: { test: "test/admin/api/sessions.cluster.test.ts", title: "without its body" },
+  },
+  {
+    name: "admin/refusal-keeps-slot",
+    invariant: "A refused call does not count against the limit of concurrent operations.",
+    file: "admin/api/routing.ts",
+    find: "const result = run();\n    userIds.push(userId);",
+    replace: "userIds.push(userId);\n    const result = run();",
+    killedBy: { test: "test/admin/api/routing.test.ts", title: "keeps no slot" },
+  },
+  {
     name: "admin/rgw-purges-by-name",
     invariant: "A17: a purge cannot continue in a later bucket with the same name.",
     file: "admin/s3/rgw-admin.ts",
