@@ -22,9 +22,12 @@ export const TOLERANCE_MS = 2 * MINUTE_MS;
 const MIN_REFUSING_RATIO = 0.8;
 const REMOVE = { bucket: "bucket destroy", volume: "volume rm", fs: "fs rm" };
 
-/** Returns false if the subject may have been empty, because Kelp refuses to restore an empty bucket. */
-const hasItems = ({ model }: Subject, atMs: number) =>
-  model.listMismatches(new Map(), atMs - TOLERANCE_MS, atMs + TOLERANCE_MS).length > 0;
+/** Kelp refuses to restore an empty bucket. */
+const mayBeEmpty = ({ model }: Subject, atMs: number) =>
+  model.listMismatches(new Map(), atMs - TOLERANCE_MS, atMs + TOLERANCE_MS).length === 0;
+
+const lacksRoomForBackup = ({ warnings, notes }: RestoreView) =>
+  [...warnings, ...notes].some((remark) => remark.includes("does not fit"));
 
 export class Drills {
   /** Times at which the jobs had caught up, and no user was writing. */
@@ -77,13 +80,13 @@ export class Drills {
       );
     // Each refused restore of a held snapshot would hold it for longer.
     const firstMs = Math.max(sinceMs, isHeld ? promisedMs : damagedMs);
-    const times = this.quietTimes.filter((atMs) => atMs >= firstMs && hasItems(subject, atMs));
+    const times = this.quietTimes.filter((atMs) => atMs >= firstMs && !mayBeEmpty(subject, atMs));
     if (times.length === 0) return;
     const atMs = randomPick(prng, times);
     const line = `restore ${target} --at ${formatInstant(atMs)}`;
-    const preview = await this.#attempt(`${line} --dry-run --json`, subject, atMs);
+    const preview = await this.#attempt(`${line} --dry-run`, subject, atMs);
     if (preview === undefined) return;
-    const { usedMs, warnings, notes }: RestoreView = JSON.parse(preview);
+    const { usedMs, warnings, notes } = preview;
     const changedMs = subject.model.findNextChange(usedMs + TOLERANCE_MS);
     // Thinning keeps six snapshots for each doubling of their age.
     if (!warnings.some((warning) => warning.includes("skipped")))
@@ -94,17 +97,16 @@ export class Drills {
     const newer = backups.filter(
       ({ createdMs }) => createdMs > changedMs && createdMs < atMs - TOLERANCE_MS,
     );
-    const remarks = [...warnings, ...notes].join(" ");
-    if (!remarks.includes("does not fit"))
-      expect(newer, `${line} ignores a newer backup: ${remarks}`).toEqual([]);
-    await this.#restoreCopy(subject, `${line} --to ${target}-copy`, usedMs);
+    if (!lacksRoomForBackup(preview))
+      expect(newer, `${line} ignores a newer backup: ${[...warnings, ...notes]}`).toEqual([]);
+    await this.#restoreCopy(subject, `${line} --to ${target}-copy`, usedMs, preview);
   }
 
   /** Returns undefined if the cluster is too full for the restore. */
-  async #attempt(line: string, { model }: Subject, atMs: number): Promise<string | undefined> {
+  async #attempt(line: string, { model }: Subject, atMs: number): Promise<RestoreView | undefined> {
     const world = this.#world;
-    const { exitCode, out, err } = await world.site.attempt(line);
-    if (exitCode === 0) return out;
+    const { exitCode, out, err } = await world.site.attempt(`${line} --json`);
+    if (exitCode === 0) return JSON.parse(out);
     expect(out + err, `kelp ${line}`).toMatch(/the restore needs|is full/);
     const isLarge = model.listNames(atMs).some((name) => name.startsWith(BULK));
     const isTight = isLarge || world.site.wasFull || world.site.usedRatio > MIN_REFUSING_RATIO;
@@ -117,20 +119,26 @@ export class Drills {
   async #restoreBackup(subject: Subject): Promise<void> {
     const damagedMs = this.damagedUntilMs.get(subject) ?? 0;
     const backups = (await this.listBackups(subject)).filter(
-      ({ command, createdMs }) => command && createdMs > damagedMs && hasItems(subject, createdMs),
+      ({ command, createdMs }) =>
+        command && createdMs > damagedMs && !mayBeEmpty(subject, createdMs),
     );
     if (backups.length === 0) return;
     const { command = "", createdMs } = randomPick(this.#world.prng, backups);
     await this.#restoreCopy(subject, command.slice("kelp ".length), createdMs);
   }
 
-  async #restoreCopy(subject: Subject, line: string, atMs: number): Promise<void> {
+  async #restoreCopy(subject: Subject, line: string, expectedMs: number, preview?: RestoreView) {
     const world = this.#world;
     const { site } = world;
     const copy = line.split(" ").at(-1) ?? "";
     const { kind, name } = parseTarget(copy);
     world.trace(`drill: kelp ${line}`);
-    if ((await this.#attempt(`${line} --yes`, subject, atMs)) !== undefined) {
+    const report = await this.#attempt(`${line} --yes`, subject, expectedMs);
+    if (report !== undefined) {
+      // A backup may fit in place and not as a copy, or only in one of two attempts.
+      const isOtherSource = preview && lacksRoomForBackup(preview) !== lacksRoomForBackup(report);
+      if (isOtherSource) world.count("restores from another source than their preview");
+      const atMs = isOtherSource ? report.usedMs : expectedMs;
       // A restored file system admits no clients.
       if (kind === "fs") await site.run(`fs set ${name} --clients 127.0.0.1 --trust-loopback`);
       await world.expectContents(subject, atMs - TOLERANCE_MS, atMs + TOLERANCE_MS, copy);

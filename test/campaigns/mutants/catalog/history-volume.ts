@@ -104,6 +104,14 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "history-volume/unfit-backup-blocks-restore",
+    invariant: "H15: A newer backup that does not fit gives way to the snapshot.",
+    file: "admin/restore/restore-source.ts",
+    find: 'error.reason !== "DOES_NOT_FIT"',
+    replace: 'error.reason === "DOES_NOT_FIT"',
+    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
+  },
+  {
     name: "history-volume/missing-proof-trusted",
     invariant: "H15: A missing record proves nothing.",
     file: "admin/history/idle-spans.ts",
