@@ -272,7 +272,6 @@ WatchdogSec=20
 WatchdogSignal=SIGKILL
 NotifyAccess=all
 ${formatSandbox("CAP_NET_ADMIN CAP_NET_RAW", { RestrictAddressFamilies: families })}
-SystemCallFilter=~@resources
 ReadWritePaths=-/proc/sys/net/ipv4/ip_nonlocal_bind -/proc/sys/net/ipv6/ip_nonlocal_bind
 `;
   return [
@@ -350,7 +349,6 @@ RuntimeMaxSec=60
 ${sandbox}
 PrivateNetwork=yes
 IPAddressDeny=any
-SystemCallFilter=~@resources
 DeviceAllow=block-sd rw
 DeviceAllow=block-blkext r
 `;
@@ -382,6 +380,7 @@ const SANDBOX = {
   ProtectHome: "read-only",
   PrivateTmp: "yes",
   PrivateDevices: "yes",
+  PrivateMounts: "yes",
   NoNewPrivileges: "yes",
   AmbientCapabilities: "",
   ProtectClock: "yes",
@@ -407,6 +406,8 @@ const SANDBOX = {
 function formatSandbox(capabilities: string, exceptions: Partial<typeof SANDBOX> = {}): string {
   const granted = { CapabilityBoundingSet: capabilities, AmbientCapabilities: capabilities };
   const settings = Object.entries({ ...SANDBOX, ...granted, ...exceptions });
+  // The denied calls must follow the allowed ones.
+  settings.push(["SystemCallFilter", "~@resources"]);
   return settings.map(([name, value]) => `${name}=${value}`).join("\n");
 }
 
