@@ -146,7 +146,7 @@ export const setManagedQuota = defineOperation({
 
 /**
  * Acts as the owner through S3, so that history, locks and policies apply as to any deletion.
- * `reauthorize` runs after each batch of a purge, and throws if the manager has lost its access.
+ * `reauthorize` runs before each step of a purge, and throws if the manager has lost its access.
  */
 export const removeManagedBucket = defineOperation({
   name: "rgw.bucket.remove",
@@ -161,6 +161,12 @@ export const removeManagedBucket = defineOperation({
     reauthorize: () => void,
   ) {
     const { bucket, owner } = await openManagedBucket(context, name);
+    // A replayed or delayed call was meant for an earlier bucket with this name.
+    if (bucket.createdMs >= signedAtMs + DATE_RESOLUTION_MS)
+      throw refusalError(
+        `bucket ${name} was created after the request was signed`,
+        "Check the client's clock, and send a new request.",
+      );
     const key = findUnscopedKey(owner);
     if (key === undefined || owner.isSuspended)
       throw refusalError(
@@ -184,14 +190,9 @@ export const removeManagedBucket = defineOperation({
       // A purge that stopped at a lock would leave the bucket half empty.
       const mayPurge = purgesObjects && !bucket.settings.has("objectLock");
       if (!hasObjects || !mayPurge) throw error;
-      // A replayed or delayed call was meant for an earlier bucket with this name.
-      if (bucket.createdMs >= signedAtMs + DATE_RESOLUTION_MS)
-        throw refusalError(
-          `bucket ${name} was created after the request was signed`,
-          "Check the client's clock, and send a new request.",
-        );
       await context.audit(`began to purge bucket ${name}`);
-      await emptyBucket(client, name, { headers, onDeleted: reauthorize });
+      await emptyBucket(client, name, { headers, check: reauthorize, onDeleted: () => {} });
+      reauthorize();
       await remove();
     });
     // An earlier request that has timed out may finish first.

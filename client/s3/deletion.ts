@@ -25,6 +25,8 @@ export const BUCKET_ID_HEADER = "x-kelp-bucket-id";
 export interface DeleteOptions {
   /** Sent with every deletion. */
   readonly headers: Headers;
+  /** Runs before each abort and each batch, and can throw to stop the deletion. */
+  check?(): void;
   onDeleted(count: number): void;
   /** If given, it receives the refusals, which are then not errors. */
   onRefused?(refusal: Refusal): void;
@@ -42,11 +44,12 @@ export async function deleteObjects(
   client: S3Client,
   bucket: string,
   pages: Pages<ObjectVersion>,
-  { headers, onDeleted, onRefused }: DeleteOptions,
+  { headers, check, onDeleted, onRefused }: DeleteOptions,
 ): Promise<void> {
   let lockedCount = 0;
   let firstLocked: ObjectVersion | undefined;
   await forEachConcurrently(toBatches(pages), new Semaphore(CONCURRENCY), async (batch) => {
+    check?.();
     const refusals = await deleteBatch(client, { bucket, headers }, batch.filter(fitsInXml));
     for (const object of batch.filter((each) => !fitsInXml(each))) {
       refusals.push(...(await deleteOne(client, { bucket, headers }, object)));
@@ -158,9 +161,10 @@ export async function emptyBucket(
 ): Promise<void> {
   const abort = { method: "DELETE", bucket, headers: options.headers } as const;
   for await (const uploads of listUploads(client, bucket)) {
-    await forEachConcurrently(uploads, new Semaphore(CONCURRENCY), ({ key, uploadId }) =>
-      ignoreStatus(client.send({ ...abort, key, query: { uploadId } }), 404),
-    );
+    await forEachConcurrently(uploads, new Semaphore(CONCURRENCY), async ({ key, uploadId }) => {
+      options.check?.();
+      await ignoreStatus(client.send({ ...abort, key, query: { uploadId } }), 404);
+    });
   }
   await deleteObjects(client, bucket, listVersions(client, bucket), options);
 }

@@ -193,7 +193,7 @@ export class ApiCall implements CommitGuard {
     const found = await this.findBucket({ bucket, tenant });
     checkExpectedOwner(getAccessSettings(found), this.headers["x-amz-expected-bucket-owner"]);
     if (found.id !== (this.headers[BUCKET_ID_HEADER] ?? found.id))
-      throw new S3Error("PreconditionFailed", `Bucket ${bucket} was deleted and created again.`);
+      throw new S3Error("BucketReplaced");
     this.#bucket = found;
     attributeToBucket(this.ticket, found);
     return found;

@@ -146,11 +146,13 @@ test("a replayed purge spares a bucket that was created after it was signed", as
   const { s3 } = await createAccount(cloud);
   const Bucket = "recreated";
   await s3.createBucket({ Bucket });
-  await s3.putObject({ Bucket, Key: "a", Body: "data" });
   const url = new URL(
     `${cluster.info.s3.endpoint}/admin/bucket?bucket=${Bucket}&purge-objects=true`,
   );
-  const { status } = await fetchBounded(url, { method: "DELETE", headers, ca: readCa() });
+  const replay = () => fetchBounded(url, { method: "DELETE", headers, ca: readCa() });
+  expect((await replay()).status).toBe(409);
+  await s3.putObject({ Bucket, Key: "a", Body: "data" });
+  const { status } = await replay();
   expect([status, await codeOf(s3.headObject({ Bucket, Key: "a" }))]).toEqual([409, "ok"]);
 });
 

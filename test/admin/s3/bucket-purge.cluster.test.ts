@@ -38,10 +38,11 @@ async function createOwner(uid: string) {
   return { s3, endpoint, ...credentials };
 }
 
-test("a purge stops when its manager loses access", async () => {
+test.each([0, 1])("a purge stops when its manager loses access, with %i uploads", async (count) => {
   const Bucket = randomUUID();
   const { s3, endpoint } = await createOwner(Bucket);
   await s3.putObject({ Bucket, Key: "a", Body: "data" });
+  if (count > 0) await s3.createMultipartUpload({ Bucket, Key: "b" });
   const input = { bucket: Bucket, purgesObjects: true, signedAtMs: Date.now() };
   const purge = asManager((context) =>
     runOperation(context, removeManagedBucket, input, new URL(endpoint), () => {
@@ -49,7 +50,8 @@ test("a purge stops when its manager loses access", async () => {
     }),
   );
   await expect(purge).rejects.toThrow("revoked");
-  await s3.headBucket({ Bucket });
+  await s3.headObject({ Bucket, Key: "a" });
+  expect((await s3.listMultipartUploads({ Bucket })).Uploads ?? []).toHaveLength(count);
 });
 
 for (const [name, purge] of Object.entries(PURGES)) {
@@ -78,6 +80,6 @@ for (const [name, purge] of Object.entries(PURGES)) {
     const { Body } = await s3.getObject({ Bucket, Key: "a" });
     expect(await Body?.transformToString()).toBe("new");
     expect((await s3.listMultipartUploads({ Bucket })).Uploads).toHaveLength(1);
-    expect(outcome).toContain("created again");
+    expect(outcome).toContain("BucketReplaced");
   });
 }

@@ -432,6 +432,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/api/routing.test.ts", title: "keeps no slot" },
   },
   {
+    name: "admin/rgw-revoked-aborts-uploads",
+    invariant: "A17: a purge stops when its manager loses access.",
+    file: "client/s3/deletion.ts",
+    find: "options.check?.();",
+    replace: "",
+    killedBy: { test: "test/admin/s3/bucket-purge.cluster.test.ts", title: "with 1 uploads" },
+  },
+  {
     name: "admin/rgw-purges-by-name",
     invariant: "A17: a purge cannot continue in a later bucket with the same name.",
     file: "admin/s3/rgw-admin.ts",

@@ -43,7 +43,7 @@ test("a request with a bucket's ID cannot reach a later bucket with the same nam
   await alice.delete("/bucket");
   await alice.put("/bucket");
   await alice.put("/bucket/key", "new");
-  expect((await alice.delete("/bucket/key", pinned)).outcome).toBe("412 PreconditionFailed");
+  expect((await alice.delete("/bucket/key", pinned)).outcome).toBe("412 BucketReplaced");
   expect((await alice.get("/bucket/key")).text).toBe("new");
 });
 
