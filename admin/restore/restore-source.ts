@@ -1,7 +1,11 @@
 /** Chooses between the history and the off-site backups for a restore (invariant H15). */
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
-import { flattenMessage, isOperationError } from "../../cluster/base/operation-error.ts";
+import {
+  flattenMessage,
+  isOperationError,
+  type OperationError,
+} from "../../cluster/base/operation-error.ts";
 import { BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import { findBackupTime, restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../core/context.ts";
@@ -36,6 +40,7 @@ export async function restoreLatest(
     return true;
   };
   const snapshotTime = formatInstant(point.atMs);
+  let shortage: OperationError | undefined;
   const backupMs = await findUsableBackupTime(context, kind, input, notes);
   if (backupMs > provenMs) {
     const hasWarned = warnIfStale(`backup of ${formatInstant(backupMs)}`, backupMs);
@@ -45,18 +50,24 @@ export async function restoreLatest(
     const report = await restorePath(context, kind, input).catch((error: unknown) => {
       // A user who has accepted the backup has not accepted an even older state.
       if (hasWarned || !isOperationError(error) || error.reason !== "DOES_NOT_FIT") throw error;
-      notes.push("The newer backup does not fit in the cluster; see --from-backup.");
+      shortage = error;
     });
     if (report) return report;
   }
   try {
-    warnIfStale(`snapshot of ${snapshotTime}`, provenMs);
+    const source = `snapshot of ${snapshotTime}`;
+    if (shortage) notes.push("The newer backup does not fit in the cluster; see --from-backup.");
+    if (!warnIfStale(source, provenMs) && shortage)
+      input.confirm?.([`this restores the older ${source}.`, ...notes.splice(0)].join(" "));
   } catch (unconfirmed) {
     // The user is asked only once, so a warning of damage must be part of the same question.
     if (input.checksData) await provider.restore({ ...input, isDryRun: true });
     throw unconfirmed;
   }
-  const report = await provider.restore(input);
+  const report = await provider.restore(input).catch((error: unknown) => {
+    // A path that the snapshot lacks may be in the backup.
+    throw shortage && isOperationError(error, "NOT_FOUND") ? shortage : error;
+  });
   return { ...report, notes: [...notes, ...report.notes] };
 }
 

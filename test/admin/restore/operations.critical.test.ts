@@ -338,3 +338,12 @@ describe("authorization", () => {
     expect(await json(`history ${target}`)).toEqual([]);
   });
 });
+
+test("the lost index shard of a deleted bucket is an error, and not a crash", async () => {
+  const atMs = await fill("shardless");
+  const { "x-kelp-bucket-id": id } = (await s3().head("/shardless")).headers;
+  await destroy("shardless");
+  await kelp(`object rm gateway.index index.${id}.0`);
+  for (const line of ["history s3://shardless", `restore s3://shardless --at ${iso(atMs)}`])
+    expect((await run(line)).exitCode, line).toBe(EXIT_CODE.failure);
+});

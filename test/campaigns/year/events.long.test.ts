@@ -34,5 +34,7 @@ test("a restore uses a newer backup only while it fits, and reports the time of 
     return usedMs;
   };
   const snapshotMs = await restore("volume:older", 0.96);
+  expect((await site.attempt(`restore volume:db --at ${at}`)).err).toContain("--yes");
+  await world.expectContents(volume, Date.now());
   expect(await restore("volume:newer", 0)).toBeGreaterThan(snapshotMs + TOLERANCE_MS);
 });

@@ -112,6 +112,14 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
   },
   {
+    name: "history-volume/older-snapshot-unconfirmed",
+    invariant: "H15: A snapshot that stands in for a newer backup needs a confirmation.",
+    file: "admin/restore/restore-source.ts",
+    find: "provenMs) && shortage)",
+    replace: "provenMs) && !shortage)",
+    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
+  },
+  {
     name: "history-volume/missing-proof-trusted",
     invariant: "H15: A missing record proves nothing.",
     file: "admin/history/idle-spans.ts",
