@@ -21,13 +21,14 @@ import {
   summarize,
 } from "../support/bench.ts";
 
-const DEFAULT_SIDES = isHostsProfile() ? "kelp,baseline,minio4" : "kelp,baseline";
+const selectDefaults = () => (isHostsProfile() ? "kelp,baseline,minio4" : "kelp,baseline");
 
 export const s3Bench: Bench = {
   name: "s3",
   about: "S3 throughput with three OSDs",
-  skippedParts: () => listMissingSides(DEFAULT_SIDES),
-  run: async (scale, progress) => toMeasurements(await measureS3(scale, progress, DEFAULT_SIDES)),
+  skippedParts: () => listMissingSides(selectDefaults()),
+  run: async (scale, progress) =>
+    toMeasurements(await measureS3(scale, progress, selectDefaults())),
 };
 
 /** Without BENCH_SIDES, measures `defaultSides`, or else every side that is installed. */
