@@ -88,6 +88,8 @@ async function startSuiteCluster() {
   for (const name of [GATEWAY_POOL_NAMES.data, "frozen"])
     await cluster.kelp("pool", "create", name, "8", ...layout);
   if (values.history) await cluster.kelp("config", "set", "global", "default-history", "7d");
+  // One test locks an object until 2140.
+  await cluster.kelp("config", "set", "gateway", "retention-max", "50000d");
   const { port } = await cluster.addGateway("--region", "default", "--lifecycle-day", "10s");
   for (const { name, ...user } of USERS) {
     const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
