@@ -114,7 +114,8 @@ async function backUp(day: number): Promise<RunReport> {
   });
   const details = { name: "s3://bench", createdMs: day * DAY_MS, scope: "", header: EMPTY_BYTES };
   for (; ; writer.continueAs(++id)) {
-    const endCount = work.listed + SLICE_ITEMS;
+    // A small tree must resume too.
+    const endCount = work.listed + Math.min(SLICE_ITEMS, count / 2);
     const isOver = () => {
       if (work.listed > endCount) pausedAtMs = performance.now();
       return pausedAtMs !== undefined;
