@@ -279,6 +279,7 @@ async function measureLargeTree(setup: Setup): Promise<Measurement[]> {
         what: `${what}, ${at === 0 ? "unchanged" : "100 changes"} vs first, ${figure}`,
         value: (100 * run[figure]) / first[figure],
         unit: "%",
+        ...(at === 0 && figure === "read" && { atMost: 0 }),
       })),
     ),
   ];
