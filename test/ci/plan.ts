@@ -144,11 +144,13 @@ export function planDefaultRun(
   return [
     ...planWith(formBatches(chosen)),
     // On a slow machine, the first batch of the rotation matters more than the deadline.
-    ...rotation.map((batch, index) =>
+    ...rotation.map((batch) =>
       toStep(
         batch,
         "rotation",
-        index === 0 ? END_SECONDS - SLOWDOWN * batch.seconds : findLatestStartOnTarget(batch),
+        batch.suites[0] === turn.suites[0]
+          ? END_SECONDS - SLOWDOWN * batch.seconds
+          : findLatestStartOnTarget(batch),
       ),
     ),
   ];
