@@ -14,6 +14,7 @@ import { changeHistory, type HistoryStore, purgeHistory } from "../../gateway/hi
 import { checkKeySize } from "../../gateway/s3/protocol/names.ts";
 import { historyPolicyOf, readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
+import { isIndexError } from "../../gateway/store/operation.ts";
 import type { OperationContext } from "../core/context.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { PATH_HINT, type PastEntry } from "../view/history.ts";
@@ -33,13 +34,17 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
   return {
     listSubjects: (name) => listBucketSubjects(visible, name),
     async *listEntries(target) {
-      for (const bucket of await visible.require(target))
-        yield* listStates(bucket, target.path, (await measureHistory(store, bucket)).sinceMs);
+      try {
+        for (const bucket of await visible.require(target))
+          yield* listStates(bucket, target.path, (await measureHistory(store, bucket)).sinceMs);
+      } catch (error) {
+        explainLostShard(error);
+      }
     },
-    readTimeline: (target) => readBucketTimeline(visible, target, signal),
+    readTimeline: (target) => readBucketTimeline(visible, target, signal).catch(explainLostShard),
     async browse(target, atMs, after) {
-      const { source } = await visible.findAt(target, atMs);
-      return await listFolder(source, target.path, atMs, after);
+      const { source } = await visible.findAt(target, atMs).catch(explainLostShard);
+      return await listFolder(source, target.path, atMs, after).catch(explainLostShard);
     },
     async setPeriod(name, periodMs, confirm) {
       const bucket = { author, ...(await store.buckets.get(parseBucketName(name))) };
@@ -51,11 +56,12 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       if (periodMs === 0)
         await purgeHistory(bucket, "", historyPolicyOf(changed)?.heldFromMs, signal);
     },
-    restore: (input) => restoreBucket(context, visible, input),
+    restore: (input) => restoreBucket(context, visible, input).catch(explainLostShard),
     async previewPurge({ name, path }, untilMs) {
       const ranges = [];
       for (const bucket of await visible.require({ name, path })) {
-        if (path && !(await hasAny(past.listChanges(bucket, past.rangeOfPath(path))))) continue;
+        const changes = past.listChanges(bucket, past.rangeOfPath(path));
+        if (path && !(await hasAny(changes).catch(explainLostShard))) continue;
         const measured = await measurePurge(store, bucket, path, untilMs).catch(toProblem);
         ranges.push({ ...measured, untilMs, removedAtMs: readHistory(bucket).deletedAtMs });
       }
@@ -64,13 +70,20 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
     },
     async purge({ name, path }, untilMs) {
       for (const bucket of await visible.require({ name, path })) {
-        await purgeHistory(bucket, path, Math.min(untilMs, MAX_TIME_MS), signal);
+        const endMs = Math.min(untilMs, MAX_TIME_MS);
+        await purgeHistory(bucket, path, endMs, signal).catch(explainLostShard);
         // A bucket that has been revived meanwhile keeps its period.
         if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
           await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));
       }
     },
   };
+}
+
+/** The index reports a lost shard only for a live bucket, since a deleted one may have expired. */
+function explainLostShard(error: unknown): never {
+  if (!isIndexError(error, "GONE")) throw error;
+  throw errorWithHint("IO", `cannot read the history: ${error.message}`, "Run kelp check.", error);
 }
 
 export async function* listBucketSubjects(visible: VisibleBuckets, name?: string) {

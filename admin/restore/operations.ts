@@ -12,7 +12,6 @@ import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts"
 import { readLosses } from "../../cluster/coordination/loss-list.ts";
 import { BACKUP_PLAN_PATH, damagePath } from "../../cluster/coordination/paths.ts";
 import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
-import { isIndexError } from "../../gateway/store/operation.ts";
 import { restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
@@ -60,7 +59,7 @@ export const listHistoryEntries = defineOperation({
   output: "internal",
   async run(context, { target }, consume: (all: AsyncIterable<HistoryEntry>) => Promise<void>) {
     const { provider, ...source } = await openTarget(context, target);
-    await consume(provider.listEntries(source)).catch(explainLostShard);
+    await consume(provider.listEntries(source));
   },
   audit: "read-only",
 });
@@ -73,7 +72,7 @@ export const getTimeline = defineOperation({
   output: views.timelineView,
   async run(context, { target }) {
     const { provider, ...source } = await openTarget(context, target);
-    const timeline = await provider.readTimeline?.(source).catch(explainLostShard);
+    const timeline = await provider.readTimeline?.(source);
     const all = [...(timeline?.points ?? [])];
     if (timeline === undefined)
       for await (const { fromMs, size } of provider.listEntries(source))
@@ -94,7 +93,7 @@ export const browseHistory = defineOperation({
   async run(context, { target, atMs, after }) {
     const { provider, ...source } = await openTarget(context, target);
     if (provider.browse === undefined) throw usageError(`${target} has no folders`);
-    return await provider.browse(source, Number(atMs), after).catch(explainLostShard);
+    return await provider.browse(source, Number(atMs), after);
   },
   // Names are user data, so this is not declared read-only (invariant A4).
   audit: () => undefined,
@@ -235,7 +234,7 @@ export const restore = defineOperation({
     };
     const fallBack = async (error: unknown) => {
       if (!isOperationError(error) || !(await isBeyondHistory(provider, source.name, error)))
-        return explainLostShard(error);
+        throw error;
       return await useBackup(error);
     };
     const problem = `cannot restore ${target} from a backup of that time`;
@@ -255,11 +254,6 @@ export const restore = defineOperation({
     return isDryRun ? undefined : `restored ${redact(destination)} from ${source}`;
   },
 });
-
-function explainLostShard(error: unknown): never {
-  if (!isIndexError(error, "GONE")) throw error;
-  throw errorWithHint("IO", `cannot read the history: ${error.message}`, "Run kelp check.", error);
-}
 
 function describeRange({ fromMs, untilMs, removedAtMs = Infinity }: PurgedRange): string {
   const from = fromMs ? ` from ${views.formatInstant(fromMs)}` : "";

@@ -339,11 +339,19 @@ describe("authorization", () => {
   });
 });
 
-test("the lost index shard of a deleted bucket is an error, and not a crash", async () => {
+test("the lost index shard of a deleted bucket is an error until it is repaired", async () => {
   const atMs = await fill("shardless");
   const { "x-kelp-bucket-id": id } = (await s3().head("/shardless")).headers;
   await destroy("shardless");
   await kelp(`object rm gateway.index index.${id}.0`);
-  for (const line of ["history s3://shardless", `restore s3://shardless --at ${iso(atMs)}`])
+  const purge = "history purge s3://shardless --yes";
+  for (const line of [
+    "history s3://shardless",
+    `restore s3://shardless --at ${iso(atMs)}`,
+    "history purge s3://shardless/a --yes",
+    purge,
+  ])
     expect((await run(line)).exitCode, line).toBe(EXIT_CODE.failure);
+  await run("check --repair --yes");
+  await kelp(purge);
 });
