@@ -29,6 +29,8 @@ const mayBeEmpty = ({ model }: Subject, atMs: number) =>
 const lacksRoomForBackup = ({ warnings, notes }: RestoreView) =>
   [...warnings, ...notes].some((remark) => remark.includes("does not fit"));
 
+type Preview = RestoreView & { readonly atMs: number };
+
 export class Drills {
   /** Times at which the jobs had caught up, and no user was writing. */
   readonly quietTimes: number[] = [];
@@ -99,7 +101,7 @@ export class Drills {
     );
     if (!lacksRoomForBackup(preview))
       expect(newer, `${line} ignores a newer backup: ${[...warnings, ...notes]}`).toEqual([]);
-    await this.#restoreCopy(subject, `${line} --to ${target}-copy`, usedMs, preview);
+    await this.#restoreCopy(subject, `${line} --to ${target}-copy`, usedMs, { ...preview, atMs });
   }
 
   /** Returns undefined if the cluster is too full for the restore. */
@@ -127,7 +129,7 @@ export class Drills {
     await this.#restoreCopy(subject, command.slice("kelp ".length), createdMs);
   }
 
-  async #restoreCopy(subject: Subject, line: string, expectedMs: number, preview?: RestoreView) {
+  async #restoreCopy(subject: Subject, line: string, expectedMs: number, preview?: Preview) {
     const world = this.#world;
     const { site } = world;
     const copy = line.split(" ").at(-1) ?? "";
@@ -137,7 +139,16 @@ export class Drills {
     if (report !== undefined) {
       // A backup may fit in place and not as a copy, or only in one of two attempts.
       const isOtherSource = preview && lacksRoomForBackup(preview) !== lacksRoomForBackup(report);
-      if (isOtherSource) world.count("restores from another source than their preview");
+      if (isOtherSource) {
+        world.count("restores from another source than their preview");
+        const [snapshot, backup] = lacksRoomForBackup(report)
+          ? [report, preview]
+          : [preview, report];
+        expect(snapshot.usedMs, `${line} uses the older source`).toBeLessThan(backup.usedMs);
+        expect(report.usedMs, `${line} uses no later state`).toBeLessThan(
+          preview.atMs + TOLERANCE_MS,
+        );
+      }
       const atMs = isOtherSource ? report.usedMs : expectedMs;
       // A restored file system admits no clients.
       if (kind === "fs") await site.run(`fs set ${name} --clients 127.0.0.1 --trust-loopback`);

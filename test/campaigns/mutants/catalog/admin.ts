@@ -440,6 +440,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/s3/bucket-purge.cluster.test.ts", title: "with 1 uploads" },
   },
   {
+    name: "admin/rgw-revoked-deletes-objects",
+    invariant: "A17: a purge stops when its manager loses access.",
+    file: "client/s3/deletion.ts",
+    find: "    check?.();\n    const refusals",
+    replace: "    void check;\n    const refusals",
+    killedBy: { test: "test/admin/s3/bucket-purge.cluster.test.ts", title: "with 0 uploads" },
+  },
+  {
     name: "admin/rgw-purges-by-name",
     invariant: "A17: a purge cannot continue in a later bucket with the same name.",
     file: "admin/s3/rgw-admin.ts",

@@ -112,6 +112,14 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
   },
   {
+    name: "history-volume/unfit-backup-reported-as-missing",
+    invariant: "H15: A path that only a backup has is not reported as missing.",
+    file: "admin/restore/restore-source.ts",
+    find: '"NOT_FOUND") ? shortage : error',
+    replace: '"FULL") ? shortage : error',
+    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
+  },
+  {
     name: "history-volume/older-snapshot-unconfirmed",
     invariant: "H15: A snapshot that stands in for a newer backup needs a confirmation.",
     file: "admin/restore/restore-source.ts",
