@@ -6,6 +6,7 @@ import { beforeEach, expect, test } from "vitest";
 import { formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { CREDENTIALS_PATH } from "../../../cluster/coordination/paths.ts";
 import { decodeRefusal } from "../../../cluster/net/tls.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import {
@@ -80,6 +81,11 @@ async function connectNbd(host: string, directory: string, caDirectory = directo
 
 /** Follows "Recover all monitors" in docs/how-to/operate-by-hand.md. */
 async function loseAndRecoverMonitors(first: Machine, machines: readonly Machine[]): Promise<void> {
+  // An earlier snapshot would revoke the credentials of a host that has just been rekeyed.
+  const { mzxid } = await first.json(`kelp znode stat ${CREDENTIALS_PATH}`);
+  const isStored = async () =>
+    (await first.json("kelp cluster snapshots"))[0].zxid >= Number(mzxid);
+  await waitFor("a snapshot has the credentials", isStored, { timeoutMs: 120_000 });
   for (const machine of machines) machine.kill();
   for (const [index, machine] of machines.entries()) {
     await machine.run("rm -rf /var/lib/kelp/mon.*/kelp");
