@@ -10,12 +10,16 @@ import { Series } from "../../../admin/repository/series.ts";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { LOSSES_PATH } from "../../../cluster/coordination/paths.ts";
-import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { BucketIndex } from "../../../gateway/store/bucket-index.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
+import {
+  ANY_PORT,
+  disableBackupSchedule,
+  FaultyCluster,
+  skipTime,
+} from "../../controller/health/faulty-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -25,19 +29,6 @@ vi.setConfig({ testTimeout: 280_000 });
 const [Bucket, region, OLD] = ["photos", "us-east-1", "old".repeat(30_000)];
 const attempt = (line: string) => runInProcess(line.split(" "));
 const exitCodeOf = async (line: string) => (await attempt(line)).exitCode;
-
-/** Scheduled backups run in a child process, which would not see the skipped time. */
-function disableBackupSchedule(): void {
-  const { start } = JobRunner.prototype;
-  vi.spyOn(JobRunner.prototype, "start").mockImplementation(function (
-    this: JobRunner,
-    job,
-    ...rest
-  ) {
-    const isBackup = job.name === "backup schedule";
-    return start.call(this, isBackup ? { ...job, run: async () => {} } : job, ...rest);
-  });
-}
 
 async function start() {
   disableBackupSchedule();

@@ -9,7 +9,12 @@ import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
+import {
+  ANY_PORT,
+  disableBackupSchedule,
+  FaultyCluster,
+  skipTime,
+} from "../../controller/health/faulty-cluster.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -30,7 +35,7 @@ async function json(line: string) {
 /** Returns the command that the refusal offers. */
 async function expectRefusal(line: string): Promise<string> {
   const [preview, { exitCode, err }] = [await kelp(`${line} --dry-run`), await kelp(line)];
-  expect([preview.exitCode, exitCode]).not.toContain(0);
+  expect([preview.exitCode, exitCode], line).not.toContain(0);
   for (const text of [preview.err, err]) expect(text).toContain("the restore needs");
   return /fits, run:\n {2}kelp (.*)/.exec(err)?.[1] ?? "";
 }
@@ -44,6 +49,7 @@ async function markTime(): Promise<string> {
 
 /** The cluster is its own remote. */
 async function start() {
+  disableBackupSchedule();
   const cluster = await FaultyCluster.start(1);
   for (const pool of Object.values(GATEWAY_POOL_NAMES))
     await json(`pool create ${pool} 1 --size 1 --yes --application s3`);
@@ -71,7 +77,7 @@ async function start() {
         `remote create vault ${endpoint} --access-key ${accessKey} --secret-key=${secretKey}`,
       );
       await json("backup enable vault/backups --no-lock --yes");
-      await expect.poll(async () => (await kelp("backup run")).err, POLL).not.toContain("error");
+      await json("backup run");
     },
     async fillShare() {
       await json("fs create share");

@@ -21,6 +21,7 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
+import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { RELEASE } from "../../../cluster/map/build.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -52,6 +53,19 @@ export async function skipTime(durationMs: number): Promise<void> {
     vi.advanceTimersByTime(STEP_MS);
     await nextTurn();
   }
+}
+
+/** Scheduled backups run in a child process, which starts at any time and would not see the skipped time. */
+export function disableBackupSchedule(): void {
+  const { start } = JobRunner.prototype;
+  vi.spyOn(JobRunner.prototype, "start").mockImplementation(function (
+    this: JobRunner,
+    job,
+    ...rest
+  ) {
+    const isBackup = job.name === "backup schedule";
+    return start.call(this, isBackup ? { ...job, run: async () => {} } : job, ...rest);
+  });
 }
 
 export class FaultyOsd {
