@@ -76,7 +76,13 @@ async function rejoinWhileRunning(site: Site, spare: Server): Promise<void> {
   await host3.run(`mkdir -p /mnt/copy/store; cp ${DISK1}/osd.json /mnt/copy`);
   site.log(await failureOf(host3, `${command} /mnt/copy`));
   expect(await readPid()).toBe(pid);
-  await host3.run(command);
+  // After a remapping, the cluster cannot spare a host until every PG has reported again.
+  const rejoin = () =>
+    host3.run(command).then(
+      () => true,
+      (error) => void expect(String(error)).toContain("have not reported"),
+    );
+  await vi.waitUntil(rejoin, { ...WAIT, interval: 5_000 });
   expect(await readPid()).not.toBe(pid);
   await settle(site, "the rejoin");
 }
