@@ -37,6 +37,7 @@ export const FEATURES = [
   "hardware-changes",
   "insight",
   "rgw-admin",
+  "release-0-4",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
