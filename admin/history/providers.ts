@@ -42,7 +42,10 @@ export async function listAllSubjects(
 async function describe({ session }: OperationContext, kind: HistoryKind, found: HistorySubject) {
   const { id, name, measure, budgetBytes, ...subject } = found;
   const saved = id ? await readSavedUsage(session.client, kind, id) : undefined;
-  const recent = saved?.measured && { bytes: saved.measured.bytes };
+  const { bytes, atMs = 0 } = saved?.measured ?? {};
+  // The measured snapshots are gone, as after a purge, if none is as old as the measurement.
+  const isGone = bytes !== 0 && (subject.sinceMs ?? Infinity) > atMs;
+  const recent = bytes === undefined || isGone ? undefined : { bytes };
   const size = measure && (recent ?? (await measure().catch(toProblem)));
   const view = { target: formatTarget({ kind, name }), ...subject, ...size };
   if (subject.removedAtMs) return view;

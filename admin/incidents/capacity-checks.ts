@@ -38,6 +38,9 @@ const [REARM_DAYS, REARM_SHARE] = [30, 0.9];
 /** A smaller relative change of the rebuild limit is not worth a write. */
 const MIN_LIMIT_CHANGE = 0.002;
 const MAX_MEASURED_BUCKETS = 200;
+/** A survey is repeated after this multiple of its duration, or sooner if it is outdated. */
+const SURVEY_PAUSE_FACTOR = 100;
+const MAX_SURVEY_PAUSE_MS = 300_000;
 const CONTENTS = new Map(Object.entries({ s3: "buckets", block: "volumes", fs: "file systems" }));
 
 /** One sample per day, oldest first. `daysLeft` is set while the warning is raised. */
@@ -118,8 +121,37 @@ async function checkRebuildLimit(
 }
 
 /** Runs only during a capacity incident, because it measures everything that has history. */
-export async function describeUsage(context: OperationContext, leader: LeaderState | undefined) {
-  if (!leader?.health.checks.some(({ code }) => codesOf("capacity").includes(code))) return [];
+export class UsageSurvey {
+  readonly #context: OperationContext;
+  #last: { lines: string[]; auditCount: number; endMs: number; durationMs: number } | undefined;
+
+  constructor(context: OperationContext) {
+    this.#context = context;
+  }
+
+  /** Returns nothing if an admin's operation, such as a purge, has followed the survey's start. */
+  read({ auditCount }: LeaderState): readonly string[] {
+    return this.#last?.auditCount === auditCount ? this.#last.lines : [];
+  }
+
+  async update(leader: LeaderState | undefined): Promise<void> {
+    if (!leader?.health.checks.some(({ code }) => codesOf("capacity").includes(code))) {
+      this.#last = undefined;
+      return;
+    }
+    const { clock } = this.#context;
+    const [startMs, last, { auditCount }] = [clock.nowMs(), this.#last, leader];
+    if (last !== undefined) {
+      const factor = last.auditCount === auditCount ? SURVEY_PAUSE_FACTOR : 1;
+      if (startMs - last.endMs < Math.min(factor * last.durationMs, MAX_SURVEY_PAUSE_MS)) return;
+    }
+    const lines = await describeUsage(this.#context, leader);
+    const endMs = clock.nowMs();
+    this.#last = { lines, auditCount, endMs, durationMs: endMs - startMs };
+  }
+}
+
+async function describeUsage(context: OperationContext, leader: LeaderState) {
   const map = leader.pipeline.published;
   const sizes = new Map<string, number>();
   for (const [pool, { sums }] of summarizePgs(leader.pgs, map).pools) {

@@ -19,14 +19,14 @@ import {
   findingsRecord,
   groupIncidents,
 } from "../view/incidents.ts";
-import { checkForecast, describeUsage } from "./capacity-checks.ts";
+import { checkForecast, UsageSurvey } from "./capacity-checks.ts";
 import type { DiskChecks } from "./disk-checks.ts";
+import { findOtherFiles, OTHER_FILES_ID } from "./other-files.ts";
 import { type Fault, findOutages } from "./outages.ts";
 import type { ServerChecks } from "./server-checks.ts";
 
 /** A new controller raises most checks within this time. */
 const STARTUP_MS = 30_000;
-const USAGE_INTERVAL_MS = 300_000;
 /** An older restart marker is ignored, so that a stuck command cannot suppress alerts. */
 export const MAX_RESTART_MS = 600_000;
 
@@ -34,14 +34,15 @@ export class IncidentTracker {
   readonly #context: LeaderJobContext;
   readonly #servers: ServerChecks;
   readonly #disks: DiskChecks;
+  readonly #usage: UsageSurvey;
   #published: Findings | undefined;
-  #usage: readonly string[] = [];
 
   constructor(context: LeaderJobContext, servers: ServerChecks, disks: DiskChecks) {
     this.#context = context;
     this.#servers = servers;
     this.#disks = disks;
     const { jobs, client, controller } = context;
+    this.#usage = new UsageSurvey(disks.operations);
     jobs.start({ name: "incidents", deletesData: false, intervalMs: 1_000, run: this.#update });
     jobs.start({
       name: "capacity forecast",
@@ -59,10 +60,8 @@ export class IncidentTracker {
       name: "usage survey",
       isLongRunning: true,
       deletesData: false,
-      intervalMs: () => (this.#usage.length > 0 ? USAGE_INTERVAL_MS : 5_000),
-      run: async () => {
-        this.#usage = await describeUsage(disks.operations, controller.state.leader);
-      },
+      intervalMs: 5_000,
+      run: () => this.#usage.update(controller.state.leader),
     });
   }
 
@@ -96,8 +95,10 @@ export class IncidentTracker {
     const faults = [...this.#listFaults(leader)];
     const { pipeline, membership } = leader;
     const map = pipeline.published;
+    const codes = leader.health.checks.map(({ code }) => code);
     // A healthy cluster needs no further reads from the coordinator.
-    const isQuiet = faults.length + earlier.length === 0;
+    const lacksSpace = codesOf("capacity").some((code) => codes.includes(code));
+    const isQuiet = faults.length + earlier.length === 0 && !lacksSpace;
     const restart = isQuiet ? undefined : await readNode(client, RESTART_PATH);
     const wallMs = client.clock.wallMs();
     const isRecent = restart && Math.abs(wallMs - restart.stat.mtime) < MAX_RESTART_MS;
@@ -107,7 +108,7 @@ export class IncidentTracker {
       faults,
       agents,
       wallMs,
-      codes: leader.health.checks.map(({ code }) => code),
+      codes,
       markOuts: forecastMarkOuts(membership, baseMapOf(pipeline), client.clock.nowMs()),
       isLocal: !isQuiet && agents.size === 0 && !!(await client.exists(PATHS.agent))?.numChildren,
       restart: daemon ? { daemon, host: agents.has(host) ? host : undefined } : undefined,
@@ -116,8 +117,14 @@ export class IncidentTracker {
       ({ code, osd }) =>
         osd !== undefined && DISKLESS_CODES.includes(code) && map.osds.get(osd)?.up,
     ).length;
-    const causes = findOutages(facts, earlier);
-    const findings = { term, causes, disklessCount, usage: this.#usage };
+    const causes = findOutages(
+      facts,
+      earlier.filter(({ id }) => id !== OTHER_FILES_ID),
+    );
+    const { cause, notes } = findOtherFiles({ ...facts, stats: leader.osds });
+    if (cause !== undefined) causes.push(cause);
+    const usage = [...notes, ...this.#usage.read(leader)];
+    const findings = { term, causes, disklessCount, usage };
     if (JSON.stringify(findings) === JSON.stringify(this.#published)) return;
     await ensurePath(client, INCIDENTS_PATH);
     const data = encode(findingsRecord, findings);

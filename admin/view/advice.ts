@@ -9,6 +9,7 @@ export interface Advice {
 }
 
 const replaceDisk = (nextStep: string) => ({ nextStep, command: "kelp disk replace SUBJECT" });
+const REMOVE_OTHER_FILES = "Delete or move the other files, but nothing in Kelp's directories.";
 
 /** `advise` replaces SUBJECT. The operator replaces the other words in capitals. */
 export const ADVICE = {
@@ -37,6 +38,10 @@ export const ADVICE = {
       'Add a disk to each full host, or delete data and run "kelp gateway gc --now". "kelp bucket lifecycle BUCKET --version-days 1" permanently deletes old versions, hourly.',
     command: "kelp disk add HOST:PATH",
   },
+  otherFiles: {
+    nextStep: `${REMOVE_OTHER_FILES} If they have to stay, add a disk to the host of osd.SUBJECT, and then run "kelp osd out SUBJECT".`,
+  },
+  localOtherFiles: { nextStep: REMOVE_OTHER_FILES },
   quorum: {
     nextStep: "Start the hosts that are down, or repair their network. Do not restart the others.",
     command: "kelp monitor ls",

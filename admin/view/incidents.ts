@@ -2,6 +2,7 @@
  * Groups health checks into incidents (invariant C29). A check belongs to the causes that the active
  * controller has found for it, or else to the incident of its topic or code.
  */
+import { formatBytes } from "../../cluster/base/format.ts";
 import type { ClusterStatus, HealthCheck } from "../../cluster/message/query.ts";
 import {
   bool,
@@ -15,7 +16,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { HEALTH_CODES, TOPICS } from "../../controller/health/health-codes.ts";
-import { ADVICE } from "./advice.ts";
+import { ADVICE, type Advice } from "./advice.ts";
 import { formatEstimate } from "./recovery.ts";
 
 export const textList = list(str, { max: 128 });
@@ -72,21 +73,23 @@ const OFFLINE_CODES = [...DISKLESS_CODES, "OSD_DOWN", "OSD_HOST_DOWN", "OSD_UNRE
 /** Muting the cause of an offline OSD covers these consequences, and no others. */
 const ROUTINE_CODES = [...OFFLINE_CODES, "PG_DEGRADED", "PG_UNDERSIZED", "OBJECT_MISPLACED"];
 const POSSIBLE_LOSS_CODES = [...codesOf("corruption"), "OBJECT_UNFOUND", "PG_UNVERIFIED"];
-const CONSEQUENCES = new Map<string, readonly string[]>([
-  ...DISKLESS_CODES.map((code) => [code, OUTAGE_CODES] as const),
+export const FULL_CONSEQUENCES = new Map<string, readonly string[]>([
   ["OSD_FULL", ["POOL_FULL", "OBJECT_MISPLACED", ...codesOf("jobs")]],
   ["OSD_BACKFILLFULL", ["OBJECT_MISPLACED"]],
 ]);
+const CONSEQUENCES = new Map<string, readonly string[]>([
+  ...DISKLESS_CODES.map((code) => [code, OUTAGE_CODES] as const),
+  ...FULL_CONSEQUENCES,
+]);
+const NO_SPACE_CODES = ["PG_RECOVERY_FULL", "PG_BACKFILL_FULL"];
 /** An incident names this many disks at each stage of fullness. */
-const MAX_FULL_DISKS = 3;
+export const MAX_FULL_DISKS = 3;
 export const NO_ACTION = "No action is needed.";
 
 /** An older or newly elected controller has no `findings`. The most urgent incident comes first. */
 export function groupIncidents(status: Status, findings?: Findings): Incident[] {
   const { checks } = status.health;
   const causes = [...(findings?.causes ?? [])];
-  const explains = ({ codes, consequences }: Cause, { code }: HealthCheck) =>
-    codes.includes(code) || consequences.includes(code);
   // Unmuted checks become causes first. Recovery checks come last, because they are usually effects.
   const rankCheck = ({ code, isMuted }: HealthCheck) =>
     RECOVERY_CODES.includes(code) ? 2 : Number(isMuted);
@@ -103,11 +106,15 @@ export function groupIncidents(status: Status, findings?: Findings): Incident[] 
     if (cause.isRepaired && explained.length === 0) return [];
     const usage = cause.id === "capacity" ? (findings?.usage ?? []) : [];
     const details = [...cause.details, ...usage];
-    return { ...buildIncident(cause, explained, status), details, safety };
+    return { ...buildIncident(cause, explained, status, causes), details, safety };
   });
   const rank = ({ isMuted, isExpected, severity }: Incident) =>
     isMuted ? 3 : isExpected ? 2 : Number(severity === "HEALTH_WARN");
   return incidents.sort((left, right) => rank(left) - rank(right));
+}
+
+function explains({ codes, consequences }: Cause, { code }: HealthCheck): boolean {
+  return codes.includes(code) || consequences.includes(code);
 }
 
 /** Takes a check as the cause of the unexplained checks of its topic. */
@@ -143,36 +150,108 @@ function selectDetails({ code, summary, details }: HealthCheck): string[] {
   return shown.length > 0 ? shown : [summary];
 }
 
-function buildIncident(cause: Cause, checks: readonly HealthCheck[], { progress }: Status) {
-  const { id, headline, nextStep, command } = cause;
-  const find = (wanted: string) => checks.find(({ code }) => code === wanted);
+const findCheck = (checks: readonly HealthCheck[], ...codes: readonly string[]) =>
+  checks.find(({ code }) => codes.includes(code));
+
+/** Something that keeps an incident's data from being rebuilt or moved. */
+interface Obstacle extends Advice {
+  readonly activity: string;
+  /** Whether another incident reports the obstacle, and so sends the alert. */
+  readonly isElsewhere: boolean;
+}
+
+function findObstacle(
+  cause: Cause,
+  explained: readonly HealthCheck[],
+  { health }: Status,
+  causes: readonly Cause[],
+): Obstacle | undefined {
+  if (!findCheck(explained, ...RECOVERY_CODES)) return undefined;
+  // A planned outage is itself the reason why its copies are not rebuilt.
+  const isPlanned = cause.isExpected && !cause.isRepaired && cause.consequences.length > 0;
+  const blocked = isPlanned ? undefined : findCheck(explained, "RECOVERY_BLOCKED");
+  const [reason = blocked?.summary, remedy] = splitObstacle(blocked);
+  const cannotRebuild = `Kelp cannot rebuild: ${reason}.`;
+
+  const blocker = findBlocker(explained, health.checks);
+  const owner = blocker && causes.find((each) => explains(each, blocker.check));
+  if (blocker && owner) {
+    const delay = `Some data cannot be copied, because ${blocker.reason}.`;
+    const activity = blocked ? cannotRebuild : joinSentences(cause.activity, delay);
+    return { activity, nextStep: `Follow the advice for "${owner.headline}".`, isElsewhere: true };
+  }
+  if (blocked === undefined) return undefined;
+  const nextStep = remedy ? `To rebuild, ${remedy}.` : TOPICS.recovery;
+  return { activity: cannotRebuild, nextStep, command: blocked.command, isElsewhere: false };
+}
+
+/** Searches all checks, because a full disk or a flag belongs to an incident of its own. */
+function findBlocker(explained: readonly HealthCheck[], all: readonly HealthCheck[]) {
+  const flags = findCheck(all, "OSDMAP_FLAGS");
+  const pausing = ["norecover", "nobackfill"];
+  if (findCheck(explained, "OBJECT_MISPLACED")) pausing.push("norebalance");
+  const flag = pausing.find((name) => flags?.summary.includes(name));
+  if (flags && flag) return { check: flags, reason: `${flag} is set` };
+  const check = findCheck(all, ...NO_SPACE_CODES);
+  return check && { check, reason: "a disk is too full" };
+}
+
+function describeWork(explained: readonly HealthCheck[], { progress }: Status) {
+  const { etaMs } = progress?.find(({ finishedAgoMs }) => finishedAgoMs === undefined) ?? {};
+  const timeLeft = etaMs === undefined ? "" : `, about ${formatEstimate(etaMs)} left`;
+  if (findCheck(explained, "PG_DEGRADED")) return `Rebuilding${timeLeft}.`;
+  return findCheck(explained, "OBJECT_MISPLACED") && `Moving data${timeLeft}.`;
+}
+
+/**
+ * Says how much `kelp df` shows as available, if the incident lacks space. That figure ignores the
+ * OSDs that have not reported, so it is given only while the tolerance is known.
+ */
+function describeRoom(explained: readonly HealthCheck[], { health, usable, tolerance }: Status) {
+  const waitsForSpace =
+    findCheck(explained, ...RECOVERY_CODES) && findCheck(health.checks, ...NO_SPACE_CODES);
+  if (!waitsForSpace && !findCheck(explained, ...codesOf("capacity"))) return undefined;
+  const isKnown = usable !== undefined && tolerance !== undefined;
+  if (!isKnown || usable.bytes === 0 || findCheck(health.checks, "OSD_FULL")) return undefined;
+  return `About ${formatBytes(usable.bytes)} can still be written.`;
+}
+
+const joinSentences = (...texts: (string | undefined)[]) => texts.filter(Boolean).join(" ");
+
+function buildIncident(
+  cause: Cause,
+  checks: readonly HealthCheck[],
+  status: Status,
+  causes: readonly Cause[],
+) {
+  const { id, headline } = cause;
   const errors = checks.filter(({ severity }) => severity === "HEALTH_ERR");
   const own = checks.filter(({ code }) => cause.codes.includes(code));
   const routine = own.some(({ code }) => OFFLINE_CODES.includes(code)) ? ROUTINE_CODES : [];
   const mustBeMuted = [...own, ...checks.filter(({ code }) => !routine.includes(code))];
-  const urgent = errors[0] ?? find("OBJECT_UNFOUND");
+  const urgent = errors[0] ?? findCheck(checks, "OBJECT_UNFOUND");
   const isExpected = cause.isExpected && !urgent;
-  const [obstacle] = splitObstacle(find("RECOVERY_BLOCKED"));
-  const { etaMs } = progress?.find(({ finishedAgoMs }) => finishedAgoMs === undefined) ?? {};
-  const work = find("PG_DEGRADED") ? "Rebuilding" : find("OBJECT_MISPLACED") && "Moving data";
-  const timeLeft = etaMs === undefined ? "" : `, about ${formatEstimate(etaMs)} left`;
-  const activity = cause.activity ?? (work && `${work}${timeLeft}.`);
+  const obstacle = findObstacle({ ...cause, isExpected }, checks, status, causes);
+  const work = obstacle?.activity ?? cause.activity ?? describeWork(checks, status);
+  // Every cause passes through here, so none can say NO_ACTION beside an obstacle (invariant C29).
+  const needed: Advice | undefined = urgent ? { nextStep: TOPICS.recovery } : obstacle;
+  const { nextStep, command } = cause.nextStep === NO_ACTION && needed ? needed : cause;
   return {
     id,
     severity: errors.length > 0 ? "HEALTH_ERR" : "HEALTH_WARN",
     headline,
-    activity: obstacle && !isExpected ? `Kelp cannot rebuild: ${obstacle}.` : activity,
-    nextStep: nextStep === NO_ACTION && urgent ? TOPICS.recovery : nextStep,
+    activity: joinSentences(work, describeRoom(checks, status)) || undefined,
+    nextStep,
     command: command ?? urgent?.command,
     codes: checks.map(({ code }) => code),
     isMuted: mustBeMuted.length > 0 && mustBeMuted.every(({ isMuted }) => isMuted),
-    isExpected,
+    isExpected: isExpected && (obstacle?.isElsewhere ?? true),
   } as const;
 }
 
 /** The tolerance is known only while every PG has reported its copies (invariant C23). */
 function describeSafety({ health, tolerance }: Status, disklessCount: number): string {
-  const find = (...codes: string[]) => health.checks.find(({ code }) => codes.includes(code));
+  const find = (...codes: string[]) => findCheck(health.checks, ...codes);
   if (find(...codesOf("loss"))) return "Some data is damaged or lost.";
   if (find("PG_AVAILABILITY")?.severity === "HEALTH_ERR")
     return "Some data is unavailable, and may exist only on disks that are down. Erase none of them.";

@@ -219,6 +219,7 @@ function onElected(
     ssdMoveAtMs: new Map(),
     startDeadlinesMs: new Map(),
     blockedPools: new Map(),
+    auditCount: 0,
     layoutCheck: { changedAtMs: nowMs, nextAtMs: nowMs },
     nextPeriodicAtMs: nowMs,
     nextTrimAtMs: nowMs,

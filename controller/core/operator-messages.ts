@@ -145,6 +145,7 @@ function handleAudit(
   const text = formatChange(message.text, formatAuthor(message.author, from));
   const wallMs = Math.max(0, Math.floor(nowMs + state.wallOffsetMs));
   state.out.push({ type: "event", level: "info", text, wallMs });
+  leader.auditCount += 1;
   sendResponse(state, callId, acknowledgment(leader.pipeline.published.epoch));
 }
 

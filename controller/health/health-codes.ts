@@ -347,7 +347,7 @@ export const HEALTH_CODES = {
   OBJECT_MISPLACED: {
     ...warning("Data is moving between disks", "recovery"),
     explanation:
-      "Some objects are fully replicated but not yet on their target OSDs. Backfill moves them; no action is needed.",
+      "Some objects are fully replicated but not yet on their target OSDs. Backfill moves them, unless it is paused or lacks space.",
     command: "kelp pg ls --state remapped",
   },
   FS_FAILED: {

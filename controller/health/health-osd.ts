@@ -18,6 +18,7 @@ import { findSilentOsds } from "../stats/pg-stats.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import { findDisklessOsds } from "./health-disk.ts";
 import type { HealthInput } from "./health-input.ts";
+import { findFullOsds, formatOsdWithHost } from "./health-space.ts";
 
 export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* maintenanceChecks(input);
@@ -111,7 +112,7 @@ function locationSuffix({ crush }: OsdMap, item: number): string {
   return location === "" ? "" : ` (${location})`;
 }
 
-const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
+export const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
   ["full", "OSD_FULL", "full"],
   ["backfillfull", "OSD_BACKFILLFULL", "almost full"],
   ["nearfull", "OSD_NEARFULL", "near full"],
@@ -119,12 +120,11 @@ const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
 
 function* fullChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
   for (const [fullness, code, label] of FULL_CODES) {
-    const osds = findKeys(map.osds, (info) => info.fullness === fullness && !info.destroyed);
+    const osds = findFullOsds(map, fullness);
     if (osds.length === 0) continue;
     const details = osds.map((osd) => {
       const stat = osdStats.entries.get(osd)?.stat;
-      const host = map.osds.get(osd)?.host;
-      const text = `osd.${osd}${host ? ` on ${host}` : ""} is ${label}`;
+      const text = `${formatOsdWithHost(map, osd)} is ${label}`;
       if (stat === undefined) return text;
       const peak = peakUtilization(stat);
       const device = peak > ratio(stat.usedBytes, stat.totalBytes) ? " of its metadata device" : "";

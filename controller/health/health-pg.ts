@@ -14,6 +14,7 @@ import { findPgs, type PgSearch } from "../stats/pg-query.ts";
 import { countPgsInState } from "../stats/pg-stats.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
+import { countPgsByFullTarget, formatOsdWithHost, readUtilization } from "./health-space.ts";
 
 /** How long a PG must be in a transient state, such as peering, before it raises a check. */
 export const STUCK_MS = 15_000;
@@ -27,10 +28,8 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   yield* damageChecks(input);
   yield* stateChecks(input, "PG_UNVERIFIED", "Checking replicas after disk errors", ["unverified"]);
   yield* stateChecks(input, "PG_NOT_DEEP_SCRUBBED", "Deep scrubs are late", ["scrub_overdue"]);
-  const lowSpace = (activity: string): string =>
-    `Low space hindering ${activity} (add storage if this doesn't resolve itself)`;
-  yield* stateChecks(input, "PG_RECOVERY_FULL", lowSpace("recovery"), ["recovery_toofull"]);
-  yield* stateChecks(input, "PG_BACKFILL_FULL", lowSpace("backfill"), ["backfill_toofull"]);
+  yield* spaceChecks(input, "PG_RECOVERY_FULL", "recovery");
+  yield* spaceChecks(input, "PG_BACKFILL_FULL", "backfill");
   const { objects, unfound, misplaced, scrubErrors } = pgs.sums;
   if (unfound > 0) {
     const summary = formatObjects(unfound, objects, "unfound");
@@ -121,6 +120,25 @@ function* damageChecks(input: HealthInput): Generator<HealthCheck> {
   const state = DAMAGED_STATES.find((name) => countPgsInState(input.pgs, name) > 0);
   for (const check of stateChecks(input, "PG_DAMAGED", "Possible data damage", DAMAGED_STATES)) {
     yield { ...check, command: `kelp pg ls --state ${state}` };
+  }
+}
+
+/** The details name the OSDs that lack the space, or else the PGs. */
+function* spaceChecks(
+  input: HealthInput,
+  code: HealthCode,
+  activity: "recovery" | "backfill",
+): Generator<HealthCheck> {
+  const name = `${activity}_toofull` as const;
+  const prefix = `Low space hindering ${activity} (add storage if this doesn't resolve itself)`;
+  for (const check of stateChecks(input, code, prefix, [name])) {
+    const targets = countPgsByFullTarget(input, (state) => isInState(state, name));
+    const details = [...targets].map(([osd, count]) => {
+      const used = readUtilization(input.osdStats, osd);
+      const usage = used === undefined ? "" : ` at ${Math.floor(100 * used)}%`;
+      return `${formatOsdWithHost(input.map, osd)} is too full${usage} to receive ${formatQuantity(count, "PG")}`;
+    });
+    yield details.length > 0 ? healthCheck(code, { ...check, details }) : check;
   }
 }
 

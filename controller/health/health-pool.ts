@@ -1,6 +1,5 @@
 /** Health checks for pools. */
 
-import { findKeys } from "../../cluster/base/find-keys.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -12,6 +11,7 @@ import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
+import { findFullOsds } from "./health-space.ts";
 
 const QUOTA_NEARFULL = 0.8;
 
@@ -137,7 +137,7 @@ function pgNumDetail(input: HealthInput, matches: (advice: PgNumRecommendation) 
 
 function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   const { map, pgs } = input;
-  const fullOsds = findKeys(map.osds, ({ fullness }) => fullness === "full");
+  const fullOsds = findFullOsds(map, "full");
   const suggestQuota: PoolText = (id, { name, quotaBytes, quotaObjects }) => {
     const { bytes = 0, objects = 0 } = pgs.pools.get(id)?.sums ?? {};
     const options = [

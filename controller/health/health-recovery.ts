@@ -3,7 +3,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { isWorking } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
-import { pgState } from "../../cluster/map/pg-state.ts";
+import { type PgState, pgState } from "../../cluster/map/pg-state.ts";
 import { countPlaces, readPoolLayout } from "../../cluster/map/pool-layout.ts";
 import { groupByItem } from "../../cluster/map/rule-constraints.ts";
 import type { HealthCheck } from "../../cluster/message/query.ts";
@@ -13,11 +13,13 @@ import { healthCheck } from "./health-codes.ts";
 import type { HealthInput } from "./health-input.ts";
 import { suggestMarkOut } from "./health-osd.ts";
 import { STUCK_MS } from "./health-pg.ts";
+import { countPgsByFullTarget, formatOsdWithHost } from "./health-space.ts";
 
 const UNDERSIZED = pgState("undersized");
 const NO_SOURCE = pgState("down", "incomplete", "recovery_unfound", "backfill_unfound");
 const NO_SPACE = pgState("recovery_toofull", "backfill_toofull");
 const LACKS_COPIES = pgState("degraded") | UNDERSIZED | NO_SOURCE;
+const MAX_NAMED_OSDS = 3;
 
 /** Incidents split the text at its semicolon. */
 type Obstacle = readonly [causeAndRemedy: string, command?: string | undefined];
@@ -41,11 +43,20 @@ function* findObstacles(input: HealthInput): Generator<Obstacle> {
     if (countPgsInState(counts, "undersized") > 0) yield* findPlacementObstacle(input, pool);
   for (const flag of ["norecover", "nobackfill"] as const)
     if (map.flags.has(flag)) yield [`${flag} is set; unset it`, `kelp cluster flag unset ${flag}`];
-  if (states.some((state) => state & NO_SPACE))
-    yield ["the remaining OSDs are too full; add an OSD or delete data", "kelp osd df"];
+  if (states.some((state) => state & NO_SPACE)) yield [describeFullTargets(input), "kelp osd df"];
   const osds = membership.blockedMarkOuts.map(({ osd }) => osd);
   for (const { osd, reason } of membership.blockedMarkOuts.slice(0, 1))
     yield [`osd.${osd} stays in, as ${reason}; start it or mark it out`, suggestMarkOut(map, osds)];
+}
+
+function describeFullTargets(input: HealthInput): string {
+  const isBlocked = (state: PgState) => (state & NO_SPACE) !== 0 && (state & LACKS_COPIES) !== 0;
+  const osds = [...countPgsByFullTarget(input, isBlocked).keys()];
+  const names = osds.slice(0, MAX_NAMED_OSDS).map((osd) => formatOsdWithHost(input.map, osd));
+  if (osds.length <= 1)
+    return `${names[0] ?? "an OSD"} is too full; add a disk to its host or delete data`;
+  const last = osds.length > names.length ? `${osds.length - names.length} more` : names.pop();
+  return `${names.join(", ")} and ${last} are too full; add disks to their hosts or delete data`;
 }
 
 function* findPlacementObstacle(input: HealthInput, pool: PoolId): Generator<Obstacle> {

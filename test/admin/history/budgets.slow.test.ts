@@ -1,7 +1,8 @@
 /** Budgets and the snapshot schedule in a real controller, with skipped time. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
+import { HistoryBudgets } from "../../../admin/history/budgets.ts";
 import { setHistory } from "../../../admin/restore/operations.ts";
 import { withVolumes } from "../../../cli/commands/volume/session.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
@@ -61,6 +62,15 @@ test("a volume over its budget gets fewer snapshots until that is raised", LONG,
   await expect.poll(readHistoryMib, POLL).toBeCloseTo(3, 1);
   await cluster.run("restore volume:vm --at now");
   expect(await query("history")).toContainEqual(expect.objectContaining({ budgetBytes: 4 * MIB }));
+});
+
+test("purged history no longer counts, even before it is measured again", LONG, async () => {
+  const { cluster, query, countNewSnapshots } = await setUp();
+  for (let round = 0; round < 2; round++) await countNewSnapshots(MIB);
+  await expect.poll(() => query("history"), POLL).toMatchObject([{ bytes: MIB }]);
+  vi.spyOn(HistoryBudgets.prototype, "measureNext").mockResolvedValue();
+  await cluster.run("history purge volume:vm --yes");
+  expect(await query("history")).toMatchObject([{ bytes: 0 }]);
 });
 
 test("a disk at the limit of rebuilds keeps the usual interval", LONG, async () => {

@@ -1,8 +1,13 @@
 import { expect, test } from "vitest";
-import { updateForecast, usageHistory } from "../../../admin/incidents/capacity-checks.ts";
+import {
+  UsageSurvey,
+  updateForecast,
+  usageHistory,
+} from "../../../admin/incidents/capacity-checks.ts";
 import { pgState } from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../../cluster/message/query.ts";
 import { decode, encode, type TypeOf } from "../../../cluster/wire/codec.ts";
+import { healthInput } from "../../controller/health/health-fixture.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -55,4 +60,17 @@ test.each<[string, (day: number) => Day]>([
   ["a clock that steps back", (day) => ({ stored: 10 * day, skewDays: day > 15 ? -8 : 0 })],
 ])("%s causes no warning", (_, describe) => {
   expect(forecast(30, describe).filter(Boolean)).toEqual([]);
+});
+
+test("the usage survey is withdrawn after an admin's operation, until it is repeated", async () => {
+  const { map, pgStats: pgs } = healthInput();
+  const health = { checks: [{ code: "OSD_FULL" }] };
+  const leader = { health, pgs, pipeline: { published: map }, auditCount: 0 };
+  const survey = new UsageSurvey({ clock: { nowMs: () => 0 } } as never);
+  await survey.update(leader as never);
+  expect(survey.read(leader as never)).not.toEqual([]);
+  leader.auditCount += 1;
+  expect(survey.read(leader as never)).toEqual([]);
+  await survey.update(leader as never);
+  expect(survey.read(leader as never)).not.toEqual([]);
 });

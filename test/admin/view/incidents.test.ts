@@ -52,7 +52,11 @@ const DEAD_HOST = {
 
 function statusOf(codes: readonly HealthCode[], muted: readonly string[] = [], disks = 1) {
   const checks = codes.map((code) => ({
-    ...healthCheck(code, { summary: code, count: 1, details: Array(50).fill("detail") }),
+    ...healthCheck(code, {
+      summary: code === "OSDMAP_FLAGS" ? "nobackfill flag set" : code,
+      count: 1,
+      details: Array(50).fill("detail"),
+    }),
     isMuted: muted.includes(code),
   }));
   const data = { hosts: 0, disks };
@@ -345,6 +349,60 @@ test("the remedy for a blocked rebuild is shown only if no outage has a next ste
   expect(group()).toMatchObject([{ activity, nextStep: expect.stringContaining("add an OSD") }]);
   expect(group("DISK_FAILED")).toMatchObject([{ activity }]);
   expect(JSON.stringify(group("DISK_FAILED"))).not.toContain("add an OSD");
+});
+
+describe("an incident that would need no action", () => {
+  const restart = { map: DOWN, restart: { daemon: "osd.0", host: "h0" } };
+  const maintenance = { map: { ...DOWN, maintenance: new Set(["h0"]) } };
+  const BLOCKERS = ["PG_RECOVERY_FULL", "PG_BACKFILL_FULL", "OSDMAP_FLAGS"] as const;
+  const OBSTACLES = [...BLOCKERS, "RECOVERY_BLOCKED"] as const;
+
+  test.each<[string, Partial<Facts>, Partial<Facts>, HealthCode, readonly HealthCode[]]>([
+    ["a returned OSD", { map: DOWN }, {}, "PG_DEGRADED", OBSTACLES],
+    ["a returned host", DEAD_HOST, {}, "PG_DEGRADED", OBSTACLES],
+    ["a finished maintenance", maintenance, {}, "PG_DEGRADED", OBSTACLES],
+    ["rebalancing", {}, {}, "OBJECT_MISPLACED", OBSTACLES],
+    ["a restart", restart, restart, "PG_DEGRADED", BLOCKERS],
+  ])("asks for some while its repair is blocked: %s", (_, before, now, work, obstacles) => {
+    const stepsBeside = (...others: HealthCode[]) => {
+      const timeline = new Timeline();
+      timeline.step([], before);
+      return timeline.step([work, ...others], now).map(({ nextStep }) => nextStep);
+    };
+    expect(stepsBeside()).toEqual([NO_ACTION]);
+    expect(stepsBeside("BACKUP_STALE")).toContain(NO_ACTION);
+    for (const obstacle of obstacles)
+      expect(stepsBeside(obstacle), obstacle).not.toContain(NO_ACTION);
+  });
+
+  test("refers to the incident of the full disk", () => {
+    const timeline = new Timeline();
+    timeline.step([], { map: DOWN });
+    const [capacity, outage] = timeline.step(["PG_RECOVERY_FULL", "RECOVERY_BLOCKED", ...DEGRADED]);
+    expect([capacity?.id, outage?.id]).toEqual(["capacity", "osd:0"]);
+    expect(outage?.nextStep).toContain(capacity?.headline);
+  });
+
+  test("stays expected if only its own planned outage prevents a rebuild", () => {
+    const timeline = new Timeline();
+    const codes = ["RECOVERY_BLOCKED", ...DEGRADED] as const;
+    expect(timeline.step(codes, restart)).toMatchObject([
+      { nextStep: NO_ACTION, isExpected: true },
+    ]);
+    expect(timeline.step(codes)).toMatchObject([{ id: "restart", isExpected: false }]);
+  });
+});
+
+test("a rebuild that lacks space says how much can be written, if that is known", () => {
+  const usable = { bytes: 7 * 2 ** 30, size: 3 };
+  const mentions = (codes: HealthCode[], given = {}) =>
+    groupIncidents({ ...statusOf(["DISK_FAILED", ...DEGRADED, ...codes]), usable, ...given })
+      .filter(({ activity }) => activity?.includes("7.0 GiB"))
+      .map(({ id }) => id);
+  expect(mentions(["PG_BACKFILL_FULL"])).toEqual(["disk_failed", "capacity"]);
+  expect(mentions([])).toEqual([]);
+  expect(mentions(["PG_BACKFILL_FULL"], { tolerance: undefined })).toEqual([]);
+  expect(mentions(["PG_BACKFILL_FULL", "OSD_FULL"])).toEqual([]);
 });
 
 test("names several full disks, and says where to find the rest", () => {

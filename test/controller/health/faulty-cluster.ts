@@ -74,6 +74,8 @@ export class FaultyOsd {
   disk = memoryDisk("/mnt/disk");
   host: string;
   usedPercent = 0;
+  /** The part of `usedPercent` that is the OSD's store. It is not reported unless it is set. */
+  storePercent: number | undefined;
   clockSkewMs = 0;
   fileRepairCount = 0;
   store!: ObjectStore;
@@ -138,6 +140,7 @@ export class FaultyOsd {
     store.space = async () => ({
       totalBytes: DISK_BYTES,
       usedBytes: (DISK_BYTES * this.usedPercent) / 100,
+      ...(this.storePercent && { storeBytes: (DISK_BYTES * this.storePercent) / 100 }),
     });
     this.store = Object.defineProperty(store, "fileRepairCount", { value: this.fileRepairCount });
     return store;
@@ -245,8 +248,9 @@ export class FaultyCluster {
     return clientAddress;
   };
 
-  readonly addOsd = (): Promise<void> => {
+  readonly addOsd = (host?: string): Promise<void> => {
     const osd = new FaultyOsd(this.osds.length, this);
+    osd.host = host ?? osd.host;
     this.osds.push(osd);
     return osd.start();
   };

@@ -1,6 +1,8 @@
 /** Causes the incidents that have advice of their own, follows it, and checks the data (invariant C34). */
 import { readFileSync } from "node:fs";
 import { describe, expect, test, vi } from "vitest";
+import { ADVICE } from "../../../admin/view/advice.ts";
+import type { Incident } from "../../../admin/view/incidents.ts";
 import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -15,6 +17,7 @@ import { joinHost } from "./joined-host.ts";
 
 const FILE = sourcePath("LICENSE");
 const NAMES = [..."abcdefgh"];
+const POLL = { timeout: 60_000 };
 
 /** Each OSD has its own host. With three, no other disk can take the data of one that fails. */
 async function start(osds: number, { size = 3, monitors = 1 as 1 | 3 } = {}) {
@@ -155,6 +158,55 @@ describe("an OSD that is down", () => {
       exitCode: 3,
     });
     await followIncident(kelp, "osdDown", "kelp osd start SUBJECT", { subject: "0", verify });
+  });
+});
+
+describe.each([
+  ["all hosts are up", false],
+  ["a host is down", true],
+])("other programs fill a disk while %s", (_, isHostDown) => {
+  async function startFilled(setUp: (cluster: FaultyCluster) => Promise<unknown>) {
+    const started = await start(3);
+    const { kelp, osd, cluster } = started;
+    await setUp(cluster);
+    if (isHostDown) {
+      await osd(2).kill();
+      await waitForCheck(kelp, "OSD_DOWN");
+    }
+    Object.assign(osd(0), { usedPercent: 97, storePercent: 7 });
+    await waitForCheck(kelp, "OSD_FULL");
+    const verify = async () => {
+      await started.verify();
+      for (const name of NAMES) await kelp("object", "put", "data", `new-${name}`, FILE);
+    };
+    return { ...started, verify };
+  }
+
+  test("and the files are deleted", async () => {
+    const { kelp, osd, verify } = await startFilled((cluster) => cluster.startAgent());
+    const read = async (): Promise<Incident[]> =>
+      JSON.parse(await kelp("health", "--json")).incidents;
+    const find = async () => (await read()).find(({ codes }) => codes.includes("OSD_FULL"));
+    await expect.poll(find, POLL).toMatchObject({
+      nextStep: ADVICE.localOtherFiles.nextStep,
+      details: [expect.stringMatching(/h0.*90.*GiB.*\/mnt\/disk/)],
+    });
+    osd(0).usedPercent = 7;
+    const listIds = async () => (await read()).map(({ id }) => id);
+    await expect.poll(listIds, POLL).toEqual(isHostDown ? ["osd:2"] : []);
+    await verify();
+  });
+
+  test("and the data moves to a new disk", async () => {
+    let spare = "";
+    const { kelp, verify } = await startFilled(async (cluster) => {
+      ({ spare } = await joinHost(cluster));
+    });
+    await followIncident(kelp, "otherFiles", "kelp osd out SUBJECT", {
+      subject: "0",
+      prepare: () => kelp("disk", "add", `h0:${spare}`),
+      verify,
+    });
   });
 });
 

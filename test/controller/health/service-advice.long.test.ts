@@ -23,11 +23,11 @@ const SERVER = { listen: ANY_PORT, http: undefined, host: "h0" };
 const SMALL_POOL = "1 --size 1 --yes";
 const region = "us-east-1";
 
-async function startGateway(cluster: FaultyCluster, dayMs = 100_000) {
+async function startGateway(cluster: FaultyCluster, dayMs = 100_000, options = SMALL_POOL) {
   for (const pool of Object.values(GATEWAY_POOL_NAMES))
-    await cluster.run(`pool create ${pool} ${SMALL_POOL} --application s3`);
-  const options = { domains: [], publicUrls: [], region, dayMs };
-  return await runGateway({ ...cluster.daemonOptions(), ...SERVER, ...options });
+    await cluster.run(`pool create ${pool} ${options} --application s3`);
+  const settings = { domains: [], publicUrls: [], region, dayMs };
+  return await runGateway({ ...cluster.daemonOptions(), ...SERVER, ...settings });
 }
 
 test("a bucket has no record, and an index shard has a malformed header", async () => {
@@ -173,16 +173,20 @@ test("the volume sweep of a block server keeps failing", async () => {
   });
 });
 
-describe("a full cluster", () => {
+describe.each([
+  ["a full cluster", false],
+  ["a full cluster with a host down", true],
+])("%s", (_, isHostDown) => {
   const Bucket = "photos";
   const [OLD, NEW] = ["o".repeat(2 ** 21), "n".repeat(2 ** 21)];
 
-  /** The data of two objects fills a disk. */
+  /** The data of two objects fills a host's only disk. A host that is down was full when it stopped. */
   async function startFull(setUp: (s3: S3, cluster: FaultyCluster) => Promise<unknown>) {
-    const cluster = await FaultyCluster.start(1);
+    const cluster = await FaultyCluster.start(isHostDown ? 3 : 1);
     const { run, osds } = cluster;
     const { accessKey, secretKey } = JSON.parse(await run("user create alice --json"));
-    const endpoint = `http://${(await startGateway(cluster, 10_000)).address}`;
+    const pools = isHostDown ? "4 --size 3 --yes" : SMALL_POOL;
+    const endpoint = `http://${(await startGateway(cluster, 10_000, pools)).address}`;
     const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
     const s3 = new S3({ endpoint, region, forcePathStyle: true, credentials });
     onTestFinished(() => s3.destroy());
@@ -195,10 +199,15 @@ describe("a full cluster", () => {
     const kelp = async (...args: string[]) => {
       const pgs: { bytes: number }[] = JSON.parse(await run("pg ls --json"));
       const objects = Math.floor(pgs.reduce((sum, { bytes }) => sum + bytes, 0) / NEW.length);
-      for (const osd of osds) osd.usedPercent = (48 * objects) / osds.length;
+      for (const osd of osds)
+        osd.usedPercent = (48 * objects) / osds.filter(({ host }) => host === osd.host).length;
       return await cluster.kelp(...args);
     };
     await waitForCheck(kelp, "OSD_FULL");
+    if (isHostDown) {
+      await cluster.osd(2).kill();
+      await waitForCheck(kelp, "OSD_DOWN");
+    }
     const expectVersions = async (...expected: string[]) => {
       const { Versions = [] } = await s3.listObjectVersions({ Bucket });
       expect(Versions).toHaveLength(expected.length);
@@ -216,6 +225,7 @@ describe("a full cluster", () => {
     const { spare } = await joinHost(cluster);
     await followIncident(kelp, "capacity", "kelp disk add HOST:PATH", {
       values: { HOST: "h0", PATH: spare },
+      finish: () => isHostDown && cluster.addOsd("h1"),
       verify: () => expectVersions(NEW, OLD),
     });
   });
@@ -251,7 +261,13 @@ describe("a full cluster", () => {
     await followIncident(kelp, "capacity", "kelp history purge TARGET", {
       values: { TARGET: "s3://photos" },
       confirm: true,
-      finish: () => kelp("gateway", "gc", "--now"),
+      async finish() {
+        // The disks stay full until the garbage is collected.
+        const { incidents } = JSON.parse(await kelp("health", "--json"));
+        expect(incidents[0].codes).toContain("OSD_FULL");
+        expect(JSON.stringify(incidents)).not.toContain("kelp history purge");
+        await kelp("gateway", "gc", "--now");
+      },
       verify: () => expectVersions(NEW),
     });
   });
