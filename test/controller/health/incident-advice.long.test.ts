@@ -5,9 +5,11 @@ import { ADVICE } from "../../../admin/view/advice.ts";
 import type { Incident } from "../../../admin/view/incidents.ts";
 import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
+import { poolId } from "../../../cluster/base/ids.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { RepairHistory } from "../../../osd/daemon/repair-history.ts";
+import { positionsOfPg } from "../../../osd/store/position.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { followIncident, waitForCheck } from "../../harness/health-advice.ts";
@@ -158,6 +160,40 @@ describe("an OSD that is down", () => {
       exitCode: 3,
     });
     await followIncident(kelp, "osdDown", "kelp osd start SUBJECT", { subject: "0", verify });
+  });
+});
+
+test("two hosts fill up while the third is down, and each gets a disk", async () => {
+  const cluster = await FaultyCluster.start(3);
+  const { run, osd, osds } = cluster;
+  const [pgNum, names] = [16, Array.from({ length: 32 }, (_, index) => `object-${index}`)];
+  await run(`pool create data ${pgNum} --size 3 --application test --yes`);
+  const { spare } = await joinHost(cluster);
+  await osd(2).kill();
+  await waitForCheck(cluster.kelp, "OSD_DOWN");
+  for (const name of names) await cluster.kelp("object", "put", "data", name, FILE);
+  /** All objects together fill a disk, so a disk has room only once it has removed some. */
+  const kelp = async (...args: string[]) => {
+    for (const each of osds.filter((each) => each !== osd(2))) {
+      const range = {
+        pool: poolId(1),
+        limit: 1_000,
+        ...positionsOfPg({ pool: poolId(1), seed: 0 }, 1),
+      };
+      each.usedPercent = (96 * (await each.store.list(range)).length) / names.length;
+    }
+    return await cluster.kelp(...args);
+  };
+  await waitForCheck(kelp, "OSD_FULL");
+  await followIncident(kelp, "capacity", "kelp disk add HOST:PATH", {
+    values: { HOST: "h0", PATH: spare },
+    finish: () => cluster.addOsd("h1"),
+    async verify() {
+      for (const name of names) {
+        expect(await run(`object get data ${name} -`)).toBe(readFileSync(FILE, "utf8"));
+        await cluster.kelp("object", "put", "data", `new-${name}`, FILE);
+      }
+    },
   });
 });
 
