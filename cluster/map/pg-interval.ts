@@ -66,6 +66,11 @@ export function membersOf({ osds }: OsdSet): OsdId[] {
   return osds.filter(isOsd);
 }
 
+/** Whether the OSD is in the up set or the acting set. Any other copy of the PG is a stray. */
+export function isMemberOf({ up, acting }: PgMapping, osd: OsdId): boolean {
+  return up.osds.includes(osd) || acting.osds.includes(osd);
+}
+
 function isSameSet(left: OsdSet, right: OsdSet): boolean {
   return left.primary === right.primary && isSameList(left.osds, right.osds);
 }

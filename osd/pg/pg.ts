@@ -12,8 +12,8 @@ import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
+  isMemberOf,
   isSamePgMapping,
-  membersOf,
   type PgMapping,
   pgMappingOf,
 } from "../../cluster/map/pg-interval.ts";
@@ -300,9 +300,11 @@ export class Pg {
       }
       case "scrub":
         return { message: { type: "scrubbed", objects: await this.#buildScrubMapOnce(message) } };
-      case "notify":
+      case "notify": {
         this.primary?.handleNotify(from);
-        return { message: { type: "notifyAck", shouldRemove: this.#isRemovableStray(from) } };
+        const shouldRemove = this.primary?.mayRemoveStray(from, message.info) === true;
+        return { message: { type: "notifyAck", shouldRemove } };
+      }
       default:
         return await this.#handlePrimaryRequest(from, message, payload);
     }
@@ -352,6 +354,7 @@ export class Pg {
         if (message.type === "pushOmap") return { message: await replica.pushOmap(message) };
         if (message.type === "backfillProgress")
           return { message: await replica.advanceBackfill(message) };
+        if (message.type === "discard") return { message: await replica.discard(message) };
         if (message.type === "history") return { message: await replica.updateHistory(message) };
         if (message.type === "scrubStatus")
           return { message: await replica.updateScrubStatus(message) };
@@ -382,11 +385,6 @@ export class Pg {
 
   #leaseRemainingMs(): number {
     return Math.max(0, this.#leaseExpiresAtMs - this.#host.clock.nowMs());
-  }
-
-  #isRemovableStray(osd: OsdId): boolean {
-    if (this.primary?.isClean !== true) return false;
-    return !isMemberOf(this.primary.interval.mapping, osd);
   }
 
   #contextOf(interval: Interval): PgContext {
@@ -448,10 +446,6 @@ export class Pg {
       if (!(error instanceof IntervalEnded) || !interval.hasEnded) this.#host.fail(error);
     });
   }
-}
-
-function isMemberOf({ up, acting }: PgMapping, osd: OsdId): boolean {
-  return membersOf(up).includes(osd) || membersOf(acting).includes(osd);
 }
 
 /**

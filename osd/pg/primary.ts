@@ -9,7 +9,7 @@ import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { membersOf } from "../../cluster/map/pg-interval.ts";
+import { isMemberOf, membersOf } from "../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import type { Mark } from "../../cluster/message/object-mark.ts";
 import { compareVersions } from "../../cluster/message/object-version.ts";
@@ -28,7 +28,7 @@ import { Replication } from "./backend/replication.ts";
 import { ClientOperations } from "./client-operations.ts";
 import { ErasureBackend } from "./erasure/erasure-backend.ts";
 import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
-import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
+import { canRecoverFromLog, chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
 import {
   type PeeringBlocker,
   type PeeringContext,
@@ -36,10 +36,17 @@ import {
   runPeering,
   waitForMap,
 } from "./peering/peering.ts";
+import {
+  dropSurplusCopies,
+  isShortOfSpace,
+  isSurplus,
+  type PgPlacement,
+} from "./peering/surplus-copies.ts";
 import { recountPg } from "./recount.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
 import { ReplicatedBackend } from "./recovery/replicated-backend.ts";
+import { hasUncheckedLoss, listIntactCopies } from "./recovery/stale-objects.ts";
 import { markUnfoundLost, rollBackCreate } from "./recovery/unfound.ts";
 import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
 import type { LostLog } from "./state/pg-damage.ts";
@@ -89,6 +96,40 @@ export class Primary {
     this.#notifiers.add(from);
   }
 
+  /** Whether an OSD outside the up and acting sets may delete its copy, which `info` describes. */
+  mayRemoveStray(osd: OsdId, info: PgInfo): boolean {
+    const { host, local } = this.#context;
+    const { mapping } = this.interval;
+    if (isMemberOf(mapping, osd)) return false;
+    if (this.isClean) return true;
+    const services = this.#services;
+    if (services === undefined || !this.#mayReleaseCopies(services)) return false;
+    if (!isShortOfSpace(host.map, osd)) return false;
+    // A removed copy claims that it never had a fragment. Only an interval in which every member had
+    // every fragment disproves that (invariant E4).
+    if (mapping.erasure !== undefined && services.recovery.hasMissing) return false;
+    // Later peering does not count a finished backfill target until it has joined the acting set.
+    const intact = listIntactCopies(services).filter((each) => mapping.acting.osds.includes(each));
+    if (isSurplus(this.#placement, osd, intact)) return true;
+    // A copy that needs backfill protects no write, and its space may be what backfill waits for.
+    const isUsable = isComplete(info) && canRecoverFromLog(info, local.info);
+    const mayReceiveData = (host.map.reweights.get(osd)?.weight ?? 0) > 0;
+    return (
+      !isUsable && mayReceiveData && this.isBackfillTooFull && intact.length >= mapping.minSize
+    );
+  }
+
+  /** Whether the PG may give up copies before it is clean (invariant O26). */
+  #mayReleaseCopies({ recovery }: ActiveServices): boolean {
+    if (this.phase !== "active" || this.interval.hasEnded) return false;
+    return recovery.unfound.size === 0 && !hasUncheckedLoss(this.#context);
+  }
+
+  get #placement(): PgPlacement {
+    const { host, local } = this.#context;
+    return { map: host.map, pool: local.pg.pool, mapping: this.interval.mapping };
+  }
+
   get peers(): readonly PgPeer[] {
     return this.#services?.peers ?? [];
   }
@@ -109,6 +150,9 @@ export class Primary {
     const { host, local } = this.#context;
     if (!this.isClean || this.#services?.recovery.hasMissing) return false;
     if (pgEntry(host.map.creating, local.pg) !== undefined) return false;
+    // A member outside the up set can run short of space at any time (invariant O26).
+    const { up, acting } = this.interval.mapping;
+    if (membersOf(acting).some((osd) => !up.osds.includes(osd))) return false;
     return !local.info.counts.isEstimate && this.scrubScheduler?.isIdle === true;
   }
 
@@ -426,11 +470,25 @@ export class Primary {
       // `kelp pg recreate` can arrive just after a surviving copy has activated the PG.
       if (interval.canActivate && pgEntry(host.map.creating, local.pg) !== undefined)
         host.reportCreated(local.pg);
-      if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
+      const isRecovered = await this.#recoverOnce(services);
+      const withoutSurplus = this.#dropSurplusCopies(services);
+      if (withoutSurplus !== undefined) host.requestPgTemp(local.pg, withoutSurplus);
+      else if (isRecovered) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
       if (this.#canScrub(services)) await services.scrubScheduler.runDue();
       await (this.isIdle ? interval.waitFor(this.#waiting.wait()) : waitForMap(this.#context));
     }
+  }
+
+  /** Returns the pg_temp that takes the PG's surplus copies off full OSDs, if it has any. */
+  #dropSurplusCopies(services: ActiveServices): readonly OsdId[] | undefined {
+    if (!this.#mayReleaseCopies(services)) return undefined;
+    const completePeers = services.peers.filter((peer) => peer.isComplete);
+    return dropSurplusCopies(this.#placement, {
+      complete: [this.#context.host.self, ...completePeers.map(({ osd }) => osd)],
+      intact: listIntactCopies(services),
+      positions: this.fragmentPositions,
+    });
   }
 
   /** Unfound objects keep a PG unclean indefinitely, but its other objects still need scrubbing. */
@@ -456,6 +514,7 @@ export class Primary {
       this.isClean = false;
       if (flags.has("norecover")) return false;
       this.recoveryState = "recovery";
+      await recovery.prepareFullMembers();
       await recovery.run(this.#classifyRecovery(peers));
       this.recoveryState = undefined;
       // Unfound objects do not block backfill. In a replicated PG they prevent a change of acting
@@ -469,6 +528,8 @@ export class Primary {
     // norebalance defers backfill only if the PG is not degraded.
     if (flags.has("nobackfill") || (flags.has("norebalance") && priority === 0)) return false;
     await backfill.checkSpace(targets.filter(({ isTooFull }) => isTooFull));
+    for (const target of targets)
+      if (!hasBackfillSpace(host, target)) await recovery.staleObjects.discardOnTarget(target);
     const targetsWithSpace = targets.filter((peer) => hasBackfillSpace(host, peer));
     if (targetsWithSpace.length === 0 || recovery.isAtUnfoundLimit) return false;
     this.recoveryState = "backfill_wait";

@@ -18,6 +18,7 @@ import type { PgWriter } from "./backend/pg-writer.ts";
 import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
 import { fetchLog, mergeFetchedLog } from "./peering/peering.ts";
 import { PushReceiver, type PushResult } from "./recovery/push-receiver.ts";
+import { removeStaleObjects } from "./recovery/stale-objects.ts";
 import type { LocalPg } from "./state/local-pg.ts";
 import { isUnverified, mayHaveLostObjects } from "./state/pg-damage.ts";
 import { mergeHistory, NOTHING_BACKFILLED } from "./state/pg-info.ts";
@@ -45,6 +46,7 @@ export class Replica {
   #hasGap = false;
   #nextScrubRequestAtMs = 0;
   #scrubStatusSequence = 0;
+  #discardSequence = 0;
 
   constructor({ host, local, writer, interval }: PgContext, primary: OsdId) {
     assert(primary !== host.self, "an OSD must not be its own replica");
@@ -282,6 +284,14 @@ export class Replica {
     );
     records.push(this.#local.updateInfo({ lastBackfill: to }));
     await this.#writer.remove(removed, records);
+    return { type: "done" };
+  }
+
+  /** Ignores a late duplicate, whose objects backfill may have pushed again since. */
+  async discard({ sequence, objects }: OsdMessageOf<"discard">): Promise<OsdMessage> {
+    const isNew = this.#isActive && sequence > this.#discardSequence;
+    if (isNew) this.#discardSequence = sequence;
+    await removeStaleObjects(this.#context, isNew ? objects : []);
     return { type: "done" };
   }
 

@@ -63,7 +63,7 @@ export function findCorruptHeads(listed: readonly ListedObject[]): ObjectRef[] {
 export interface ScannedRange {
   readonly objects: readonly ScannedObject[];
   /** Exclusive end of the range covered. Undefined means the end of the pool. */
-  readonly until: Uint8Array | undefined;
+  readonly until?: Uint8Array | undefined;
 }
 
 /** Lists at most one page of the objects stored in a range, with their versions. */

@@ -44,6 +44,7 @@ export const MAX_ENTRIES_PER_PAGE = 4_096;
 export const MAX_BATCH_WRITES = 64;
 export const MAX_OMAP_PUSH_CHUNKS = 1_024;
 export const MAX_SCAN_OBJECTS = 4_096;
+export const MAX_DISCARDED_OBJECTS = 64;
 
 /** Where the next chunk of a pushed or pulled object starts. Data is sent before omap entries. */
 const recoveryCursor = record({ offset: u53, omapKey: optional(bytes) });
@@ -252,6 +253,18 @@ const PEER_MESSAGES = {
       missing: list(record({ object: str, hash: u32, need: objectVersion }), {
         max: MAX_SCAN_OBJECTS,
       }),
+    }),
+  },
+  /**
+   * Has a full OSD delete stale objects (invariant O25). `sequence` counts these requests within an
+   * interval. Needs the feature "release-0-4".
+   */
+  discard: {
+    id: 0x053b,
+    body: message({
+      ...pgHeader,
+      sequence: u53,
+      objects: list(record({ object: str, hash: u32 }), { max: MAX_DISCARDED_OBJECTS }),
     }),
   },
   done: { id: 0x0526, body: message({}) },

@@ -85,11 +85,14 @@ export interface ActingChoice {
  * acting set, then strays. Other members of the up set become backfill targets. The primary is the
  * first usable one of: the up primary, the acting primary, the authoritative OSD, any other OSD.
  * The last case arises when `findBestSurvivor` chose the log of an incomplete OSD.
+ *
+ * `isDropped` keeps out a stray that the active primary would drop again (invariant O26).
  */
 export function chooseActing(
   infos: PgInfos,
   authoritativeOsd: OsdId,
   { up, acting, size }: PgMapping,
+  isDropped: (stray: OsdId, chosen: readonly OsdId[]) => boolean = () => false,
 ): ActingChoice {
   const authoritativeInfo = infos.get(authoritativeOsd) as PgInfo;
   const isRecoverable = (osd: OsdId, log: PgInfo): boolean => {
@@ -114,9 +117,11 @@ export function chooseActing(
     // displaces joins when pg_temp is cleared.
     else if (chosen.size < size) chosen.add(osd);
   }
-  for (const osd of [...membersOf(acting), ...infos.keys()]) {
-    if (chosen.size >= size) break;
-    if (isUsable(osd)) chosen.add(osd);
+  for (const osd of membersOf(acting)) {
+    if (chosen.size < size && isUsable(osd)) chosen.add(osd);
+  }
+  for (const osd of infos.keys()) {
+    if (chosen.size < size && isUsable(osd) && !isDropped(osd, [...chosen])) chosen.add(osd);
   }
   assert(chosen.size <= size, "the acting set must not exceed the pool size");
   return { acting: [...chosen], backfillTargets };

@@ -43,6 +43,7 @@ import {
   type PgInfos,
 } from "./authoritative-log.ts";
 import { assignPositions, type PositionAssignment } from "./fragment-positions.ts";
+import { isShortOfSpace, isSurplus } from "./surplus-copies.ts";
 import { withoutUnrelatedLogs } from "./unrelated-logs.ts";
 
 /** How often blocked peering is retried when no new map arrives. */
@@ -107,7 +108,13 @@ export async function runPeering(
       : collected.infos;
     if (infos === undefined) continue;
     const assignment = assignPositions(infos, authoritativeOsd, interval.mapping);
-    const choice = chooseActing(assignment.infos, authoritativeOsd, interval.mapping);
+    const placement = { map: host.map, pool: local.pg.pool, mapping: interval.mapping };
+    const choice = chooseActing(
+      assignment.infos,
+      authoritativeOsd,
+      interval.mapping,
+      (stray, chosen) => isShortOfSpace(host.map, stray) && isSurplus(placement, stray, chosen),
+    );
     const blocker = findFragmentShortage(context, choice);
     onBlocked(blocker);
     if (blocker !== undefined) {

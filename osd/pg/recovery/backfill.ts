@@ -29,6 +29,7 @@ import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { ListedObject, Position } from "../../store/object-store.ts";
 import {
   compareEnds,
+  earlierEnd,
   isWithin,
   type PositionRange,
   positionOf,
@@ -409,8 +410,4 @@ function byName(objects: readonly ScannedObject[]): Listing {
 
 function listWithin(listing: Listing, range: PositionRange): ScannedObject[] {
   return [...listing.values()].filter((object) => isWithin(positionOf(object), range));
-}
-
-function earlierEnd(left: Position | undefined, right: Position | undefined): Position | undefined {
-  return compareEnds(left, right) < 0 ? left : right;
 }

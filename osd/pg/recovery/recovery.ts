@@ -18,12 +18,14 @@ import { type PgContext, recordDamage, requestHeader, runInTurn } from "../backe
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
-import { isUndecided } from "../state/missing-set.ts";
+import { MAX_DISCARDED_OBJECTS } from "../message/peer-messages.ts";
+import { isUndecided, type MissingObject, type MissingSet } from "../state/missing-set.ts";
 import { findLostOsds } from "../state/past-intervals.ts";
 import { PushBatcher } from "./push-batcher.ts";
 import { chunkBytes, type OutgoingChunk } from "./push-builder.ts";
 import { PushReceiver, type PushResult } from "./push-receiver.ts";
-import { decideVersion, isVoteFor, listHolders, type Vote } from "./version-vote.ts";
+import { StaleObjects } from "./stale-objects.ts";
+import { decideVersion, isVoteFor, listHolders, queryVersion, type Vote } from "./version-vote.ts";
 
 export interface RecoveryContext extends PgContext {
   readonly locks: ObjectLocks;
@@ -49,7 +51,10 @@ export class Recovery {
   /** Missing objects for which no readable copy was found. */
   readonly unfound = new Set<string>();
   readonly backend: PgBackend;
+  readonly staleObjects: StaleObjects;
   readonly #context: RecoveryContext;
+  /** Whether a full member stores an old version of a missing object, by its missing-set entry. */
+  readonly #hasOldVersion = new WeakMap<MissingObject, boolean>();
   readonly #receiver: PushReceiver;
   readonly #batchers = new Map<OsdId, PushBatcher>();
   readonly #running = new Map<string, Promise<RecoveryOutcome>>();
@@ -57,6 +62,7 @@ export class Recovery {
   constructor(context: RecoveryContext, createBackend: (recovery: Recovery) => PgBackend) {
     this.backend = createBackend(this);
     this.#context = context;
+    this.staleObjects = new StaleObjects(context, this.unfound);
     this.#receiver = new PushReceiver(context.host.store, context.local, context.writer);
     context.interval.onEnd(() => this.#receiver.clear());
   }
@@ -197,13 +203,43 @@ export class Recovery {
   }
 
   /**
-   * Whether a full OSD has missing objects. Background recovery skips that OSD, but recovery for
-   * other OSDs and on behalf of clients continues, so that deletes can free space.
+   * Whether an OSD has no room for a missing object. Background recovery skips that object, but
+   * recovery for other OSDs and on behalf of clients continues, so that deletes can free space.
    */
   get isTooFull(): boolean {
-    const { host, local, peers } = this.#context;
-    if (local.missing.size > 0 && this.#isFull(host.self)) return true;
-    return peers.some(({ osd, missing }) => missing.size > 0 && this.#isFull(osd));
+    return this.#members.some(
+      ({ osd, missing }) =>
+        this.#isFull(osd) && [...missing].some((object) => !this.#hasRoomFor(osd, object)),
+    );
+  }
+
+  /**
+   * Finds the old versions that full members store, so that `run` can replace them. A member at its
+   * failsafe limit has no room even for that, and discards them instead (invariant O25).
+   */
+  async prepareFullMembers(): Promise<void> {
+    if (!this.backend.allowsOverwrites) return;
+    const { host } = this.#context;
+    for (const { osd, missing } of this.#members.filter((member) => this.#isFull(member.osd))) {
+      const unknown = [...missing].filter((object) => !this.#hasOldVersion.has(object));
+      for (const batch of toBatches(unknown)) await this.#findOldVersions(osd, batch);
+      const outdated = [...missing].filter((object) => this.#hasOldVersion.get(object));
+      for (const batch of toBatches(outdated)) {
+        if (!host.isFailsafeFull(osd)) break;
+        for (const { object } of await this.staleObjects.discardOldVersions(osd, batch)) {
+          const entry = missing.get(object);
+          if (entry !== undefined) this.#hasOldVersion.set(entry, false);
+        }
+      }
+    }
+  }
+
+  async #findOldVersions(osd: OsdId, objects: readonly MissingObject[]): Promise<void> {
+    const votes = await runInTurn(this.#context, "recovery", () =>
+      Promise.all(objects.map((object) => queryVersion(this.#context, osd, object))),
+    );
+    for (const [index, object] of objects.entries())
+      this.#hasOldVersion.set(object, votes[index]?.number !== 0);
   }
 
   /**
@@ -296,9 +332,11 @@ export class Recovery {
   async #runRestore(object: ObjectRef, options: RecoveryOptions): Promise<RecoveryOutcome> {
     const { interval, peers } = this.#context;
     const { object: name } = object;
-    const hasSpace = (osd: OsdId): boolean => !options.isBackground || !this.#isFull(osd);
-    const listTargets = () =>
-      peers.filter(({ osd, missing }) => missing.has(name) && hasSpace(osd));
+    const isTarget = ({ osd, missing }: PgPeer): boolean => {
+      const entry = missing.get(name);
+      return entry !== undefined && (!options.isBackground || this.#hasRoomFor(osd, entry));
+    };
+    const listTargets = () => peers.filter(isTarget);
     const needsVote = (): boolean =>
       listHolders(this.#context, object).some(({ missing }) => isUndecided(missing.get(name)));
     for (;;) {
@@ -318,12 +356,12 @@ export class Recovery {
   }
 
   /**
-   * Yields missing objects, except those that would have to be written to a full OSD or are known
+   * Yields missing objects, except those for which an OSD has no room, and those that are known
    * to stay unfound. Those that the most members lack come first.
    */
   *#recoverableObjects(): Generator<ObjectRef> {
-    const { host, local, peers } = this.#context;
-    const members = [{ osd: host.self, missing: local.missing }, ...peers];
+    const { host, local } = this.#context;
+    const members = this.#members;
     const countLacking = ({ object }: ObjectRef): number =>
       members.filter(({ missing }) => missing.has(object)).length;
     const staysUnfound = this.backend.createUnfoundFilter?.();
@@ -337,14 +375,32 @@ export class Recovery {
       )
       .sort((left, right) => right.lacking - left.lacking);
     for (const { osd, missing, object } of queue) {
-      const primaryHasObject = !local.missing.has(object.object);
-      const hasSpace = !this.#isFull(osd) && (primaryHasObject || !this.#isFull(host.self));
-      if (hasSpace && missing.has(object.object)) yield object;
+      const entry = missing.get(object.object);
+      if (entry === undefined || !this.#hasRoomFor(osd, entry)) continue;
+      // A peer gets the object through the primary.
+      const own = local.missing.get(object.object);
+      if (own === undefined || this.#hasRoomFor(host.self, own)) yield object;
     }
+  }
+
+  get #members(): readonly { readonly osd: OsdId; readonly missing: MissingSet }[] {
+    const { host, local, peers } = this.#context;
+    return [{ osd: host.self, missing: local.missing }, ...peers];
+  }
+
+  /** A full OSD takes no further object, but may replace one: that is how expiry frees space. */
+  #hasRoomFor(osd: OsdId, object: MissingObject): boolean {
+    if (!this.#isFull(osd)) return true;
+    return !this.#context.host.isFailsafeFull(osd) && this.#hasOldVersion.get(object) === true;
   }
 
   #isFull(osd: OsdId): boolean {
     const { host } = this.#context;
     return host.map.osds.get(osd)?.fullness === "full" || host.isFailsafeFull(osd);
   }
+}
+
+function* toBatches<T>(items: readonly T[]): Generator<readonly T[]> {
+  for (let start = 0; start < items.length; start += MAX_DISCARDED_OBJECTS)
+    yield items.slice(start, start + MAX_DISCARDED_OBJECTS);
 }

@@ -63,6 +63,7 @@ export type OperationResponse = OsdMessage & { readonly text: string };
 
 export interface PgClusterOptions {
   readonly osds?: number;
+  readonly osdsPerHost?: number;
   readonly pgNum?: number;
   readonly size?: number;
   readonly minSize?: number;
@@ -114,8 +115,9 @@ export class PgCluster implements OsdEnvironment {
     const redundancy = erasure
       ? ({ type: "erasure", size: erasure.k + erasure.m, minSize: erasure.k + 1 } as const)
       : { size, minSize };
+    const { osdsPerHost = 1 } = options;
     const first = buildOsdMap(
-      { racks: 1, hosts: osds, osds: 1 },
+      { racks: 1, hosts: osds / osdsPerHost, osds: osdsPerHost },
       {
         ...(erasure && { steps: INDEP_RULE }),
         pools: [{ pgNum, ...redundancy }],

@@ -63,7 +63,6 @@ test("recovery to a full OSD resumes when it has space", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
   const [first, second, third] = cluster.acting as ThreeOsds;
   const names = ["a", "b", "c"];
-  for (const name of names) await cluster.put(name, "one");
   cluster.stop(third);
   for (const name of names) await cluster.put(name, "two");
   cluster.setFullness(third, "full");
@@ -71,7 +70,7 @@ test("recovery to a full OSD resumes when it has space", async () => {
   await cluster.until("recovery_toofull", () => cluster.primary?.isRecoveryTooFull === true);
   await cluster.advance(5_000);
   const stored = () => Promise.all(names.map((name) => cluster.dataOn(third, name)));
-  expect(await stored()).toEqual(["one", "one", "one"]);
+  expect(await stored()).toEqual([undefined, undefined, undefined]);
   // Deletes are not blocked.
   await cluster.execute("a", [{ type: "remove" }]);
   expect(await cluster.dataOn(third, "a")).toBeUndefined();
@@ -84,7 +83,6 @@ test("recovery to a full OSD resumes when it has space", async () => {
 test("a full OSD does not block recovery to another OSD", async () => {
   const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
   const [, second, third] = cluster.acting as ThreeOsds;
-  await cluster.put("a", "one");
   for (const osd of [second, third]) cluster.stop(osd);
   await cluster.put("a", "two");
   cluster.setFullness(third, "full");
@@ -92,7 +90,7 @@ test("a full OSD does not block recovery to another OSD", async () => {
   await cluster.until("recovery_toofull", () => cluster.primary?.isRecoveryTooFull === true);
   await cluster.advance(5_000);
   expect(await cluster.dataOn(second, "a")).toBe("two");
-  expect(await cluster.dataOn(third, "a")).toBe("one");
+  expect(await cluster.dataOn(third, "a")).toBeUndefined();
   expect(cluster.isClean).toBe(false);
   cluster.setFullness(third, "ok");
   await cluster.untilClean();
@@ -104,7 +102,7 @@ test.each([0, 2])(
   async (position) => {
     const cluster = await PgCluster.start({ osds: 4 });
     const leaving = cluster.acting[position] as OsdId;
-    for (const name of ["a", "b"]) await cluster.put(name, "one");
+    await cluster.put("b", "one");
     cluster.stop(leaving);
     await cluster.put("a", "two");
     cluster.setFullness(leaving, "full");

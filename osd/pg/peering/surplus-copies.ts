@@ -1,0 +1,87 @@
+/**
+ * Decides which copies of a PG an OSD that is short of space may give up (invariant O26).
+ *
+ * A PG normally keeps its old copies until it is clean, which it cannot become while a host is down
+ * or a backfill target is full. A copy is *surplus* if the other copies already fill every place that
+ * the pool's rule has for it. This is the case once a new disk of the same host has the PG.
+ */
+import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
+import type { RuleLevel } from "../../../cluster/map/rule-constraints.ts";
+import { NONE } from "../../../crush/map/types.ts";
+
+export interface PgPlacement {
+  readonly map: OsdMap;
+  readonly pool: PoolId;
+  readonly mapping: PgMapping;
+}
+
+/** Until the feature is enabled, an older primary would take a dropped copy back into the acting set. */
+export function isShortOfSpace({ features, osds }: OsdMap, osd: OsdId): boolean {
+  return features.has("release-0-4") && (osds.get(osd)?.fullness ?? "ok") !== "ok";
+}
+
+/** Whether the copies on `others` are enough for writes, and survive the same failures without `osd`. */
+export function isSurplus(
+  { map, pool, mapping }: PgPlacement,
+  osd: OsdId,
+  others: readonly OsdId[],
+): boolean {
+  const [block, ...furtherBlocks] = placementOf(map).constraintsOf(pool)?.blocks ?? [];
+  if (block === undefined || furtherBlocks.length > 0) return false;
+  if (others.length < mapping.minSize) return false;
+  const placed: OsdId[] = [];
+  for (const other of others) {
+    const isUnderRule = block.levels.every(({ itemOf }) => (itemOf[other] ?? NONE) !== NONE);
+    if (isUnderRule && hasPlace(block.levels, other, placed)) placed.push(other);
+  }
+  return placed.length >= mapping.size || !hasPlace(block.levels, osd, placed);
+}
+
+/** Whether each failure domain of `osd` may hold another copy beside those on `placed`. */
+function hasPlace(levels: readonly RuleLevel[], osd: OsdId, placed: readonly OsdId[]): boolean {
+  return levels.every(
+    ({ itemOf, maxPositions }) =>
+      placed.filter((other) => itemOf[other] === itemOf[osd]).length < maxPositions,
+  );
+}
+
+export interface PgCopies {
+  /** The acting set, and the backfill targets that have finished. */
+  readonly complete: readonly OsdId[];
+  /** The complete copies that have neither missing objects nor known damage. */
+  readonly intact: readonly OsdId[];
+  /** Empty for a replicated PG. */
+  readonly positions: ReadonlyMap<OsdId, number>;
+}
+
+/**
+ * Returns a pg_temp without the surplus copies on OSDs that are short of space, or undefined if the
+ * acting set must stay. An empty list stands for the up set.
+ */
+export function dropSurplusCopies(
+  placement: PgPlacement,
+  { complete, intact, positions }: PgCopies,
+): readonly OsdId[] | undefined {
+  const { map, mapping } = placement;
+  const up = membersOf(mapping.up);
+  const kept = new Set(complete);
+  const dropIfSurplus = (osd: OsdId): void => {
+    const others = intact.filter((other) => other !== osd && kept.has(other));
+    if (isSurplus(placement, osd, others)) kept.delete(osd);
+  };
+  const leaving = complete.filter((osd) => !up.includes(osd));
+  for (const osd of leaving) if (isShortOfSpace(map, osd)) dropIfSurplus(osd);
+  if (kept.size === complete.length) return undefined;
+  // Finished backfill targets join, so the set can still be too large.
+  for (const osd of leaving) if (kept.size > mapping.size) dropIfSurplus(osd);
+  const contents = new Set([...kept].map((osd) => positions.get(osd) ?? osd));
+  if (kept.size > mapping.size || contents.size < kept.size) return undefined;
+  if (kept.size === up.length && up.every((osd) => kept.has(osd))) return [];
+  const primary = [mapping.up.primary, mapping.acting.primary].find(
+    (osd) => osd !== undefined && kept.has(osd),
+  );
+  return [...new Set(primary === undefined ? kept : [primary, ...kept])];
+}

@@ -1,0 +1,183 @@
+/** A full OSD frees the space of deleted and outdated objects (invariant O25). */
+import { describe, expect, test } from "vitest";
+import { epoch, type OsdId } from "../../../../cluster/base/ids.ts";
+import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
+import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
+import type { OsdMessage } from "../../../../osd/pg/message/peer-messages.ts";
+import { findStaleObjects } from "../../../../osd/pg/recovery/stale-objects.ts";
+import { PgCluster, type PgClusterOptions, type ThreeOsds } from "../pg-cluster.ts";
+
+const REMOVE = [{ type: "remove" }] as const;
+const NAMES = ["kept", "changed", "deleted", "new"];
+
+/** Returns once the member at `position` has missed a change, a delete and a create. */
+async function missWrites(position: number, options: PgClusterOptions = {}) {
+  const cluster = await PgCluster.start({ osds: 3, logEntries: 50, ...options });
+  const full = cluster.acting[position] as OsdId;
+  const others = cluster.acting.filter((osd) => osd !== full);
+  await cluster.putAll(["kept", "changed", "deleted"], "one");
+  cluster.stop(full);
+  await cluster.putAll(["changed", "new"], "2");
+  await cluster.execute("deleted", REMOVE);
+  const restart = async ({ isAtFailsafe = false } = {}) => {
+    cluster.setFullness(full, "full");
+    await cluster.restart(full);
+    for (const osd of isAtFailsafe ? cluster.osds.values() : []) osd.failsafeFullOsds.add(full);
+    await cluster.advance(10_000);
+  };
+  const stored = () => Promise.all(NAMES.map((name) => cluster.dataOn(full, name)));
+  const expectToHeal = async () => {
+    cluster.setFullness(full, "ok");
+    for (const osd of cluster.osds.values()) osd.failsafeFullOsds.clear();
+    await cluster.untilClean();
+    expect(await stored()).toEqual(["one", "2", undefined, "2"]);
+  };
+  return { cluster, full, others, restart, stored, expectToHeal };
+}
+
+describe.each([
+  ["primary", 0],
+  ["replica", 2],
+])("a full %s", (_, position) => {
+  test("replaces old versions from the log, but takes no new object", async () => {
+    const { cluster, restart, stored, expectToHeal } = await missWrites(position);
+    await restart();
+    expect(await stored()).toEqual(["one", "2", undefined, undefined]);
+    expect(cluster.primary?.isRecoveryTooFull).toBe(true);
+    await expectToHeal();
+  });
+
+  test("discards old versions at its failsafe limit", async () => {
+    const { restart, stored, expectToHeal } = await missWrites(position);
+    await restart({ isAtFailsafe: true });
+    expect(await stored()).toEqual(["one", undefined, undefined, undefined]);
+    await expectToHeal();
+  });
+
+  test("discards deleted and outdated objects while it waits for backfill", async () => {
+    const { cluster, restart, stored, expectToHeal } = await missWrites(position);
+    await cluster.overflowLog();
+    await restart();
+    expect(await stored()).toEqual(["one", undefined, undefined, undefined]);
+    expect(cluster.primary?.isBackfillTooFull).toBe(true);
+    await expectToHeal();
+  });
+});
+
+test("a waiting backfill target also frees what clients delete later, without another listing", async () => {
+  const { cluster, full, restart } = await missWrites(2);
+  await cluster.overflowLog();
+  await restart();
+  let scanCount = 0;
+  cluster.shouldDrop = ({ type }) => type === "scan" && ++scanCount === 0;
+  await cluster.execute("kept", REMOVE);
+  await cluster.advance(3_000);
+  expect([await cluster.dataOn(full, "kept"), scanCount]).toEqual([undefined, 0]);
+});
+
+test("the comparison covers several pages", async () => {
+  const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
+  const [, , full] = cluster.acting as ThreeOsds;
+  const names = Array.from({ length: 1_100 }, (_, index) => `o${index}`);
+  const [changed, kept] = [names.slice(0, 100), names.slice(100)];
+  await cluster.putAll(names, "one");
+  cluster.stop(full);
+  await cluster.putAll([...changed, ...changed.map((name) => `new ${name}`)], "two");
+  await cluster.overflowLog();
+  cluster.setFullness(full, "backfillfull");
+  await cluster.restart(full);
+  await cluster.advance(10_000);
+  const left = await cluster.waitFor(cluster.osd(full).store.list({ ...cluster.pg, limit: 2_000 }));
+  expect(left.map(({ key }) => key.name).sort()).toEqual(kept.sort());
+});
+
+test("a full target discards the fragments of deleted objects", async () => {
+  const cluster = await PgCluster.start({ osds: 4, erasure: { k: 2, m: 2 }, logEntries: 10 });
+  const full = cluster.acting[3] as OsdId;
+  await cluster.putAll(["kept", "deleted"], "data");
+  cluster.stop(full);
+  await cluster.execute("deleted", REMOVE);
+  for (let index = 0; index < 100; index++) await cluster.put(`o${index}`, "data");
+  cluster.setFullness(full, "full");
+  await cluster.restart(full);
+  await cluster.advance(10_000);
+  expect(await cluster.dataOn(full, "deleted")).toBeUndefined();
+  expect(await cluster.dataOn(full, "kept")).toBeDefined();
+});
+
+describe.each(["recovery", "backfill"])("before %s, an old version is kept", (kind) => {
+  async function start(options?: PgClusterOptions) {
+    const scene = await missWrites(2, options);
+    if (kind === "backfill") await scene.cluster.overflowLog();
+    return scene;
+  }
+
+  test("while a loss is unchecked", async () => {
+    const { cluster, full, restart } = await start();
+    cluster.publish((map) => withLostPgs(map, [cluster.pg]));
+    await restart({ isAtFailsafe: true });
+    expect(await cluster.dataOn(full, "changed")).toBe("one");
+  });
+
+  test("if the current version is corrupt on the other OSDs", async () => {
+    const { cluster, full, others, restart } = await start();
+    for (const osd of others) await cluster.flushJournal(osd);
+    cluster.stopAtOnce(others);
+    for (const osd of others) await cluster.corruptMetadata(osd, "changed");
+    for (const osd of others) await cluster.restart(osd);
+    await restart({ isAtFailsafe: true });
+    expect(await cluster.dataOn(full, "changed")).toBe("one");
+  });
+
+  test("until the feature is enabled", async () => {
+    const features = new Set([...ALL_FEATURES].filter((name) => name !== "release-0-4"));
+    const { cluster, full, restart } = await start({ features });
+    await restart({ isAtFailsafe: true });
+    expect(await cluster.dataOn(full, "changed")).toBe("one");
+  });
+});
+
+test("a late discard does not remove an object that has been recovered since", async () => {
+  const { cluster, full, restart, stored, expectToHeal } = await missWrites(2);
+  const discards: OsdMessage[] = [];
+  cluster.shouldDrop = (message) => message.type === "discard" && discards.push(message) === 0;
+  await restart({ isAtFailsafe: true });
+  await expectToHeal();
+  const [discard] = discards;
+  if (discard?.type !== "discard") throw new Error("no discard was sent");
+  await cluster.waitFor(
+    Promise.resolve(cluster.pgOn(full)?.replica?.discard({ ...discard, sequence: 99 })),
+  );
+  expect(await stored()).toEqual(["one", "2", undefined, "2"]);
+});
+
+test("a duplicate discard does not remove an object that backfill has pushed ahead", async () => {
+  const { cluster, full, restart } = await missWrites(2);
+  await cluster.overflowLog();
+  const discards: OsdMessage[] = [];
+  cluster.shouldDrop = (message) => message.type === "discard" && discards.push(message) === 0;
+  await restart();
+  cluster.shouldDrop = ({ type }) => type === "backfillProgress";
+  cluster.setFullness(full, "ok");
+  await cluster.advance(3_000);
+  const [discard] = discards;
+  if (discard?.type !== "discard") throw new Error("no discard was sent");
+  await cluster.waitFor(Promise.resolve(cluster.pgOn(full)?.replica?.discard(discard)));
+  expect(await cluster.dataOn(full, "changed")).toBe("2");
+});
+
+test.each([
+  ["deleted", 1, [undefined, undefined], true],
+  ["outdated", 1, [2, 2], true],
+  ["corrupt and deleted", 0, [undefined, undefined], true],
+  ["current", 2, [2, 2], false],
+  ["lost by one source", 1, [undefined, 1], false],
+  ["disputed", 1, [2, 3], false],
+  ["corrupt on the sources", 1, [0, 0], false],
+  ["a fragment of another position", 0, [2, 2], false],
+])("findStaleObjects: %s", (_, stored, sources, isStale) => {
+  const list = (number: number | undefined) =>
+    number === undefined ? [] : [{ name: "a", hash: 1, version: { epoch: epoch(1), number } }];
+  const listings = sources.map((number) => ({ objects: list(number) }));
+  expect(findStaleObjects(list(stored), listings)).toHaveLength(Number(isStale));
+});
