@@ -17,8 +17,8 @@ import type { RecoveryChunk, RecoveryCursor } from "../message/peer-messages.ts"
 
 /** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
 const MAX_CHUNK_DATA_BYTES = 4 << 20;
-/** Smaller holes are sent as zeros, because older builds accept only 256 writes in a chunk. */
-const MIN_HOLE_BYTES = 32 << 10;
+/** Builds without the feature "object-forks" accept no more writes in one chunk. */
+const MAX_CHUNK_WRITES = 256;
 const MAX_CHUNK_OMAP_ENTRIES = 1_000;
 const MAX_CHUNK_OMAP_BYTES = 1 << 20;
 
@@ -91,11 +91,11 @@ async function buildDataChunk(
   head: ObjectHead,
   offset: number,
 ): Promise<OutgoingChunk | "corrupt"> {
-  const length = Math.min(MAX_CHUNK_DATA_BYTES, head.size - offset);
+  // Stay aligned after a short chunk, so that the receiver does not have to divide an extent.
+  const length = MAX_CHUNK_DATA_BYTES - (offset % MAX_CHUNK_DATA_BYTES);
   const parts = await store.readParts(object, offset, length);
   if (parts === "corrupt") return "corrupt";
-  const { data, writes } = omitHoles(parts, offset);
-  const end = offset + length;
+  const { data, writes, end } = omitHoles(parts, offset);
   const change: ObjectChange = {
     ...baseChange(head, offset === 0),
     keepBytes: offset,
@@ -109,21 +109,25 @@ async function buildDataChunk(
   return toRecoveryChunk(object, { ...change, omapEntries: omapChange.omapEntries }, next, data);
 }
 
-/** Keeps a sparse object sparse on the receiver. */
+/**
+ * Turns a read into writes that skip its holes (invariant O7). They cover the object up to `end`,
+ * which is before the end of the read if that needs too many writes.
+ */
 function omitHoles(parts: readonly Uint8Array[], start: number) {
   const data: Uint8Array[] = [];
   const writes: { offset: number; length: number }[] = [];
   let end = start;
   for (const part of parts) {
-    const offset = end;
+    if (!isHole(part)) {
+      const last = writes.at(-1);
+      if (last !== undefined && last.offset + last.length === end) last.length += part.length;
+      else if (writes.length === MAX_CHUNK_WRITES) break;
+      else writes.push({ offset: end, length: part.length });
+      data.push(part);
+    }
     end += part.length;
-    if (part.length >= MIN_HOLE_BYTES && isHole(part)) continue;
-    data.push(part);
-    const last = writes.at(-1);
-    if (last !== undefined && last.offset + last.length === offset) last.length += part.length;
-    else writes.push({ offset, length: part.length });
   }
-  return { data, writes };
+  return { data, writes, end };
 }
 
 export async function buildOmapChunk(

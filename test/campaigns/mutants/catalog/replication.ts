@@ -281,6 +281,22 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/pg/recovery/backfill.slow.test.ts", title: "each object once" },
   },
   {
+    name: "replication/push-fills-holes",
+    invariant: "O7: a push skips even the smallest hole.",
+    file: "osd/pg/recovery/push-builder.ts",
+    find: "if (!isHole(part)) {",
+    replace: "if (!isHole(part) || part.length === 1) {",
+    killedBy: { test: "test/osd/pg/recovery/sparse-objects.test.ts", title: "holes of one byte" },
+  },
+  {
+    name: "replication/push-exceeds-old-limit",
+    invariant: "C12: a push has no more writes than an older build accepts.",
+    file: "osd/pg/recovery/push-builder.ts",
+    find: "MAX_CHUNK_WRITES = 256",
+    replace: "MAX_CHUNK_WRITES = 4_096",
+    killedBy: { test: "test/osd/pg/recovery/sparse-objects.test.ts", title: "oldest build" },
+  },
+  {
     name: "replication/backfill-trusts-primary",
     invariant: "O11: backfill does not copy the absence of an object.",
     file: "osd/pg/recovery/backfill.ts",

@@ -245,22 +245,3 @@ test.each([
     expect(osds.map((osd) => cluster.pgOn(osd)?.local.countExtraEntries(50))).toEqual([0, 0, 0]);
   },
 );
-
-test.each([200_000, 9_000_000])(
-  "a hole of %i bytes takes no space on the target",
-  async (offset) => {
-    const cluster = await PgCluster.start({ osds: 4 });
-    const names = ["a", "b", "c"];
-    for (const name of names)
-      await cluster.execute(name, [{ type: "write", offset, length: 1 }], { data: name });
-    const target = await startMove(cluster, []);
-    await cluster.untilClean();
-    for (const name of names)
-      expect((await cluster.dataOn(target, name)) === "\0".repeat(offset) + name).toBe(true);
-    await cluster.flushJournal(target);
-    let storedBytes = 0;
-    for await (const [, value] of cluster.diskOf(target).extents.iterate({}))
-      storedBytes += value.length;
-    expect(storedBytes).toBe(names.length);
-  },
-);

@@ -133,6 +133,20 @@ describe.each(["periodic", "requested"])("a %s deep scrub", (kind) => {
       expect([pg.repairCount, pgStatus(pg.cluster).scrubErrors]).toEqual([repairCount, 0]);
     }
   });
+
+  test.each([
+    ["accepts stored zeros in place of a hole", "\0", 0],
+    ["repairs data in place of a hole", "x", 1],
+  ])("%s", async (_, filler, repairCount) => {
+    const pg = await Fixture.start();
+    await pg.cluster.execute("data", [{ type: "write", offset: 5_000, length: 1 }], { data: "d" });
+    await pg.untilScrubbed();
+    const writes = [{ offset: 2_000, length: 3_000 }];
+    await pg.tamper("data", { writes }, utf8(filler.repeat(3_000)));
+    if (kind === "requested") await pg.cluster.runCommand("deep-scrub");
+    await pg.untilScrubbed();
+    expect([pg.repairCount, pgStatus(pg.cluster).scrubErrors]).toEqual([repairCount, 0]);
+  });
 });
 
 describe("disk verification", () => {
