@@ -22,13 +22,14 @@ export function computeRebuildLimit(
 ): number | undefined {
   const ranked = rankPools(map, pools);
   const totalWeight = sum(ranked.map(({ weight }) => weight));
-  // What each OSD would receive in a rebuild, and how much more it needs for each new stored byte.
-  const loads = new Map<number, { addedBytes: number; rate: number }>();
+  // What each OSD holds, would receive in a rebuild, and needs for each new stored byte.
+  const loads = new Map<number, { heldBytes: number; addedBytes: number; rate: number }>();
   for (const [rank, { pool, bytes, weight }] of ranked.entries()) {
     const [factor, added] = [rawFactor(map, pool), computeAddedFractions(map, pool)];
     if (rank === 0 && sum([...added.values()]) === 0) return undefined;
     for (const [osd, fraction] of osdFractions(map, pool, true)) {
-      const load = loads.get(osd) ?? { addedBytes: 0, rate: 0 };
+      const load = loads.get(osd) ?? { heldBytes: 0, addedBytes: 0, rate: 0 };
+      load.heldBytes += bytes * factor * fraction;
       load.addedBytes += bytes * factor * (added.get(osd) ?? 0);
       load.rate += (weight / totalWeight) * factor * (fraction + (added.get(osd) ?? 0));
       loads.set(osd, load);
@@ -39,9 +40,12 @@ export function computeRebuildLimit(
     // OSDs that share a disk fail together.
     const load = osds.length === 1 ? loads.get(osds[0] as number) : undefined;
     if (load === undefined) continue;
-    const { totalBytes, usedBytes, garbageBytes = 0 } = newest.stat;
+    const { totalBytes, usedBytes, storeBytes = Infinity, garbageBytes = 0 } = newest.stat;
     const freeBytes = totalBytes * map.ratios.nearfull - usedBytes + garbageBytes;
-    spareBytes = Math.min(spareBytes, (freeBytes - load.addedBytes) / load.rate);
+    // Pools count the holes of sparse objects, which a rebuild does not copy.
+    const liveBytes = Math.max(0, storeBytes - garbageBytes);
+    const allocatedShare = liveBytes < load.heldBytes ? liveBytes / load.heldBytes : 1;
+    spareBytes = Math.min(spareBytes, (freeBytes - load.addedBytes * allocatedShare) / load.rate);
   }
   if (spareBytes === Infinity) return undefined;
   return Math.max(0, Math.round(sum(ranked.map(({ bytes }) => bytes)) + spareBytes));

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { createOsdStats, recordOsdStat } from "../../../controller/stats/osd-stats.ts";
+import type { PgCounts } from "../../../controller/stats/pg-stats.ts";
 import { osdFractions } from "../../../controller/stats/pool-df.ts";
 import { computeRebuildLimit } from "../../../controller/stats/rebuild-limit.ts";
 import { RULES } from "../../cluster/map/placement-fixture.ts";
@@ -17,11 +18,13 @@ function buildMap(counts: readonly number[], size = 3): OsdMap {
 }
 
 /** Each disk has 1,000 bytes. */
-function limitOf(map: OsdMap, stat: Parameters<typeof osdStat>[0] = {}) {
+function limitOf(map: OsdMap, stat: Parameters<typeof osdStat>[0] = {}, storedBytes = 0) {
   const stats = createOsdStats();
   for (const osd of map.osds.keys())
     recordOsdStat(stats, map, report(map, osd, { stat: osdStat({ usedBytes: 0, ...stat }) }), 0);
-  return computeRebuildLimit(stats, map, { pools: new Map() });
+  const sums = { objects: 0, bytes: storedBytes, degraded: 0, misplaced: 0, unfound: 0 };
+  const pools = new Map([[POOL, { sums } as PgCounts]]);
+  return computeRebuildLimit(stats, map, { pools });
 }
 
 test("three hosts with four disks can be 64 % full", () => {
@@ -30,6 +33,14 @@ test("three hosts with four disks can be 64 % full", () => {
 
 test("other files lower the limit, but garbage does not", () => {
   expect(limitOf(buildMap([2, 2, 2]), { usedBytes: 300, garbageBytes: 200 })).toBe(750);
+});
+
+test("the holes of sparse objects need no room", () => {
+  const spareBytes = (storedBytes: number) => {
+    const stat = { usedBytes: 150, storeBytes: 150, garbageBytes: 50 };
+    return (limitOf(buildMap([2, 2, 2]), stat, storedBytes) ?? 0) - storedBytes;
+  };
+  expect([spareBytes(200), spareBytes(20_000)]).toEqual([650, 650]);
 });
 
 test("an erasure-coded pool needs room for fragments only", () => {
