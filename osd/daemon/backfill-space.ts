@@ -2,16 +2,12 @@
  * Decides whether a backfill fits on this OSD (invariant O16). The map's backfillfull flag cannot
  * do that: it arrives late, and says nothing about the size of a PG.
  */
-import type { PgId } from "../../cluster/map/pg-id.ts";
-import { positionAfter } from "../pg/backend/chunk.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
 import type { Pg } from "../pg/pg.ts";
+import { measurePg, type PgSize } from "../pg/recovery/pg-size.ts";
 import type { Replica } from "../pg/replica.ts";
-import type { Position } from "../store/object-store.ts";
-import { positionsOfPg } from "../store/position.ts";
 import type { Failsafe } from "./failsafe.ts";
 
-const PAGE_SIZE = 1_000;
 /** A PG is listed again once clients have changed its size by this share. */
 const MAX_DRIFT = 1 / 64;
 /** Other OSDs may share the disk, so it is measured after pushes of this share of the room. */
@@ -21,7 +17,8 @@ export class BackfillSpace {
   readonly #host: Pick<PgHost, "map" | "store">;
   readonly #failsafe: Failsafe;
   /** Keyed by the replica, so that a listing expires with its interval. */
-  readonly #listings = new WeakMap<Replica, { pgBytes: number; storedBytes: Promise<number> }>();
+  readonly #listings = new WeakMap<Replica, { pgBytes: number; stored: Promise<PgSize> }>();
+  readonly #allocatedShares = new WeakMap<Replica, number>();
   #inFlightBytes = 0;
 
   constructor(host: Pick<PgHost, "map" | "store">, failsafe: Failsafe) {
@@ -35,20 +32,30 @@ export class BackfillSpace {
     return room > 0 ? room + (this.#failsafe.space.garbageBytes ?? 0) : room;
   }
 
+  /** Records the share of a PG that its primary has found not to be holes. Ignores an invalid one. */
+  setAllocatedShare({ replica }: Pg, share: number | undefined): void {
+    if (replica && share !== undefined && share >= 0 && share <= 1)
+      this.#allocatedShares.set(replica, share);
+  }
+
   /**
    * The bytes to reserve for a PG. If all of it does not fit, this subtracts the objects that the
    * OSD has from an interrupted backfill, or from before an outage.
    */
   async estimateBytes({ local, replica, mapping }: Pg): Promise<number> {
     // The counts of an erasure-coded PG cover one member's fragments.
-    const pgBytes = Math.max(0, local.info.counts.bytes);
+    const countedBytes = Math.max(0, local.info.counts.bytes);
+    const share = replica && this.#allocatedShares.get(replica);
+    const pgBytes = countedBytes * (share ?? 1);
     if (pgBytes <= this.reservableBytes || !replica || !mapping) return pgBytes;
     let listing = this.#listings.get(replica);
     if (listing === undefined || Math.abs(pgBytes - listing.pgBytes) > pgBytes * MAX_DRIFT) {
-      listing = { pgBytes, storedBytes: this.#countStoredBytes(local.pg, mapping.pgNum) };
+      listing = { pgBytes, stored: measurePg(this.#host.store, local.pg, mapping.pgNum) };
       this.#listings.set(replica, listing);
     }
-    return Math.max(0, pgBytes - (await listing.storedBytes));
+    const stored = await listing.stored;
+    // Holes must count in both terms or in neither.
+    return Math.max(0, pgBytes - (share === undefined ? stored.bytes : stored.allocatedBytes));
   }
 
   /** Runs `store`, or returns undefined if the disk has reached the limit. */
@@ -71,17 +78,5 @@ export class BackfillSpace {
     const { totalBytes, usedBytes, metadata } = this.#failsafe.space;
     if (metadata && metadata.usedBytes >= metadata.totalBytes * backfillfull) return -Infinity;
     return totalBytes * backfillfull - usedBytes;
-  }
-
-  async #countStoredBytes(pg: PgId, pgNum: number): Promise<number> {
-    const range = { pool: pg.pool, limit: PAGE_SIZE, ...positionsOfPg(pg, pgNum) };
-    let from: Position | undefined = range.from;
-    let bytes = 0;
-    while (from !== undefined) {
-      const page = await this.#host.store.list({ ...range, from });
-      for (const { size, omapBytes } of page) bytes += size + omapBytes;
-      from = positionAfter(page, PAGE_SIZE);
-    }
-    return bytes;
   }
 }

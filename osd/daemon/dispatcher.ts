@@ -179,6 +179,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     }
     if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
     if (message.type === "querySpace") {
+      backfillSpace.setAllocatedShare(pg, message.allocatedShare);
       const isTooFull = (await backfillSpace.estimateBytes(pg)) > backfillSpace.reservableBytes;
       return { message: { type: "space", isTooFull } };
     }

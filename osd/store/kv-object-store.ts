@@ -41,7 +41,7 @@ import {
   stripCallerPrefix,
   stripMarkPrefix,
 } from "./meta-keys.ts";
-import { type Extent, listMergeInputs } from "./object-data.ts";
+import { countAllocatedBytes, type Extent, listMergeInputs, NO_DATA } from "./object-data.ts";
 import type {
   ListedObject,
   MarkedObject,
@@ -341,8 +341,10 @@ export class KvObjectStore implements ObjectStore {
     for await (const [recordKey, record] of this.#meta.iterateLenient({ ...range, limit })) {
       const position = positionOfKey(recordKey);
       const key = { pool, ...decodePosition(position) };
-      const { version, size, omapBytes, omap } = record ? decodeHead(record) : CORRUPT_LISTING;
-      listed.push({ key, position, version, size, omapBytes, hasOmap: omap !== NO_OMAP });
+      const { version, size, omapBytes, omap, data } = record ? decodeHead(record) : CORRUPT_HEAD;
+      const allocatedBytes = Math.min(size, countAllocatedBytes(data));
+      const hasOmap = omap !== NO_OMAP;
+      listed.push({ key, position, version, size, allocatedBytes, omapBytes, hasOmap });
     }
     return listed;
   }
@@ -538,7 +540,7 @@ function asCorruption(error: unknown): unknown {
 }
 
 /** Listing of an object with a corrupt head. Version zero makes every replica look newer. */
-const CORRUPT_LISTING = { version: VERSION_ZERO, size: 0, omapBytes: 0, omap: NO_OMAP };
+const CORRUPT_HEAD = { version: VERSION_ZERO, size: 0, omapBytes: 0, omap: NO_OMAP, data: NO_DATA };
 
 function asStored(object: OpenObject): StoredObject {
   assert(object instanceof StoredObject, "object was not opened by this store");

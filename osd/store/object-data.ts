@@ -128,6 +128,14 @@ export function listExtents(data: ObjectData): number[] {
   return numbers;
 }
 
+/** Sums the lengths of the data's extents, including the bytes that overlays hide. */
+export function countAllocatedBytes(data: ObjectData): number {
+  if ("inline" in data) return data.inline.byteLength;
+  let bytes = 0;
+  for (const chunk of data.extentMap) for (const { length } of chunk) bytes += length;
+  return bytes;
+}
+
 /** Divides the object data in [offset, end) into regions. */
 export function findRegions(extentMap: readonly Chunk[], offset: number, end: number): Region[] {
   const regions: Region[] = [];

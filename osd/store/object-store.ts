@@ -82,6 +82,8 @@ export interface ListedObject {
   readonly version: ObjectVersion;
   /** Size of the data. It does not include the omap. */
   readonly size: number;
+  /** The most that a copy of the data needs. It is less than `size` if the object is sparse. */
+  readonly allocatedBytes: number;
   readonly omapBytes: number;
   readonly hasOmap: boolean;
 }

@@ -284,7 +284,13 @@ const PEER_MESSAGES = {
   reserved: { id: 0x052c, body: message({ isGranted: bool }) },
   release: { id: 0x052a, body: message({ ...pgHeader, kind: oneOf("backfill", "scrub") }) },
   /** Asks a backfill target whether the PG fits. Needs the feature "safe-recovery". */
-  querySpace: { id: 0x0539, body: message(pgHeader) },
+  querySpace: {
+    id: 0x0539,
+    body: extendedRecord(pgHeader, {
+      /** The share of the PG's bytes that are not holes. Needs the feature "release-0-4". */
+      allocatedShare: optional(f64),
+    }),
+  },
   space: { id: 0x053a, body: message({ isTooFull: bool }) },
 
   // Damage.

@@ -43,6 +43,7 @@ import type { PgPeer } from "../backend/pg-peer.ts";
 import type { ScannedObject } from "../message/peer-messages.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import { hasLargeOmap, OmapCopy } from "./omap-copy.ts";
+import { AllocationMeter } from "./pg-size.ts";
 import type { ActiveContext } from "./recovery.ts";
 import { isVoteFor, readStoredVersion } from "./version-vote.ts";
 
@@ -89,6 +90,7 @@ interface ChunkListing {
 
 export class Backfill {
   readonly #context: ActiveContext;
+  readonly #allocation: AllocationMeter;
   /** The listings that the last chunk has left for the next. */
   #window: ScanWindow | undefined;
   /** Kept until backfill has passed its object, so that a failed copy is not started again. */
@@ -96,6 +98,7 @@ export class Backfill {
 
   constructor(context: ActiveContext) {
     this.#context = context;
+    this.#allocation = new AllocationMeter(context);
   }
 
   /**
@@ -138,13 +141,25 @@ export class Backfill {
 
   /** Asks the targets whether the PG fits. Returns true if it fits on all of them. */
   async checkSpace(targets: readonly PgPeer[]): Promise<boolean> {
-    const { host, interval } = this.#context;
-    const request = { type: "querySpace", ...requestHeader(this.#context) } as const;
-    for (const peer of host.map.features.has("safe-recovery") ? targets : []) {
-      const response = await host.call(interval, peer.osd, request, "space");
-      peer.isTooFull = response?.message.isTooFull === true;
-    }
+    const { host } = this.#context;
+    for (const peer of host.map.features.has("safe-recovery") ? targets : [])
+      peer.isTooFull = await this.#isTooFull(peer);
     return targets.every((peer) => hasBackfillSpace(host, peer));
+  }
+
+  /** Finding the holes takes a listing, so that waits until a target has no room for the whole PG. */
+  async #isTooFull(peer: PgPeer): Promise<boolean> {
+    if (!this.#context.host.map.features.has("release-0-4")) return await this.#querySpace(peer);
+    if (!this.#allocation.hasMeasured && !(await this.#querySpace(peer))) return false;
+    return await this.#querySpace(peer, await this.#allocation.measureShare());
+  }
+
+  /** Returns whether the target is too full. */
+  async #querySpace({ osd }: PgPeer, allocatedShare?: number): Promise<boolean> {
+    const { host, interval } = this.#context;
+    const header = requestHeader(this.#context);
+    const request = { type: "querySpace", ...header, allocatedShare } as const;
+    return (await host.call(interval, osd, request, "space"))?.message.isTooFull === true;
   }
 
   async #backfillChunk(peer: PgPeer, lastBackfill: Position, turn: Turn): Promise<boolean> {

@@ -1,7 +1,8 @@
 /** Backfill onto a small disk, with real OSDs and a real controller (invariant O16). */
-import { expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
+import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Reservations } from "../../../osd/daemon/reservations.ts";
 import { Backfill } from "../../../osd/pg/recovery/backfill.ts";
@@ -15,8 +16,15 @@ const OBJECT_BYTES = 300_000;
 const PG_OBJECTS = 60;
 const TARGET = osdId(3);
 
-/** Fills one PG on three OSDs. The fourth has the capacity for 100 of its objects or fragments. */
-async function start({ isErasure = false, otherPercent = (_stored: number): number => 0 }) {
+/**
+ * Fills one PG on three OSDs. The fourth has the capacity for 100 of its objects or fragments.
+ * Each object ends with a hole of `holeBytes`.
+ */
+async function start({
+  isErasure = false,
+  holeBytes = 0,
+  otherPercent = (_stored: number): number => 0,
+}) {
   const fixture = await OsdFixture.start();
   onTestFinished(() => fixture.stop());
   const run = (line: string) => fixture.cluster.json(...line.split(" "));
@@ -25,18 +33,19 @@ async function start({ isErasure = false, otherPercent = (_stored: number): numb
   const { pool } = (
     await run(`pool create data 1 --yes ${isErasure ? "--erasure 2+1" : "--size 3"}`)
   ).found;
+  await run("pool set data pg_autoscale_mode off");
   const untilClean = () => expect.poll(() => fixture.isClean(pool, 1), POLL).toBe(true);
   await untilClean();
   const client = await fixture.client();
-  const write = async (object: string, length: number) => {
-    const data = Buffer.alloc(length);
-    const result = await client.operate({ pool, object }, [{ type: "writeFull", length }], {
-      data,
-    });
+  const write = async (object: string, length: number, size = length) => {
+    const steps: ObjectStep[] = [{ type: "writeFull", length }];
+    if (size > length) steps.push({ type: "truncate", size });
+    const result = await client.operate({ pool, object }, steps, { data: Buffer.alloc(length) });
     expect(result.type).toBe("done");
   };
+  const dataBytes = OBJECT_BYTES * (isErasure ? 2 : 1);
   for (let index = 0; index < PG_OBJECTS; index++)
-    await write(`o${index}`, OBJECT_BYTES * (isErasure ? 2 : 1));
+    await write(`o${index}`, dataBytes, dataBytes + holeBytes);
   const store = await createMemoryObjectStore();
   const countStored = async (on: ObjectStore = store) => {
     const listed = await on.list({ pool, limit: 1_000, ...positionsOfPg({ seed: 0 }, 1) });
@@ -66,7 +75,12 @@ async function start({ isErasure = false, otherPercent = (_stored: number): numb
     await expect.poll(countStored, POLL).toBe(PG_OBJECTS);
     await untilClean();
   };
-  return { fixture, run, disk, write, addOsd, countStored, untilRefused, untilDone };
+  const untilQueried = async (count: number) => {
+    const check = vi.spyOn(Backfill.prototype, "checkSpace");
+    onTestFinished(() => check.mockRestore());
+    await expect.poll(() => check.mock.calls.length, POLL).toBeGreaterThanOrEqual(count);
+  };
+  return { fixture, run, disk, write, addOsd, countStored, untilRefused, untilQueried, untilDone };
 }
 
 test.each([false, true])("a PG waits until it fits (erasure coding: %s)", async (isErasure) => {
@@ -101,6 +115,50 @@ test.each([false, true])(
       for (const { local } of osd.pgs) expect(local.damage.faults).toBe(0);
   },
 );
+
+describe("a PG whose holes exceed the disk", () => {
+  const holeBytes = 9 * OBJECT_BYTES;
+
+  test("waits only until its data fits", async () => {
+    const cluster = await start({ holeBytes, otherPercent: () => 37 });
+    await cluster.run("flag unset nobackfill");
+    await cluster.untilRefused();
+    expect(await cluster.countStored()).toBe(0);
+    cluster.disk.otherPercent = () => 29;
+    await cluster.untilDone();
+  });
+
+  test("fits once clients have turned data into holes", async () => {
+    const cluster = await start({ holeBytes, otherPercent: () => 37 });
+    await cluster.run("flag unset nobackfill");
+    await cluster.untilRefused();
+    for (let index = 0; index < PG_OBJECTS; index++)
+      await cluster.write(`o${index}`, 1, OBJECT_BYTES + holeBytes);
+    cluster.disk.otherPercent = (stored) => 37 - stored;
+    await cluster.untilDone();
+  });
+
+  test("resumes only if the rest of its data fits", async () => {
+    const cluster = await start({ holeBytes, otherPercent: (stored) => (stored > 0 ? 45 : 0) });
+    await cluster.run("flag unset nobackfill");
+    await cluster.untilRefused();
+    const stored = await cluster.countStored();
+    cluster.disk.otherPercent = () => 32;
+    await cluster.untilQueried(4);
+    expect(await cluster.countStored()).toBe(stored);
+    cluster.disk.otherPercent = () => 29;
+    await cluster.untilDone();
+  });
+
+  test("is not reported as sparse before the feature is enabled", async () => {
+    const cluster = await start({ holeBytes });
+    for (const { osd } of cluster.fixture.osds.values())
+      vi.spyOn(osd.map.features, "has").mockImplementation((name) => name !== "release-0-4");
+    await cluster.run("flag unset nobackfill");
+    await cluster.untilRefused();
+    expect(await cluster.countStored()).toBe(0);
+  });
+});
 
 test("a full target does not hold up a new disk", async () => {
   const cluster = await start({ otherPercent: () => 37 });

@@ -93,6 +93,50 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "another program" },
   },
   {
+    name: "disk/backfill-reserves-holes",
+    invariant: "O16: holes need no reservation.",
+    file: "osd/daemon/backfill-space.ts",
+    find: "countedBytes * (share ?? 1)",
+    replace: "countedBytes",
+    killedBy: {
+      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      title: "only until its data fits",
+    },
+  },
+  {
+    name: "disk/backfill-subtracts-holes",
+    invariant: "O16: the holes that a target has do not count as copied data.",
+    file: "osd/daemon/backfill-space.ts",
+    find: "stored.bytes : stored.allocatedBytes",
+    replace: "stored.bytes : stored.bytes",
+    killedBy: {
+      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      title: "the rest of its data",
+    },
+  },
+  {
+    name: "disk/holes-measured-once",
+    invariant: "O16: a waiting PG is measured again after writes.",
+    file: "osd/pg/recovery/pg-size.ts",
+    find: "host.clock.nowMs() < last.reuseUntilMs",
+    replace: "last.reuseUntilMs > 0",
+    killedBy: {
+      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      title: "turned data into holes",
+    },
+  },
+  {
+    name: "disk/holes-before-feature",
+    invariant: "C12: no allocated share is sent before the feature is enabled.",
+    file: "osd/pg/recovery/backfill.ts",
+    find: 'features.has("release-0-4")) return await this.#querySpace',
+    replace: 'features.has("safe-recovery")) return await this.#querySpace',
+    killedBy: {
+      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      title: "not reported as sparse",
+    },
+  },
+  {
     name: "disk/rebuild-limit-repeated",
     invariant: "C32: the rebuild limit is announced once.",
     file: "admin/incidents/capacity-checks.ts",
