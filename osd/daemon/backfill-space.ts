@@ -1,82 +1,151 @@
 /**
- * Decides whether a backfill fits on this OSD (invariant O16). The map's backfillfull flag cannot
- * do that: it arrives late, and says nothing about the size of a PG.
+ * Decides whether a backfill fits on this OSD (invariants O16 and O27). The map's backfillfull flag
+ * cannot do that: it arrives late, and says nothing about the size of a PG.
  */
-import type { PgHost } from "../pg/backend/pg-host.ts";
+import { membersOf, type PgMapping } from "../../cluster/map/pg-interval.ts";
+import { backfillPriority, kindOfPriority, type PgHost } from "../pg/backend/pg-host.ts";
+import { isComplete } from "../pg/peering/authoritative-log.ts";
 import type { Pg } from "../pg/pg.ts";
 import { measurePg, type PgSize } from "../pg/recovery/pg-size.ts";
-import type { Replica } from "../pg/replica.ts";
 import type { Failsafe } from "./failsafe.ts";
+import type { SpaceRequest } from "./reservations.ts";
 
 /** A PG is listed again once clients have changed its size by this share. */
 const MAX_DRIFT = 1 / 64;
 /** Other OSDs may share the disk, so it is measured after pushes of this share of the room. */
 const MEASURE_SHARE = 1 / 32;
 
+type Limit = "nearfull" | "backfillfull";
+
+/** The objects of a PG that this OSD stores. */
+interface Listing {
+  /** The size of the whole PG at the time of the listing. */
+  readonly pgBytes: number;
+  readonly stored: Promise<PgSize>;
+  /** Received since the listing began. */
+  pushedBytes: number;
+}
+
 export class BackfillSpace {
   readonly #host: Pick<PgHost, "map" | "store">;
   readonly #failsafe: Failsafe;
-  /** Keyed by the replica, so that a listing expires with its interval. */
-  readonly #listings = new WeakMap<Replica, { pgBytes: number; stored: Promise<PgSize> }>();
-  readonly #allocatedShares = new WeakMap<Replica, number>();
+  readonly #pgs: Iterable<Pg>;
+  /** Keyed by the PG's mapping, so that an entry expires with its interval. */
+  readonly #listings = new WeakMap<PgMapping, Listing>();
+  readonly #allocatedShares = new WeakMap<PgMapping, number>();
   #inFlightBytes = 0;
 
-  constructor(host: Pick<PgHost, "map" | "store">, failsafe: Failsafe) {
+  constructor(host: Pick<PgHost, "map" | "store">, failsafe: Failsafe, pgs: Iterable<Pg>) {
     this.#host = host;
     this.#failsafe = failsafe;
-  }
-
-  /** Includes garbage, because a busy OSD reclaims that only once it is nearly full. */
-  get reservableBytes(): number {
-    const room = this.#roomBytes;
-    return room > 0 ? room + (this.#failsafe.space.garbageBytes ?? 0) : room;
+    this.#pgs = pgs;
   }
 
   /** Records the share of a PG that its primary has found not to be holes. Ignores an invalid one. */
-  setAllocatedShare({ replica }: Pg, share: number | undefined): void {
-    if (replica && share !== undefined && share >= 0 && share <= 1)
-      this.#allocatedShares.set(replica, share);
+  setAllocatedShare({ mapping }: Pg, share: number | undefined): void {
+    if (mapping && share !== undefined && share >= 0 && share <= 1)
+      this.#allocatedShares.set(mapping, share);
   }
 
-  /**
-   * The bytes to reserve for a PG. If all of it does not fit, this subtracts the objects that the
-   * OSD has from an interrupted backfill, or from before an outage.
-   */
-  async estimateBytes({ local, replica, mapping }: Pg): Promise<number> {
-    // The counts of an erasure-coded PG cover one member's fragments.
-    const countedBytes = Math.max(0, local.info.counts.bytes);
-    const share = replica && this.#allocatedShares.get(replica);
-    const pgBytes = countedBytes * (share ?? 1);
-    if (pgBytes <= this.reservableBytes || !replica || !mapping) return pgBytes;
-    let listing = this.#listings.get(replica);
-    if (listing === undefined || Math.abs(pgBytes - listing.pgBytes) > pgBytes * MAX_DRIFT) {
-      listing = { pgBytes, stored: measurePg(this.#host.store, local.pg, mapping.pgNum) };
-      this.#listings.set(replica, listing);
-    }
-    const stored = await listing.stored;
-    // Holes must count in both terms or in neither.
-    return Math.max(0, pgBytes - (share === undefined ? stored.bytes : stored.allocatedBytes));
+  /** Call after objects of the PG have been discarded. */
+  forgetListing({ mapping }: Pg): void {
+    if (mapping) this.#listings.delete(mapping);
   }
 
-  /** Runs `store`, or returns undefined if the disk has reached the limit. */
+  /** Returns the bytes to reserve for a PG, and the space from which they may be taken. */
+  async requestFor(pg: Pg): Promise<SpaceRequest> {
+    const pgBytes = this.#estimatePgBytes(pg);
+    const { mapping } = pg;
+    if (mapping === undefined || pgBytes <= this.#reservableBytes("nearfull"))
+      return { bytes: pgBytes, maxBytes: () => this.#reservableBytes("nearfull") };
+    const listing = this.#listings.get(mapping);
+    const hasDrifted = listing && Math.abs(pgBytes - listing.pgBytes) > pgBytes * MAX_DRIFT;
+    if (hasDrifted || listing?.pushedBytes) this.#listings.delete(mapping);
+    const bytes = await this.#estimateRemainingBytes(pg, mapping);
+    const mayPassNearfull = isUrgent(mapping) || (await this.#canFinishAll());
+    const limit = mayPassNearfull ? "backfillfull" : "nearfull";
+    return { bytes, maxBytes: () => this.#reservableBytes(limit) };
+  }
+
+  /** Runs `store`, or returns undefined if the disk has reached the backfillfull ratio. */
   async admitPush<T>(pg: Pg, bytes: number, store: () => Promise<T>): Promise<T | undefined> {
     const pendingBytes = () => this.#failsafe.unmeasuredBytes + this.#inFlightBytes;
-    if (pendingBytes() + bytes > this.#roomBytes * MEASURE_SHARE) await this.#failsafe.measure();
-    if (pendingBytes() >= this.#roomBytes) return undefined;
+    const roomBytes = () => this.#roomBytes("backfillfull");
+    if (pendingBytes() + bytes > roomBytes() * MEASURE_SHARE) await this.#failsafe.measure();
+    if (pendingBytes() >= roomBytes()) return undefined;
     this.#inFlightBytes += bytes;
     try {
       return await store();
     } finally {
       this.#inFlightBytes -= bytes;
-      if (pg.replica) this.#listings.delete(pg.replica);
+      const listing = pg.mapping && this.#listings.get(pg.mapping);
+      if (listing) listing.pushedBytes += bytes;
     }
   }
 
-  /** Bytes left below the backfillfull ratio at the last measurement. Negative above it. */
-  get #roomBytes(): number {
-    const { backfillfull } = this.#host.map.ratios;
-    const { totalBytes, usedBytes, metadata } = this.#failsafe.space;
-    if (metadata && metadata.usedBytes >= metadata.totalBytes * backfillfull) return -Infinity;
-    return totalBytes * backfillfull - usedBytes;
+  /** Whether all PGs that are moving to this OSD fit, once those that are moving away have gone. */
+  async #canFinishAll(): Promise<boolean> {
+    let spareBytes = this.#reservableBytes("backfillfull");
+    if (spareBytes < 0) return false;
+    const pgs = [...this.#pgs];
+    for (const pg of pgs) {
+      if (pg.mapping === undefined || pg.isLeaving || isComplete(pg.local.info)) continue;
+      spareBytes -= await this.#estimateRemainingBytes(pg, pg.mapping);
+    }
+    for (const pg of pgs) {
+      if (spareBytes >= 0) break;
+      if (pg.mapping === undefined || !pg.isLeaving) continue;
+      // A PG whose up set has a vacancy may keep its copy here.
+      if (membersOf(pg.mapping.up).length < pg.mapping.size) continue;
+      spareBytes += (await this.#list(pg, pg.mapping).stored).allocatedBytes;
+    }
+    return spareBytes >= 0;
   }
+
+  #estimatePgBytes({ local, mapping }: Pg): number {
+    // The counts of an erasure-coded PG cover one member's fragments.
+    const countedBytes = Math.max(0, local.info.counts.bytes);
+    const share = mapping && this.#allocatedShares.get(mapping);
+    return countedBytes * (share ?? 1);
+  }
+
+  /** Subtracts the objects that the OSD has from an interrupted backfill, or from before an outage. */
+  async #estimateRemainingBytes(pg: Pg, mapping: PgMapping): Promise<number> {
+    const listing = this.#list(pg, mapping);
+    const stored = await listing.stored;
+    // Holes must count in both terms or in neither.
+    const storedBytes = this.#allocatedShares.has(mapping) ? stored.allocatedBytes : stored.bytes;
+    return Math.max(0, this.#estimatePgBytes(pg) - storedBytes - listing.pushedBytes);
+  }
+
+  #list(pg: Pg, mapping: PgMapping): Listing {
+    const listing = this.#listings.get(mapping) ?? {
+      pgBytes: this.#estimatePgBytes(pg),
+      stored: measurePg(this.#host.store, pg.local.pg, mapping.pgNum),
+      pushedBytes: 0,
+    };
+    this.#listings.set(mapping, listing);
+    return listing;
+  }
+
+  /** Includes garbage, because a busy OSD reclaims that only once it is nearly full. */
+  #reservableBytes(limit: Limit): number {
+    const { space, unmeasuredBytes } = this.#failsafe;
+    const room = this.#roomBytes(limit);
+    return (room > 0 ? room + (space.garbageBytes ?? 0) : room) - unmeasuredBytes;
+  }
+
+  /** Bytes left below the ratio at the last measurement. Negative above it. */
+  #roomBytes(limit: Limit): number {
+    const ratio = this.#host.map.ratios[limit];
+    const { totalBytes, usedBytes, metadata } = this.#failsafe.space;
+    if (metadata && metadata.usedBytes >= metadata.totalBytes * ratio) return -Infinity;
+    return totalBytes * ratio - usedBytes;
+  }
+}
+
+/** Whether the PG would not survive another failure, or accepts no writes until it has another copy. */
+function isUrgent(mapping: PgMapping): boolean {
+  const count = membersOf(mapping.acting).length;
+  return count < mapping.minSize || kindOfPriority(backfillPriority(mapping, count)) === "critical";
 }

@@ -180,15 +180,15 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
     if (message.type === "querySpace") {
       backfillSpace.setAllocatedShare(pg, message.allocatedShare);
-      const isTooFull = (await backfillSpace.estimateBytes(pg)) > backfillSpace.reservableBytes;
-      return { message: { type: "space", isTooFull } };
+      const { bytes, maxBytes } = await backfillSpace.requestFor(pg);
+      return { message: { type: "space", isTooFull: bytes > maxBytes() } };
     }
     const holder = `${osd} ${pg.local.name}`;
     if (message.type === "reserve") {
       const isNeeded = (): boolean => pg.isCurrent(message.since);
       const { kind, priority } = message;
-      const bytes = kind === "backfill" ? await backfillSpace.estimateBytes(pg) : 0;
-      const isGranted = await reservations[kind].acquire(holder, isNeeded, priority, bytes);
+      const space = kind === "backfill" ? await backfillSpace.requestFor(pg) : undefined;
+      const isGranted = await reservations[kind].acquire(holder, isNeeded, priority, space);
       return { message: { type: "reserved", isGranted } };
     }
     if (message.type === "release") {
@@ -199,6 +199,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       message.type === "push" || message.type === "pushBatch" || message.type === "pushOmap"
         ? await this.#handlePush(pg, osd, message, payload)
         : await pg.handleRequest(osd, message, payload);
+    if (message.type === "discard") backfillSpace.forgetListing(pg);
     // Discard the response if the interval ended while the request was handled.
     return pg.isCurrent(message.since) && pgs.get(message.pg) === pg
       ? response

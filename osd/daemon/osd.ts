@@ -128,8 +128,8 @@ export class Osd {
     this.#maps = new MapTracker(map ?? EMPTY_MAP, clock);
     this.#clusterClock = new ClusterClock(clock, options.host);
     this.activity = new OsdActivity({ clock, settings });
-    const createReservations = (maxBytes?: () => number) => ({
-      backfill: new Reservations(() => this.#settings.backfillsMax, clock, maxBytes),
+    const createReservations = () => ({
+      backfill: new Reservations(() => this.#settings.backfillsMax, clock),
       scrub: new Reservations(() => 1, clock),
     });
     this.#localReservations = createReservations();
@@ -157,15 +157,13 @@ export class Osd {
     this.#peers = new PeerClient({ self: osd, nonce, clock, log, transport, maps });
     const parts = { host, maps, peers: this.#peers, pgs: this.pgs, leases: this.#leases };
     const { activity } = this;
-    const backfillSpace = new BackfillSpace(host, failsafe);
+    const backfillSpace = new BackfillSpace(host, failsafe, this.pgs);
     dispatcher = new Dispatcher({
       ...parts,
       activity,
       failsafe,
       backfillSpace,
-      reservations: createReservations(
-        () => backfillSpace.reservableBytes - failsafe.unmeasuredBytes,
-      ),
+      reservations: createReservations(),
     });
     const mapQueue = new MapQueue({
       pgs: this.pgs,

@@ -15,17 +15,24 @@ import type { PgHost, ReservationRequest } from "../pg/backend/pg-host.ts";
  */
 const MAX_WAIT_MS = 500;
 
-interface Waiter {
+/** The disk space that a reservation holds. */
+export interface SpaceRequest {
+  readonly bytes: number;
+  /** The request waits while it and the granted ones would hold more than this. */
+  readonly maxBytes: () => number;
+}
+
+const NO_SPACE: SpaceRequest = { bytes: 0, maxBytes: () => Infinity };
+
+interface Waiter extends SpaceRequest {
   readonly holder: string;
   readonly isNeeded: () => boolean;
   readonly priority: number;
-  readonly bytes: number;
   readonly respond: (isGranted: boolean) => void;
 }
 
 export class Reservations {
   readonly #max: () => number;
-  readonly #maxBytes: () => number;
   readonly #clock: Clock;
   /** Granted requests, by holder. Those that are no longer needed are evicted. */
   readonly #holders = new Map<string, Waiter>();
@@ -37,9 +44,8 @@ export class Reservations {
    */
   readonly #backingOff = new Map<string, number>();
 
-  /** The limits are functions because they can change at runtime. */
-  constructor(max: () => number, clock: Clock, maxBytes = () => Infinity) {
-    this.#maxBytes = maxBytes;
+  /** The limit is a function because it can change at runtime. */
+  constructor(max: () => number, clock: Clock) {
     this.#max = max;
     this.#clock = clock;
   }
@@ -48,14 +54,19 @@ export class Reservations {
    * Resolves to whether the reservation was granted within MAX_WAIT_MS. Idempotent for a current
    * holder.
    */
-  acquire(holder: string, isNeeded: () => boolean, priority = 0, bytes = 0): Promise<boolean> {
+  acquire(
+    holder: string,
+    isNeeded: () => boolean,
+    priority = 0,
+    space = NO_SPACE,
+  ): Promise<boolean> {
     return new Promise((resolve) => {
       const respond = (isGranted: boolean): void => {
         this.#waiting.delete(waiter);
         timer.cancel();
         resolve(isGranted);
       };
-      const waiter = { holder, isNeeded, priority, bytes, respond };
+      const waiter = { holder, isNeeded, priority, respond, ...space };
       const timer = this.#clock.after(MAX_WAIT_MS, () => {
         this.#grant();
         respond(false);
@@ -96,9 +107,9 @@ export class Reservations {
     }
   }
 
-  #hasRoomFor({ bytes }: Waiter): boolean {
+  #hasRoomFor({ bytes, maxBytes }: Waiter): boolean {
     const heldBytes = [...this.#holders.values()].reduce((sum, holder) => sum + holder.bytes, 0);
-    return this.#holders.size < this.#max() && heldBytes + bytes <= this.#maxBytes();
+    return this.#holders.size < this.#max() && heldBytes + bytes <= maxBytes();
   }
 }
 

@@ -72,6 +72,7 @@ import { SCRUB_MUTANTS } from "./catalog/scrub.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SITE_MUTANTS } from "./catalog/sites.ts";
+import { SPACE_MUTANTS } from "./catalog/space.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { STRIPE_MUTANTS } from "./catalog/stripes.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
@@ -138,6 +139,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BACKUP_REPLICA_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
+  ...SPACE_MUTANTS,
   ...SPLITTING_MUTANTS,
   ...REACHABILITY_MUTANTS,
   ...RECLAIM_MUTANTS,

@@ -5,6 +5,7 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Reservations } from "../../../osd/daemon/reservations.ts";
+import type { Primary } from "../../../osd/pg/primary.ts";
 import { Backfill } from "../../../osd/pg/recovery/backfill.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
@@ -17,12 +18,13 @@ const PG_OBJECTS = 60;
 const TARGET = osdId(3);
 
 /**
- * Fills one PG on three OSDs. The fourth has the capacity for 100 of its objects or fragments.
+ * Fills a pool on three OSDs. The fourth has the capacity for 100 of its objects or fragments.
  * Each object ends with a hole of `holeBytes`.
  */
 async function start({
   isErasure = false,
   holeBytes = 0,
+  pgNum = 1,
   otherPercent = (_stored: number): number => 0,
 }) {
   const fixture = await OsdFixture.start();
@@ -31,10 +33,10 @@ async function start({
   for (const id of [0, 1, 2]) await fixture.startOsd(osdId(id));
   await expect.poll(() => [...fixture.osds.values()].every(({ osd }) => osd.isUp), POLL).toBe(true);
   const { pool } = (
-    await run(`pool create data 1 --yes ${isErasure ? "--erasure 2+1" : "--size 3"}`)
+    await run(`pool create data ${pgNum} --yes ${isErasure ? "--erasure 2+1" : "--size 3"}`)
   ).found;
   await run("pool set data pg_autoscale_mode off");
-  const untilClean = () => expect.poll(() => fixture.isClean(pool, 1), POLL).toBe(true);
+  const untilClean = () => expect.poll(() => fixture.isClean(pool, pgNum), POLL).toBe(true);
   await untilClean();
   const client = await fixture.client();
   const write = async (object: string, length: number, size = length) => {
@@ -116,6 +118,42 @@ test.each([false, true])(
   },
 );
 
+describe("a rebuild that cannot finish", () => {
+  const OTHER_PERCENT = 37;
+
+  async function startRebuild(failed: readonly number[]) {
+    const cluster = await start({ pgNum: 32, otherPercent: () => OTHER_PERCENT });
+    for (const id of failed) await cluster.fixture.stopOsd(osdId(id));
+    const countDown = () =>
+      failed.filter((id) => !cluster.fixture.osds.get(TARGET)?.osd.map.osds.get(osdId(id))?.up);
+    await expect.poll(countDown, POLL).toEqual(failed);
+    await cluster.run("flag unset nobackfill");
+    const isSettled = () => {
+      const pgs = [...cluster.fixture.osds.values()].flatMap(({ osd }) => [...osd.pgs]);
+      const primaries = pgs.flatMap(({ primary }) => primary ?? []);
+      const isDone = ({ phase, peers }: Primary) =>
+        phase === "active" && peers.every(({ isComplete }) => isComplete);
+      return primaries.filter((each) => each.isBackfillTooFull || isDone(each)).length === 32;
+    };
+    await expect.poll(isSettled, POLL).toBe(true);
+    return { ...cluster, usedPercent: OTHER_PERCENT + (await cluster.countStored()) };
+  }
+
+  test("stops at the nearfull ratio, and passes it once it can finish (O27)", async () => {
+    const cluster = await startRebuild([0]);
+    expect(cluster.usedPercent).toBeGreaterThan(78);
+    expect(cluster.usedPercent).toBeLessThanOrEqual(85);
+    cluster.disk.otherPercent = () => 28;
+    await cluster.untilDone();
+  });
+
+  test("continues to the backfillfull ratio for PGs with no redundancy left (O27)", async () => {
+    const { usedPercent } = await startRebuild([0, 1]);
+    expect(usedPercent).toBeGreaterThan(85);
+    expect(usedPercent).toBeLessThanOrEqual(90);
+  });
+});
+
 describe("a PG whose holes exceed the disk", () => {
   const holeBytes = 9 * OBJECT_BYTES;
 
@@ -195,13 +233,10 @@ test("no push is refused before the feature is enabled", async () => {
 });
 
 test("a reservation holds its bytes until it is released or its interval ends", async () => {
-  const reservations = new Reservations(
-    () => 9,
-    realClock,
-    () => 100,
-  );
+  const reservations = new Reservations(() => 9, realClock);
+  const space = { bytes: 60, maxBytes: () => 100 };
   const ended = new Set<string>();
-  const acquire = (pg: string) => reservations.acquire(pg, () => !ended.has(pg), 0, 60);
+  const acquire = (pg: string) => reservations.acquire(pg, () => !ended.has(pg), 0, space);
   expect([await acquire("a"), await acquire("a"), await acquire("b")]).toEqual([true, true, false]);
   reservations.release("a");
   expect(await acquire("b")).toBe(true);

@@ -225,7 +225,7 @@ export class PgOsd {
     const space = { totalBytes: 2 ** 40, usedBytes: 0 };
     const disk = { store: { space: async () => space }, fullRatio: () => 1, notifyPeers() {} };
     const failsafe = new Failsafe({ self: host.self, clock, fail: host.fail, ...disk }, space);
-    const backfillSpace = new BackfillSpace(host, failsafe);
+    const backfillSpace = new BackfillSpace(host, failsafe, pgs);
     this.dispatcher = new Dispatcher({ failsafe, backfillSpace, ...services });
     this.#tick();
   }

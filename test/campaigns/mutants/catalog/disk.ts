@@ -72,8 +72,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     name: "disk/backfill-reserves-nothing",
     invariant: "O16: a target accepts only the PGs that fit.",
     file: "osd/daemon/dispatcher.ts",
-    find: "priority, bytes)",
-    replace: "priority, 0 * bytes)",
+    find: "priority, space)",
+    replace: "priority, space && undefined)",
     killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "older primary" },
   },
   {
@@ -88,7 +88,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     name: "disk/backfill-ignores-usage",
     invariant: "O16: a target refuses pushes at the backfillfull ratio.",
     file: "osd/daemon/backfill-space.ts",
-    find: "pendingBytes() >= this.#roomBytes",
+    find: "pendingBytes() >= roomBytes()",
     replace: "pendingBytes() < 0",
     killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "another program" },
   },
@@ -107,7 +107,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     name: "disk/backfill-subtracts-holes",
     invariant: "O16: the holes that a target has do not count as copied data.",
     file: "osd/daemon/backfill-space.ts",
-    find: "stored.bytes : stored.allocatedBytes",
+    find: "stored.allocatedBytes : stored.bytes",
     replace: "stored.bytes : stored.bytes",
     killedBy: {
       test: "test/osd/daemon/backfill-space.critical.test.ts",
