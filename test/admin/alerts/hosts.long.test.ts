@@ -70,7 +70,7 @@ test.runIf(spawnSync("unshare", ["--mount", "--uts", "true"]).status === 0)(
     await kelp(`alert create slow heartbeat+${hanging.url}`);
     hanging.status = 0;
     await third.run(`mv ${IDENTITY} identity; mkdir ${IDENTITY}; kelp osd kill 2`);
-    await first.run(`kelp osd set-ratios --nearfull 0.0001
+    await first.run(`kelp osd set-ratios --nearfull 0.00001
       kelp remote rm vault --yes; ! kelp backup run`);
     await expectChanges("opened", "osd:2", "capacity", "backup", "alert_failed");
     const fix = () => kelp("alert rm slow");

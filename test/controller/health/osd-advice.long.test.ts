@@ -297,7 +297,8 @@ describe("OSDs", () => {
     await run("flag set norecover");
     await osd(1).kill();
     await waitForCheck(kelp, "OSD_DOWN");
-    await put();
+    // A full OSD still replaces the objects that it has.
+    await put("new");
     osd(1).usedPercent = 96;
     await osd(1).start();
     await waitForCheck(kelp, "OSD_FULL");
