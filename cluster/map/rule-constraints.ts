@@ -172,6 +172,11 @@ class DeviceFinder {
   }
 }
 
+/** Whether the device is in the part of the hierarchy that the block chooses from. */
+export function hasDevice({ levels }: RuleBlock, device: number): boolean {
+  return levels.every(({ itemOf }) => (itemOf[device] ?? NONE) !== NONE);
+}
+
 /** Groups devices by `itemOf[device]`, preserving their order. */
 export function groupByItem(
   itemOf: ArrayLike<number>,

@@ -10,7 +10,7 @@ import { measurePg, type PgSize } from "../pg/recovery/pg-size.ts";
 import type { Failsafe } from "./failsafe.ts";
 import type { SpaceRequest } from "./reservations.ts";
 
-/** A PG is listed again once clients have changed its size by this share. */
+/** A PG is listed again once its size has changed, or its objects have been discarded, by this share. */
 const MAX_DRIFT = 1 / 64;
 /** Other OSDs may share the disk, so it is measured after pushes of this share of the room. */
 const MEASURE_SHARE = 1 / 32;
@@ -24,6 +24,7 @@ interface Listing {
   readonly stored: Promise<PgSize>;
   /** Received since the listing began. */
   pushedBytes: number;
+  discardedCount: number;
 }
 
 export class BackfillSpace {
@@ -47,9 +48,9 @@ export class BackfillSpace {
       this.#allocatedShares.set(mapping, share);
   }
 
-  /** Call after objects of the PG have been discarded. */
-  forgetListing({ mapping }: Pg): void {
-    if (mapping) this.#listings.delete(mapping);
+  recordDiscard({ mapping }: Pg, objectCount: number): void {
+    const listing = mapping && this.#listings.get(mapping);
+    if (listing) listing.discardedCount += objectCount;
   }
 
   /** Returns the bytes to reserve for a PG, and the space from which they may be taken. */
@@ -59,8 +60,7 @@ export class BackfillSpace {
     if (mapping === undefined || pgBytes <= this.#reservableBytes("nearfull"))
       return { bytes: pgBytes, maxBytes: () => this.#reservableBytes("nearfull") };
     const listing = this.#listings.get(mapping);
-    const hasDrifted = listing && Math.abs(pgBytes - listing.pgBytes) > pgBytes * MAX_DRIFT;
-    if (hasDrifted || listing?.pushedBytes) this.#listings.delete(mapping);
+    if (listing && (await isOutdated(listing, pgBytes))) this.#listings.delete(mapping);
     const bytes = await this.#estimateRemainingBytes(pg, mapping);
     const mayPassNearfull = isUrgent(mapping) || (await this.#canFinishAll());
     const limit = mayPassNearfull ? "backfillfull" : "nearfull";
@@ -123,6 +123,7 @@ export class BackfillSpace {
       pgBytes: this.#estimatePgBytes(pg),
       stored: measurePg(this.#host.store, pg.local.pg, mapping.pgNum),
       pushedBytes: 0,
+      discardedCount: 0,
     };
     this.#listings.set(mapping, listing);
     return listing;
@@ -142,6 +143,12 @@ export class BackfillSpace {
     if (metadata && metadata.usedBytes >= metadata.totalBytes * ratio) return -Infinity;
     return totalBytes * ratio - usedBytes;
   }
+}
+
+async function isOutdated(listing: Listing, pgBytes: number): Promise<boolean> {
+  if (listing.pushedBytes > 0) return true;
+  if (Math.abs(pgBytes - listing.pgBytes) > pgBytes * MAX_DRIFT) return true;
+  return listing.discardedCount > (await listing.stored).objects * MAX_DRIFT;
 }
 
 /** Whether the PG would not survive another failure, or accepts no writes until it has another copy. */

@@ -199,7 +199,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       message.type === "push" || message.type === "pushBatch" || message.type === "pushOmap"
         ? await this.#handlePush(pg, osd, message, payload)
         : await pg.handleRequest(osd, message, payload);
-    if (message.type === "discard") backfillSpace.forgetListing(pg);
+    if (message.type === "discard") backfillSpace.recordDiscard(pg, message.objects.length);
     // Discard the response if the interval ended while the request was handled.
     return pg.isCurrent(message.since) && pgs.get(message.pg) === pg
       ? response

@@ -2,7 +2,6 @@
  * Handlers for the read-only requests that any OSD with a PG serves, whether it is the primary, a
  * replica or a stray. Responses must describe durable state, because the requester relies on it.
  */
-import { isSameVersion } from "../../cluster/message/object-version.ts";
 import { type Codec, encode } from "../../cluster/wire/codec.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 import { logEntry } from "../types/log-entry.ts";
@@ -12,7 +11,6 @@ import {
   type OsdMessage,
   type OsdMessageOf,
 } from "./message/peer-messages.ts";
-import { buildRecoveryChunk, type OutgoingChunk, openReadable } from "./recovery/push-builder.ts";
 import { duplicate, MAX_DUPLICATES } from "./state/duplicates.ts";
 import type { LocalPg } from "./state/local-pg.ts";
 import { missingObject } from "./state/missing-set.ts";
@@ -74,25 +72,4 @@ export function readMissingPage(
     .sort((left, right) => (left.object < right.object ? -1 : 1));
   const objects = firstPage(missingObject, rest, MAX_ENTRIES_PER_PAGE);
   return { type: "missing", objects, isLast: objects.length === rest.length };
-}
-
-/**
- * Serves a pull: returns one recovery chunk of the object, or undefined if the requested version is
- * absent or corrupt.
- */
-export async function readRecoveryChunk(
-  { store, local, writer }: QueryContext,
-  { object: name, hash, need, have, omapKeys, cursor }: OsdMessageOf<"pull">,
-): Promise<OutgoingChunk | undefined> {
-  await writer.flush();
-  const opened = await openReadable(store, { pool: local.pg.pool, hash, name });
-  if (opened === undefined) return undefined;
-  try {
-    if (opened.head === undefined || !isSameVersion(opened.head.version, need)) return undefined;
-    const delta = have === undefined ? undefined : { omapKeys };
-    const result = await buildRecoveryChunk(store, opened, cursor, delta);
-    return result === "corrupt" ? undefined : result;
-  } finally {
-    opened.close();
-  }
 }

@@ -29,13 +29,9 @@ import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
 import { invalidateOtherPositions } from "./erasure/fragment-queries.ts";
 import type { OsdMessage, OsdMessageOf, ScrubbedObject } from "./message/peer-messages.ts";
-import {
-  type QueryContext,
-  readLogPage,
-  readMissingPage,
-  readRecoveryChunk,
-} from "./peer-queries.ts";
+import { type QueryContext, readLogPage, readMissingPage } from "./peer-queries.ts";
 import { Primary } from "./primary.ts";
+import { readRecoveryChunk } from "./recovery/push-builder.ts";
 import { readStoredVersion } from "./recovery/version-vote.ts";
 import { Replica } from "./replica.ts";
 import { buildScrubMap } from "./scrub/scrub.ts";

@@ -28,7 +28,7 @@ import { Replication } from "./backend/replication.ts";
 import { ClientOperations } from "./client-operations.ts";
 import { ErasureBackend } from "./erasure/erasure-backend.ts";
 import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
-import { canRecoverFromLog, chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
+import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
 import {
   type PeeringBlocker,
   type PeeringContext,
@@ -36,17 +36,12 @@ import {
   runPeering,
   waitForMap,
 } from "./peering/peering.ts";
-import {
-  dropSurplusCopies,
-  isShortOfSpace,
-  isSurplus,
-  type PgPlacement,
-} from "./peering/surplus-copies.ts";
+import { dropSurplusCopies, isRemovableStray, type PgPlacement } from "./peering/surplus-copies.ts";
 import { recountPg } from "./recount.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
+import { listCurrentCopies, mayNeedOldData } from "./recovery/copies.ts";
 import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
 import { ReplicatedBackend } from "./recovery/replicated-backend.ts";
-import { hasUncheckedLoss, listIntactCopies } from "./recovery/stale-objects.ts";
 import { markUnfoundLost, rollBackCreate } from "./recovery/unfound.ts";
 import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
 import type { LostLog } from "./state/pg-damage.ts";
@@ -98,36 +93,34 @@ export class Primary {
 
   /** Whether an OSD outside the up and acting sets may delete its copy, which `info` describes. */
   mayRemoveStray(osd: OsdId, info: PgInfo): boolean {
-    const { host, local } = this.#context;
     const { mapping } = this.interval;
     if (isMemberOf(mapping, osd)) return false;
     if (this.isClean) return true;
     const services = this.#services;
     if (services === undefined || !this.#mayReleaseCopies(services)) return false;
-    if (!isShortOfSpace(host.map, osd)) return false;
-    // A removed copy claims that it never had a fragment. Only an interval in which every member had
-    // every fragment disproves that (invariant E4).
-    if (mapping.erasure !== undefined && services.recovery.hasMissing) return false;
-    // Later peering does not count a finished backfill target until it has joined the acting set.
-    const intact = listIntactCopies(services).filter((each) => mapping.acting.osds.includes(each));
-    if (isSurplus(this.#placement, osd, intact)) return true;
-    // A copy that needs backfill protects no write, and its space may be what backfill waits for.
-    const isUsable = isComplete(info) && canRecoverFromLog(info, local.info);
-    const mayReceiveData = (host.map.reweights.get(osd)?.weight ?? 0) > 0;
-    return (
-      !isUsable && mayReceiveData && this.isBackfillTooFull && intact.length >= mapping.minSize
-    );
+    return isRemovableStray(this.#placement, {
+      osd,
+      info,
+      intact: listCurrentCopies(services).intact,
+      hasMissing: services.recovery.hasMissing,
+      isWaitingForSpace: this.isBackfillTooFull,
+    });
   }
 
   /** Whether the PG may give up copies before it is clean (invariant O26). */
   #mayReleaseCopies({ recovery }: ActiveServices): boolean {
     if (this.phase !== "active" || this.interval.hasEnded) return false;
-    return recovery.unfound.size === 0 && !hasUncheckedLoss(this.#context);
+    return !mayNeedOldData(this.#context, recovery.unfound);
   }
 
   get #placement(): PgPlacement {
     const { host, local } = this.#context;
-    return { map: host.map, pool: local.pg.pool, mapping: this.interval.mapping };
+    return {
+      map: host.map,
+      pool: local.pg.pool,
+      mapping: this.interval.mapping,
+      positions: this.fragmentPositions,
+    };
   }
 
   get peers(): readonly PgPeer[] {
@@ -486,8 +479,7 @@ export class Primary {
     const completePeers = services.peers.filter((peer) => peer.isComplete);
     return dropSurplusCopies(this.#placement, {
       complete: [this.#context.host.self, ...completePeers.map(({ osd }) => osd)],
-      intact: listIntactCopies(services),
-      positions: this.fragmentPositions,
+      intact: listCurrentCopies(services).intact,
     });
   }
 

@@ -39,13 +39,6 @@ export function compareEnds(left: Uint8Array | undefined, right: Uint8Array | un
   return compareBytes(left, right);
 }
 
-export function earlierEnd(
-  left: Position | undefined,
-  right: Position | undefined,
-): Position | undefined {
-  return compareEnds(left, right) < 0 ? left : right;
-}
-
 export function isWithin(position: Position, { from, until }: PositionRange): boolean {
   if (Buffer.compare(position, from) < 0) return false;
   return until === undefined || Buffer.compare(position, until) < 0;

@@ -86,7 +86,7 @@ export interface ActingChoice {
  * first usable one of: the up primary, the acting primary, the authoritative OSD, any other OSD.
  * The last case arises when `findBestSurvivor` chose the log of an incomplete OSD.
  *
- * `isDropped` keeps out a stray that the active primary would drop again (invariant O26).
+ * `isDropped` keeps out a surplus stray on an OSD that is short of space (invariant O26).
  */
 export function chooseActing(
   infos: PgInfos,

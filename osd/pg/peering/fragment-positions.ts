@@ -24,16 +24,18 @@ export interface PositionAssignment {
   readonly displaced: ReadonlySet<OsdId>;
 }
 
+/** `isBeingReplaced` tells whether the up set fills the failure domain of an OSD outside it. */
 export function assignPositions(
   collected: PgInfos,
   authoritativeOsd: OsdId,
   mapping: PgMapping,
+  isBeingReplaced: (osd: OsdId) => boolean = () => false,
 ): PositionAssignment {
   const infos = new Map(collected);
   const displaced = new Set<OsdId>();
   if (mapping.erasure === undefined) return { infos, positions: new Map(), displaced };
   const copies = rankCopies(collected, authoritativeOsd, mapping);
-  const positions = assignUpSet(copies, mapping);
+  const positions = assignUpSet(copies, mapping, isBeingReplaced);
   const taken = new Set<number>();
   for (const { osd, info, isRecoverable } of copies) {
     // A copy without a position has no fragments, so it can take any.
@@ -89,7 +91,11 @@ function rankCopies(
 }
 
 /** Gives each member of the up set a different position. */
-function assignUpSet(copies: readonly RankedCopy[], { up, size }: PgMapping): Map<OsdId, number> {
+function assignUpSet(
+  copies: readonly RankedCopy[],
+  { up, size }: PgMapping,
+  isBeingReplaced: (osd: OsdId) => boolean,
+): Map<OsdId, number> {
   const members = membersOf(up);
   const positions = new Map<OsdId, number>();
   let free = new Set(listPositions(size));
@@ -104,8 +110,18 @@ function assignUpSet(copies: readonly RankedCopy[], { up, size }: PgMapping): Ma
       .length;
   const isHole = (position: number): number =>
     Number(!members.some((osd) => osd === up.osds[position]));
+  // A new disk takes over from the one that it replaces, which can then be released (invariant O26).
+  const leaving = copies.filter(
+    ({ osd, isRecoverable }) =>
+      isRecoverable && members.length < size && !members.includes(osd) && isBeingReplaced(osd),
+  );
+  const isInherited = (position: number): number =>
+    Number(leaving.some(({ info }) => info.fragmentPosition === position));
   const byNeed = [...free].sort(
-    (left, right) => countHolders(left) - countHolders(right) || isHole(left) - isHole(right),
+    (left, right) =>
+      isInherited(right) - isInherited(left) ||
+      countHolders(left) - countHolders(right) ||
+      isHole(left) - isHole(right),
   );
   free = new Set(byNeed.slice(0, members.length - positions.size));
   // Clients first look for a fragment at its index in the up set.

@@ -107,8 +107,9 @@ export async function runPeering(
       ? await keepMergeableLogs(context, collected.infos, authoritativeOsd)
       : collected.infos;
     if (infos === undefined) continue;
-    const assignment = assignPositions(infos, authoritativeOsd, interval.mapping);
-    const placement = { map: host.map, pool: local.pg.pool, mapping: interval.mapping };
+    const assignment = assignFragments(context, infos, authoritativeOsd);
+    const { positions } = assignment;
+    const placement = { map: host.map, pool: local.pg.pool, mapping: interval.mapping, positions };
     const choice = chooseActing(
       assignment.infos,
       authoritativeOsd,
@@ -139,6 +140,17 @@ export async function runPeering(
     }
     return { choice, ...collected, ...assignment };
   }
+}
+
+function assignFragments(
+  { host: { map }, local, interval: { mapping } }: PgContext,
+  infos: PgInfos,
+  authoritativeOsd: OsdId,
+): PositionAssignment {
+  const placement = { map, pool: local.pg.pool, mapping, positions: new Map() };
+  const isBeingReplaced = (osd: OsdId): boolean =>
+    map.features.has("release-0-4") && isSurplus(placement, osd, membersOf(mapping.up));
+  return assignPositions(infos, authoritativeOsd, mapping, isBeingReplaced);
 }
 
 /** If the former members are unknown, the PG's recorded loss shows that an operator gave one up. */
@@ -193,7 +205,7 @@ async function keepMergeableLogs(
   const related = await withoutUnrelatedLogs(context, infos, authoritativeOsd);
   if (related === undefined) return undefined;
   const { mapping } = context.interval;
-  const candidates = assignPositions(related, authoritativeOsd, mapping).infos;
+  const candidates = assignFragments(context, related, authoritativeOsd).infos;
   const [primary] = chooseActing(candidates, authoritativeOsd, mapping).acting;
   if (primary === authoritativeOsd) return related;
   return await withoutUnrelatedLogs(context, related, assertDefined(primary, "a primary"));

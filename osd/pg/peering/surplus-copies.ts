@@ -9,13 +9,16 @@ import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
-import type { RuleLevel } from "../../../cluster/map/rule-constraints.ts";
-import { NONE } from "../../../crush/map/types.ts";
+import { hasDevice, type RuleLevel } from "../../../cluster/map/rule-constraints.ts";
+import type { PgInfo } from "../state/pg-info.ts";
+import { isComplete } from "./authoritative-log.ts";
 
 export interface PgPlacement {
   readonly map: OsdMap;
   readonly pool: PoolId;
   readonly mapping: PgMapping;
+  /** The fragment position of each copy. Empty for a replicated PG. */
+  readonly positions: ReadonlyMap<OsdId, number>;
 }
 
 /** Until the feature is enabled, an older primary would take a dropped copy back into the acting set. */
@@ -25,17 +28,20 @@ export function isShortOfSpace({ features, osds }: OsdMap, osd: OsdId): boolean 
 
 /** Whether the copies on `others` are enough for writes, and survive the same failures without `osd`. */
 export function isSurplus(
-  { map, pool, mapping }: PgPlacement,
+  { map, pool, mapping, positions }: PgPlacement,
   osd: OsdId,
   others: readonly OsdId[],
 ): boolean {
   const [block, ...furtherBlocks] = placementOf(map).constraintsOf(pool)?.blocks ?? [];
   if (block === undefined || furtherBlocks.length > 0) return false;
   if (others.length < mapping.minSize) return false;
+  // Another fragment is no replacement: an OSD that is down may have that one too.
+  const position = positions.get(osd);
+  if (position !== undefined && !others.some((other) => positions.get(other) === position))
+    return false;
   const placed: OsdId[] = [];
   for (const other of others) {
-    const isUnderRule = block.levels.every(({ itemOf }) => (itemOf[other] ?? NONE) !== NONE);
-    if (isUnderRule && hasPlace(block.levels, other, placed)) placed.push(other);
+    if (hasDevice(block, other) && hasPlace(block.levels, other, placed)) placed.push(other);
   }
   return placed.length >= mapping.size || !hasPlace(block.levels, osd, placed);
 }
@@ -53,8 +59,6 @@ export interface PgCopies {
   readonly complete: readonly OsdId[];
   /** The complete copies that have neither missing objects nor known damage. */
   readonly intact: readonly OsdId[];
-  /** Empty for a replicated PG. */
-  readonly positions: ReadonlyMap<OsdId, number>;
 }
 
 /**
@@ -63,9 +67,9 @@ export interface PgCopies {
  */
 export function dropSurplusCopies(
   placement: PgPlacement,
-  { complete, intact, positions }: PgCopies,
+  { complete, intact }: PgCopies,
 ): readonly OsdId[] | undefined {
-  const { map, mapping } = placement;
+  const { map, mapping, positions } = placement;
   const up = membersOf(mapping.up);
   const kept = new Set(complete);
   const dropIfSurplus = (osd: OsdId): void => {
@@ -84,4 +88,30 @@ export function dropSurplusCopies(
     (osd) => osd !== undefined && kept.has(osd),
   );
   return [...new Set(primary === undefined ? kept : [primary, ...kept])];
+}
+
+export interface Stray extends Pick<PgCopies, "intact"> {
+  readonly osd: OsdId;
+  readonly info: PgInfo;
+  /** Whether any member of the PG has missing objects. */
+  readonly hasMissing: boolean;
+  /** Whether a backfill target of the PG is too full. */
+  readonly isWaitingForSpace: boolean;
+}
+
+/** Whether an OSD outside the up and acting sets may delete its copy of a PG that is not clean. */
+export function isRemovableStray(placement: PgPlacement, stray: Stray): boolean {
+  const { map, mapping } = placement;
+  const { osd, info } = stray;
+  if (!isShortOfSpace(map, osd)) return false;
+  // A removed copy claims that it never had a fragment. Only an interval in which every member had
+  // every fragment disproves that (invariant E4).
+  if (mapping.erasure !== undefined && stray.hasMissing) return false;
+  // Later peering does not count a finished backfill target until it has joined the acting set.
+  const others = stray.intact.filter((other) => mapping.acting.osds.includes(other));
+  const positions = new Map(placement.positions);
+  if (info.fragmentPosition !== undefined) positions.set(osd, info.fragmentPosition);
+  if (isSurplus({ ...placement, positions }, osd, others)) return true;
+  // The remains of an abandoned backfill may take the space that other PGs are waiting for.
+  return !isComplete(info) && stray.isWaitingForSpace && others.length >= mapping.minSize;
 }

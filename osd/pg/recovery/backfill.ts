@@ -29,7 +29,6 @@ import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { ListedObject, Position } from "../../store/object-store.ts";
 import {
   compareEnds,
-  earlierEnd,
   isWithin,
   type PositionRange,
   positionOf,
@@ -425,4 +424,8 @@ function byName(objects: readonly ScannedObject[]): Listing {
 
 function listWithin(listing: Listing, range: PositionRange): ScannedObject[] {
   return [...listing.values()].filter((object) => isWithin(positionOf(object), range));
+}
+
+function earlierEnd(left: Position | undefined, right: Position | undefined): Position | undefined {
+  return compareEnds(left, right) < 0 ? left : right;
 }

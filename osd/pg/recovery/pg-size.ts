@@ -11,7 +11,9 @@ import type { PgContext } from "../backend/pg-context.ts";
 const PAGE_SIZE = 1_000;
 /** A measurement lasts for this long plus a time per object, which limits the cost of listings. */
 const MIN_REUSE_MS = 5_000;
-const REUSE_MS_PER_OBJECT = 10;
+const REUSE_MS_PER_OBJECT = 50;
+/** A measurement also lasts until there have been this many writes per object. */
+const REUSE_WRITES_PER_OBJECT = 1 / 64;
 
 export interface PgSize {
   readonly objects: number;
@@ -41,7 +43,7 @@ export async function measurePg(store: ObjectStore, pg: PgId, pgNum: number): Pr
 /** Tracks the share of a primary's PG that is not holes, during one interval. */
 export class AllocationMeter {
   readonly #context: PgContext;
-  #last: { share: number; logPosition: number; reuseUntilMs: number } | undefined;
+  #last: { share: number; reuseUpTo: number; reuseUntilMs: number } | undefined;
 
   constructor(context: PgContext) {
     this.#context = context;
@@ -51,18 +53,19 @@ export class AllocationMeter {
     return this.#last !== undefined;
   }
 
-  /** Writes can fill or punch holes without changing the PG's counts, so any write outdates the share. */
+  /** Writes can fill or punch holes without changing the PG's counts, so they outdate the share. */
   async measureShare(): Promise<number> {
     const { host, local, interval } = this.#context;
     const logPosition = local.log.head.number;
     const last = this.#last;
-    if (last && (last.logPosition === logPosition || host.clock.nowMs() < last.reuseUntilMs))
+    if (last && (logPosition <= last.reuseUpTo || host.clock.nowMs() < last.reuseUntilMs))
       return last.share;
     const size = await measurePg(host.store, local.pg, interval.mapping.pgNum);
     interval.throwIfEnded();
     const share = size.bytes === 0 ? 1 : size.allocatedBytes / size.bytes;
     const reuseUntilMs = host.clock.nowMs() + MIN_REUSE_MS + size.objects * REUSE_MS_PER_OBJECT;
-    this.#last = { share, logPosition, reuseUntilMs };
+    const reuseUpTo = logPosition + size.objects * REUSE_WRITES_PER_OBJECT;
+    this.#last = { share, reuseUpTo, reuseUntilMs };
     return share;
   }
 }

@@ -10,10 +10,12 @@
  */
 import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import { isSameVersion } from "../../../cluster/message/object-version.ts";
 import { isHole } from "../../store/object-data.ts";
 import type { ObjectHead, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
-import type { RecoveryChunk, RecoveryCursor } from "../message/peer-messages.ts";
+import type { PgContext } from "../backend/pg-context.ts";
+import type { OsdMessageOf, RecoveryChunk, RecoveryCursor } from "../message/peer-messages.ts";
 
 /** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
 const MAX_CHUNK_DATA_BYTES = 4 << 20;
@@ -53,6 +55,27 @@ export function openReadable(store: ObjectStore, key: ObjectKey): Promise<OpenOb
     if (isClusterError(error, "STORE_CORRUPT")) return undefined;
     throw error;
   });
+}
+
+/**
+ * Serves a pull: returns one recovery chunk of the object, or undefined if the requested version is
+ * absent or corrupt.
+ */
+export async function readRecoveryChunk(
+  { store, local, writer }: { store: ObjectStore } & Pick<PgContext, "local" | "writer">,
+  { object: name, hash, need, have, omapKeys, cursor }: OsdMessageOf<"pull">,
+): Promise<OutgoingChunk | undefined> {
+  await writer.flush();
+  const opened = await openReadable(store, { pool: local.pg.pool, hash, name });
+  if (opened === undefined) return undefined;
+  try {
+    if (opened.head === undefined || !isSameVersion(opened.head.version, need)) return undefined;
+    const delta = have === undefined ? undefined : { omapKeys };
+    const result = await buildRecoveryChunk(store, opened, cursor, delta);
+    return result === "corrupt" ? undefined : result;
+  } finally {
+    opened.close();
+  }
 }
 
 /**

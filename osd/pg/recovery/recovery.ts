@@ -18,13 +18,12 @@ import { type PgContext, recordDamage, requestHeader, runInTurn } from "../backe
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
-import { MAX_DISCARDED_OBJECTS } from "../message/peer-messages.ts";
 import { isUndecided, type MissingObject, type MissingSet } from "../state/missing-set.ts";
 import { findLostOsds } from "../state/past-intervals.ts";
 import { PushBatcher } from "./push-batcher.ts";
 import { chunkBytes, type OutgoingChunk } from "./push-builder.ts";
 import { PushReceiver, type PushResult } from "./push-receiver.ts";
-import { StaleObjects } from "./stale-objects.ts";
+import { StaleObjects, toBatches } from "./stale-objects.ts";
 import { decideVersion, isVoteFor, listHolders, queryVersion, type Vote } from "./version-vote.ts";
 
 export interface RecoveryContext extends PgContext {
@@ -223,10 +222,12 @@ export class Recovery {
     for (const { osd, missing } of this.#members.filter((member) => this.#isFull(member.osd))) {
       const unknown = [...missing].filter((object) => !this.#hasOldVersion.has(object));
       for (const batch of toBatches(unknown)) await this.#findOldVersions(osd, batch);
-      const outdated = [...missing].filter((object) => this.#hasOldVersion.get(object));
+      const outdated = [...missing].filter(
+        (object) => this.#hasOldVersion.get(object) && !isUndecided(object),
+      );
       for (const batch of toBatches(outdated)) {
         if (!host.isFailsafeFull(osd)) break;
-        for (const { object } of await this.staleObjects.discardOldVersions(osd, batch)) {
+        for (const { object } of (await this.staleObjects.discard(osd, batch)) ?? []) {
           const entry = missing.get(object);
           if (entry !== undefined) this.#hasOldVersion.set(entry, false);
         }
@@ -398,9 +399,4 @@ export class Recovery {
     const { host } = this.#context;
     return host.map.osds.get(osd)?.fullness === "full" || host.isFailsafeFull(osd);
   }
-}
-
-function* toBatches<T>(items: readonly T[]): Generator<readonly T[]> {
-  for (let start = 0; start < items.length; start += MAX_DISCARDED_OBJECTS)
-    yield items.slice(start, start + MAX_DISCARDED_OBJECTS);
 }

@@ -3,17 +3,16 @@
  * up to date (invariant O25).
  *
  * Recovery and backfill remove such objects as they go, but need free space to run. This only
- * removes, and so works on a disk of any fullness.
+ * removes, and so works on a disk of any fullness. The missing set, the log or a listing suggests
+ * the objects, and other copies then confirm each one.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { isSameVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { OpenObject, Position } from "../../store/object-store.ts";
 import {
   compareEnds,
-  earlierEnd,
   isWithin,
   type PositionRange,
   positionOf,
@@ -24,57 +23,35 @@ import { type ScannedRange, scan } from "../backend/chunk.ts";
 import { type PgContext, requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { IGNORE_CORRUPTION, removalChange } from "../backend/pg-writer.ts";
-import type { Replication } from "../backend/replication.ts";
-import { MAX_DISCARDED_OBJECTS, type ScannedObject } from "../message/peer-messages.ts";
+import { MAX_DISCARDED_OBJECTS, type RecoveryCursor } from "../message/peer-messages.ts";
 import { isUndecided, type MissingObject } from "../state/missing-set.ts";
-import { isSuspect } from "../state/pg-damage.ts";
+import { type CopiesContext, listCurrentCopies, mayNeedOldData } from "./copies.ts";
+import { readRecoveryChunk } from "./push-builder.ts";
 import { isVoteFor, queryVersion } from "./version-vote.ts";
 
-interface DiscardContext extends PgContext {
-  readonly peers: readonly PgPeer[];
-  readonly replication: Replication;
-}
+/** After a comparison of listings, the next one waits for this multiple of its duration. */
+const COMPARISON_PAUSE_FACTOR = 20;
 
-/** Lists the complete copies that have neither missing objects nor known damage. */
-export function listIntactCopies({ host, local, peers }: DiscardContext): OsdId[] {
-  const own = { osd: host.self, missing: local.missing, damage: local.damage };
-  return [own, ...peers.filter(({ isComplete }) => isComplete)]
-    .filter(({ missing, damage }) => missing.size === 0 && !isSuspect(damage))
-    .map(({ osd }) => osd);
-}
+/** An object that may be stale. `need` is its current version, or VERSION_ZERO if it is deleted. */
+type Candidate = Pick<MissingObject, "object" | "hash" | "need">;
 
-/** Whether an operator has given up data of the PG, and `kelp check` has yet to account for it. */
-export function hasUncheckedLoss({ host, local }: PgContext): boolean {
-  return pgEntry(host.map.lostPgs, local.pg) !== undefined;
+interface TargetProgress {
+  /** The log position up to which the target's stale objects are gone. */
+  readonly logPosition: number;
+  /** The target has no object left beyond `lastBackfill`. */
+  readonly isEmpty: boolean;
+  readonly nextComparisonAtMs: number;
 }
 
 export class StaleObjects {
-  readonly #context: DiscardContext;
+  readonly #context: CopiesContext;
   readonly #unfound: ReadonlySet<string>;
-  /**
-   * For each backfill target, the log position up to which its stale objects are gone. It is
-   * infinite if the target has no object left beyond `lastBackfill`.
-   */
-  readonly #discardedUpTo = new Map<OsdId, number>();
+  readonly #targets = new Map<OsdId, TargetProgress>();
   #sequence = 0;
 
-  constructor(context: DiscardContext, unfound: ReadonlySet<string>) {
+  constructor(context: CopiesContext, unfound: ReadonlySet<string>) {
     this.#context = context;
     this.#unfound = unfound;
-  }
-
-  /** Discards a member's old versions of missing objects. Returns those that it no longer has. */
-  async discardOldVersions(osd: OsdId, objects: readonly MissingObject[]): Promise<ObjectRef[]> {
-    const sources = this.#chooseSources();
-    if (sources === undefined) return [];
-    const isConfirmed = await Promise.all(
-      objects.map(async (object) => {
-        const votes = sources.map((source) => queryVersion(this.#context, source, object));
-        return (await Promise.all(votes)).every((vote) => isVoteFor(vote, object.need));
-      }),
-    );
-    const confirmed = objects.filter((object, index) => isConfirmed[index] && !isUndecided(object));
-    return (await this.#discard(osd, confirmed)) ? confirmed : [];
   }
 
   /**
@@ -82,36 +59,124 @@ export class StaleObjects {
    * does not apply later writes and deletes either, so further calls take their objects from the log.
    */
   async discardOnTarget(target: PgPeer): Promise<void> {
-    const { local, interval, replication } = this.#context;
-    const { log } = local;
-    const from = this.#discardedUpTo.get(target.osd) ?? -1;
-    const upTo = log.head.number;
-    if (from >= upTo || this.#chooseSources() === undefined) return;
-    const written = from < log.tail.number ? undefined : log.after({ number: from });
-    await replication.untilAllCommitted();
-    interval.throwIfEnded();
-    if (written === undefined) {
-      const keptCount = await this.#compareListings(target);
-      if (keptCount !== undefined)
-        this.#discardedUpTo.set(target.osd, keptCount === 0 ? Infinity : upTo);
+    const { host, local, replication } = this.#context;
+    const progress = this.#targets.get(target.osd);
+    const logPosition = local.log.head.number;
+    if (progress?.isEmpty || progress?.logPosition === logPosition) return;
+    if (this.#chooseSources().length === 0) return;
+    if (progress !== undefined && progress.logPosition >= local.log.tail.number) {
+      const written = this.#listWrittenAfter(progress.logPosition, target);
+      await replication.untilAllCommitted();
+      const discarded = await this.discard(target.osd, written);
+      if (discarded !== undefined) this.#targets.set(target.osd, { ...progress, logPosition });
       return;
     }
-    const stale = written.filter((entry) => local.owns(entry) && !target.isBackfilled(entry));
-    const distinct = [...new Map(stale.map((entry) => [entry.object, entry])).values()];
-    if (await this.#discard(target.osd, distinct)) this.#discardedUpTo.set(target.osd, upTo);
+    const startMs = host.clock.nowMs();
+    if (startMs < (progress?.nextComparisonAtMs ?? 0)) return;
+    await replication.untilAllCommitted();
+    const keptCount = await this.#compareListings(target);
+    if (keptCount === undefined) return;
+    const endMs = host.clock.nowMs();
+    const nextComparisonAtMs = endMs + (endMs - startMs) * COMPARISON_PAUSE_FACTOR;
+    this.#targets.set(target.osd, { logPosition, isEmpty: keptCount === 0, nextComparisonAtMs });
   }
 
   /**
-   * Returns the copies that must agree that an object is stale. Returns undefined while an old
-   * version may be the best that is left.
+   * Discards those candidates that are confirmed as stale on `osd`, and returns them. Returns
+   * undefined if the OSD is down, or if nothing may be discarded at present.
    */
-  #chooseSources(): OsdId[] | undefined {
+  async discard(osd: OsdId, candidates: readonly Candidate[]): Promise<Candidate[] | undefined> {
+    const discarded: Candidate[] = [];
+    for (const batch of toBatches(candidates)) {
+      const stale = await runInTurn(this.#context, "recovery", () =>
+        this.#discardBatch(osd, batch),
+      );
+      if (stale === undefined) return undefined;
+      discarded.push(...stale);
+    }
+    return discarded;
+  }
+
+  async #discardBatch(osd: OsdId, batch: readonly Candidate[]): Promise<Candidate[] | undefined> {
     const { host, interval } = this.#context;
-    if (!host.map.features.has("release-0-4")) return undefined;
-    if (this.#unfound.size > 0 || hasUncheckedLoss(this.#context)) return undefined;
-    const intact = listIntactCopies(this.#context);
-    const neededCount = interval.mapping.erasure?.k ?? 1;
-    return intact.length < neededCount ? undefined : intact.slice(0, Math.max(neededCount, 2));
+    const sources = this.#chooseSources();
+    if (sources.length === 0) return undefined;
+    const verdicts = await Promise.all(batch.map((each) => this.#isStale(osd, each, sources)));
+    const objects: Candidate[] = [];
+    for (const candidate of batch.filter((_, index) => verdicts[index])) {
+      // A vote reads only the head, which says little if there is no second copy of the data.
+      const [source, second] = sources as [OsdId, OsdId?];
+      const needsRead = second === undefined && candidate.need.number > 0;
+      if (!needsRead || (await this.#isReadableOn(source, candidate))) objects.push(candidate);
+    }
+    interval.throwIfEnded();
+    if (objects.length === 0) return objects;
+    if (osd === host.self) {
+      await removeStaleObjects(this.#context, objects);
+      return objects;
+    }
+    this.#sequence += 1;
+    const header = { ...requestHeader(this.#context), sequence: this.#sequence };
+    const response = await host.call(
+      interval,
+      osd,
+      { type: "discard", ...header, objects },
+      "done",
+    );
+    return response && objects;
+  }
+
+  /** Returns the copies that must confirm a stale object, or none if nothing may be discarded. */
+  #chooseSources(): readonly OsdId[] {
+    const { host, interval } = this.#context;
+    if (!host.map.features.has("release-0-4")) return [];
+    if (mayNeedOldData(this.#context, this.#unfound)) return [];
+    const { erasure } = interval.mapping;
+    const { intact, suspect } = listCurrentCopies(this.#context);
+    const wantedCount = Math.max(2, erasure?.k ?? 1);
+    // Suspect copies have to count, because only a clean PG is scrubbed.
+    const sources = [...intact, ...suspect].slice(0, wantedCount);
+    if (sources.length === wantedCount) return sources;
+    return erasure === undefined ? intact : [];
+  }
+
+  /** Whether `osd` stores another version than the one on which the log and the sources agree (O11). */
+  async #isStale(osd: OsdId, candidate: Candidate, sources: readonly OsdId[]): Promise<boolean> {
+    const { object, need } = candidate;
+    const stored = await queryVersion(this.#context, osd, candidate);
+    if (isVoteFor(stored, VERSION_ZERO) || isVoteFor(stored, need)) return false;
+    const votes = await Promise.all(
+      sources.map((source) => queryVersion(this.#context, source, candidate)),
+    );
+    const logged = this.#context.local.log.expectedVersionOf(object) ?? need;
+    return [logged, ...votes].every((vote) => isVoteFor(vote, need));
+  }
+
+  async #isReadableOn(osd: OsdId, { object, hash, need }: Candidate): Promise<boolean> {
+    const { host, local, writer, interval } = this.#context;
+    const header = requestHeader(this.#context);
+    let cursor: RecoveryCursor | undefined;
+    do {
+      const pull = { type: "pull", ...header, object, hash, need, omapKeys: [], cursor } as const;
+      const pulled =
+        osd === host.self
+          ? await readRecoveryChunk({ store: host.store, local, writer }, pull)
+          : (await host.call(interval, osd, pull, "pulled"))?.message;
+      if (pulled?.chunk === undefined) return false;
+      cursor = pulled.chunk.next;
+    } while (cursor !== undefined);
+    return true;
+  }
+
+  #listWrittenAfter(logPosition: number, target: PgPeer): Candidate[] {
+    const { local } = this.#context;
+    const written = new Map<string, Candidate>();
+    for (const entry of local.log.after({ number: logPosition })) {
+      const { object, hash, version, isRemoval } = entry;
+      if (!local.owns(entry) || target.isBackfilled(entry)) continue;
+      written.set(object, { object, hash, need: isRemoval ? VERSION_ZERO : version });
+    }
+    return [...written.values()];
   }
 
   /** Returns how many objects the target keeps, or undefined if the comparison must be repeated. */
@@ -128,8 +193,10 @@ export class StaleObjects {
       const page = await runInTurn(this.#context, "recovery", () =>
         this.#comparePage(target, range),
       );
-      if (page === undefined || !(await this.#discard(target.osd, page.stale))) return undefined;
-      keptCount += page.keptCount;
+      if (page === undefined) return undefined;
+      const discarded = await this.discard(target.osd, page.differing);
+      if (discarded === undefined) return undefined;
+      keptCount += page.storedCount - discarded.length;
       from = page.until;
     }
     return keptCount;
@@ -137,20 +204,25 @@ export class StaleObjects {
 
   /** Compares the first page of the range. Returns undefined if a listing is unavailable. */
   async #comparePage(target: PgPeer, range: PositionRange) {
-    const sources = this.#chooseSources();
+    const [source] = this.#chooseSources();
     const stored = await this.#scan(target.osd, range);
-    if (sources === undefined || stored === undefined) return undefined;
+    if (source === undefined || stored === undefined) return undefined;
     const [first] = stored.objects;
-    if (first === undefined) return { stale: [], keptCount: 0, until: stored.until };
-    const compared = { from: positionOf(first), until: stored.until };
-    const listings = await Promise.all(sources.map((source) => this.#scan(source, compared)));
-    if (!listings.every((listing) => listing !== undefined)) return undefined;
-    const until = listings.map((listing) => listing.until).reduce(earlierEnd);
-    const objects = stored.objects.filter((object) =>
-      isWithin(positionOf(object), { from: compared.from, until }),
-    );
-    const stale = findStaleObjects(objects, listings);
-    return { stale, keptCount: objects.length - stale.length, until };
+    if (first === undefined) return { differing: [], storedCount: 0, until: stored.until };
+    const from = positionOf(first);
+    const current = await this.#scan(source, { from, until: stored.until });
+    if (current === undefined) return undefined;
+    const { until } = current;
+    const versions = new Map(current.objects.map(({ name, version }) => [name, version]));
+    const compared = stored.objects.filter((each) => isWithin(positionOf(each), { from, until }));
+    const differing: Candidate[] = [];
+    for (const { name, hash, version } of compared) {
+      const need = versions.get(name) ?? VERSION_ZERO;
+      // A listing gives version zero for a corrupt head, and for a fragment of another position.
+      if (version.number === 0 || !isSameVersion(version, need))
+        differing.push({ object: name, hash, need });
+    }
+    return { differing, storedCount: compared.length, until };
   }
 
   /** Returns undefined if the OSD is down. */
@@ -163,54 +235,11 @@ export class StaleObjects {
     await writer.flush();
     return await scan({ store: host.store, local }, range);
   }
-
-  /** Returns false if the OSD is down, or if discarding has become unsafe. */
-  async #discard(osd: OsdId, stale: readonly ObjectRef[]): Promise<boolean> {
-    for (let start = 0; start < stale.length; start += MAX_DISCARDED_OBJECTS) {
-      const objects = stale.slice(start, start + MAX_DISCARDED_OBJECTS);
-      const isDone = await runInTurn(this.#context, "recovery", () =>
-        this.#discardBatch(osd, objects),
-      );
-      if (!isDone) return false;
-    }
-    return true;
-  }
-
-  async #discardBatch(osd: OsdId, objects: readonly ObjectRef[]): Promise<boolean> {
-    const { host, interval } = this.#context;
-    // An object may have become unfound while the batch waited for its turn.
-    if (this.#chooseSources() === undefined) return false;
-    if (osd === host.self) {
-      await removeStaleObjects(this.#context, objects);
-      return true;
-    }
-    this.#sequence += 1;
-    const header = { ...requestHeader(this.#context), sequence: this.#sequence };
-    const request = { type: "discard", ...header, objects } as const;
-    return (await host.call(interval, osd, request, "done")) !== undefined;
-  }
 }
 
-/**
- * Returns the objects of which all sources have the same other version, or none (invariant O11). A
- * listing gives version zero for a corrupt head, and for a fragment of another position.
- */
-export function findStaleObjects(
-  objects: readonly ScannedObject[],
-  sources: readonly Pick<ScannedRange, "objects">[],
-): ObjectRef[] {
-  assert(sources.length > 0, "an object cannot be stale without a source");
-  const listings = sources.map(
-    (source) => new Map(source.objects.map(({ name, version }) => [name, version])),
-  );
-  const isStale = ({ name, version }: ScannedObject): boolean => {
-    const versions = listings.map((listing) => listing.get(name));
-    const [current] = versions;
-    if (current === undefined) return versions.every((other) => other === undefined);
-    if (current.number === 0 || version.number === 0) return false;
-    return !isSameVersion(current, version) && versions.every((other) => isVoteFor(other, current));
-  };
-  return objects.filter(isStale).map(({ name, hash }) => ({ object: name, hash }));
+export function* toBatches<T>(items: readonly T[]): Generator<readonly T[]> {
+  for (let start = 0; start < items.length; start += MAX_DISCARDED_OBJECTS)
+    yield items.slice(start, start + MAX_DISCARDED_OBJECTS);
 }
 
 /**

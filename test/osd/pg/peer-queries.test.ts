@@ -5,12 +5,8 @@ import { messageSize } from "../../../cluster/net/transport.ts";
 import { scan } from "../../../osd/pg/backend/chunk.ts";
 import { PgWriter } from "../../../osd/pg/backend/pg-writer.ts";
 import { type OsdMessageOf, osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
-import {
-  readLogPage,
-  readMissingPage,
-  readRecoveryChunk,
-  respondWithoutPg,
-} from "../../../osd/pg/peer-queries.ts";
+import { readLogPage, readMissingPage, respondWithoutPg } from "../../../osd/pg/peer-queries.ts";
+import { readRecoveryChunk } from "../../../osd/pg/recovery/push-builder.ts";
 import { LocalPg } from "../../../osd/pg/state/local-pg.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import type { LogEntry } from "../../../osd/types/log-entry.ts";

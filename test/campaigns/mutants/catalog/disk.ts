@@ -148,8 +148,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     name: "disk/recovers-onto-full-osd",
     invariant: "R10: recovery does not fill a disk.",
     file: "osd/pg/recovery/recovery.ts",
-    find: "host.isFailsafeFull(osd)",
-    replace: "false",
+    find: "|| host.isFailsafeFull(osd)",
+    replace: "",
     killedBy: {
       test: "test/osd/pg/recovery/backfill.slow.test.ts",
       title: "Recovery waits for a target",

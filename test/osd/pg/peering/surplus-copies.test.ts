@@ -6,6 +6,7 @@ import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
 import { PgCluster, type PgClusterOptions } from "../pg-cluster.ts";
 
 const WRITE = [{ type: "writeFull", length: 4 }] as const;
+const OLD_FEATURES = new Set([...ALL_FEATURES].filter((name) => name !== "release-0-4"));
 const toIds = (...ids: number[]) => ids.map(osdId);
 /** Host n has the OSDs 2n and 2n + 1. */
 const [OLD, NEW, PEER, NEW_PEER, DEAD] = [osdId(0), osdId(1), osdId(2), osdId(3), osdId(4)];
@@ -50,6 +51,38 @@ test("so it does for an erasure-coded pool", async () => {
   await cluster.restart(DEAD);
   await cluster.untilClean();
   expect([await cluster.get("a"), await cluster.get("b")]).toEqual(["data", "more"]);
+});
+
+test.each(["before", "after"])(
+  "2+2 still survives two lost disks if the feature came %s the new disk",
+  async (order) => {
+    const upmap = toIds(0, 2, 4, 6);
+    const features = order === "before" ? ALL_FEATURES : OLD_FEATURES;
+    const cluster = await start({ osds: 8, erasure: { k: 2, m: 2 }, upmap, features });
+    cluster.remap(upmap.with(0, NEW));
+    await cluster.advance(10_000);
+    cluster.publish((map) => ({ ...map, features: ALL_FEATURES }));
+    await cluster.advance(20_000);
+    cluster.stopAtOnce(toIds(2, 6));
+    for (const osd of toIds(2, 6)) cluster.markLost(osd);
+    await cluster.restart(DEAD);
+    await cluster.advance(20_000);
+    expect(await cluster.get("a")).toBe("data");
+  },
+);
+
+test("an outdated copy that has no replacement is kept", async () => {
+  const options = { osds: 3, size: 2, minSize: 1, logEntries: 50, upmap: toIds(1, OLD) };
+  const cluster = await PgCluster.start(options);
+  await cluster.put("a", "data");
+  cluster.stop(OLD);
+  cluster.setFullness(osdId(2), "backfillfull");
+  cluster.remap(toIds(1, 2));
+  await cluster.advance(3_000);
+  await cluster.overflowLog();
+  cluster.setFullness(OLD, "full");
+  await cluster.restart(OLD);
+  await expectCopy(cluster, { isKept: true });
 });
 
 test("the old copy stays as a spare until its OSD is short of space", async () => {
@@ -128,8 +161,7 @@ test("a copy is kept while a loss is unchecked", async () => {
 });
 
 test("a copy is kept until the feature is enabled", async () => {
-  const features = new Set([...ALL_FEATURES].filter((name) => name !== "release-0-4"));
-  const cluster = await start({ features });
+  const cluster = await start({ features: OLD_FEATURES });
   cluster.remap([NEW, PEER, DEAD]);
   await expectCopy(cluster, { isKept: true });
 });

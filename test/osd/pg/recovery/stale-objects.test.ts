@@ -1,10 +1,11 @@
 /** A full OSD frees the space of deleted and outdated objects (invariant O25). */
-import { describe, expect, test } from "vitest";
-import { epoch, type OsdId } from "../../../../cluster/base/ids.ts";
+import { describe, expect, test, vi } from "vitest";
+import { type OsdId } from "../../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
 import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
+import { VERSION_ZERO } from "../../../../cluster/message/object-version.ts";
+import { removalChange } from "../../../../osd/pg/backend/pg-writer.ts";
 import type { OsdMessage } from "../../../../osd/pg/message/peer-messages.ts";
-import { findStaleObjects } from "../../../../osd/pg/recovery/stale-objects.ts";
 import { PgCluster, type PgClusterOptions, type ThreeOsds } from "../pg-cluster.ts";
 
 const REMOVE = [{ type: "remove" }] as const;
@@ -91,23 +92,27 @@ test("the comparison covers several pages", async () => {
   expect(left.map(({ key }) => key.name).sort()).toEqual(kept.sort());
 });
 
-test("a full target discards the fragments of deleted objects", async () => {
-  const cluster = await PgCluster.start({ osds: 4, erasure: { k: 2, m: 2 }, logEntries: 10 });
-  const full = cluster.acting[3] as OsdId;
-  await cluster.putAll(["kept", "deleted"], "data");
-  cluster.stop(full);
-  await cluster.execute("deleted", REMOVE);
-  for (let index = 0; index < 100; index++) await cluster.put(`o${index}`, "data");
-  cluster.setFullness(full, "full");
-  await cluster.restart(full);
-  await cluster.advance(10_000);
-  expect(await cluster.dataOn(full, "deleted")).toBeUndefined();
-  expect(await cluster.dataOn(full, "kept")).toBeDefined();
-});
+test.each([0, 2])(
+  "a full target discards deleted fragments, with %i suspect copies",
+  async (count) => {
+    const cluster = await PgCluster.start({ osds: 4, erasure: { k: 2, m: 2 }, logEntries: 10 });
+    const full = cluster.acting[3] as OsdId;
+    await cluster.putAll(["kept", "deleted"], "data");
+    cluster.stop(full);
+    await cluster.execute("deleted", REMOVE);
+    for (let index = 0; index < 100; index++) await cluster.put(`o${index}`, "data");
+    for (const osd of cluster.acting.slice(0, count)) cluster.pgOn(osd)?.noteCorruptCopy();
+    cluster.setFullness(full, "full");
+    await cluster.restart(full);
+    await cluster.advance(10_000);
+    expect(await cluster.dataOn(full, "deleted")).toBeUndefined();
+    expect(await cluster.dataOn(full, "kept")).toBeDefined();
+  },
+);
 
 describe.each(["recovery", "backfill"])("before %s, an old version is kept", (kind) => {
   async function start(options?: PgClusterOptions) {
-    const scene = await missWrites(2, options);
+    const scene = await missWrites(1, options);
     if (kind === "backfill") await scene.cluster.overflowLog();
     return scene;
   }
@@ -129,12 +134,33 @@ describe.each(["recovery", "backfill"])("before %s, an old version is kept", (ki
     expect(await cluster.dataOn(full, "changed")).toBe("one");
   });
 
+  test("if the only current copy has corrupt data", async () => {
+    const { cluster, full, others, restart } = await start({ osds: 2, size: 2, minSize: 1 });
+    await cluster.put("changed", "x".repeat(200_000));
+    await cluster.corruptExtents(others[0] as OsdId);
+    await restart({ isAtFailsafe: true });
+    expect(await cluster.dataOn(full, "changed")).toBe("one");
+    expect(await cluster.dataOn(full, "deleted")).toBeUndefined();
+  });
+
   test("until the feature is enabled", async () => {
     const features = new Set([...ALL_FEATURES].filter((name) => name !== "release-0-4"));
     const { cluster, full, restart } = await start({ features });
     await restart({ isAtFailsafe: true });
     expect(await cluster.dataOn(full, "changed")).toBe("one");
   });
+});
+
+test("an object that one source has lost is kept", async () => {
+  const { cluster, full, others, restart } = await missWrites(2);
+  await cluster.overflowLog();
+  const { store } = cluster.osd(others[0] as OsdId);
+  const object = await cluster.waitFor(store.open(cluster.keyOf("kept")));
+  const removal = { object, change: removalChange(VERSION_ZERO), payload: new Uint8Array() };
+  await cluster.waitFor(store.commit({ sequencer: "damage", changes: [removal] }));
+  object.close();
+  await restart();
+  expect(await cluster.dataOn(full, "kept")).toBe("one");
 });
 
 test("a late discard does not remove an object that has been recovered since", async () => {
@@ -166,18 +192,40 @@ test("a duplicate discard does not remove an object that backfill has pushed ahe
   expect(await cluster.dataOn(full, "changed")).toBe("2");
 });
 
-test.each([
-  ["deleted", 1, [undefined, undefined], true],
-  ["outdated", 1, [2, 2], true],
-  ["corrupt and deleted", 0, [undefined, undefined], true],
-  ["current", 2, [2, 2], false],
-  ["lost by one source", 1, [undefined, 1], false],
-  ["disputed", 1, [2, 3], false],
-  ["corrupt on the sources", 1, [0, 0], false],
-  ["a fragment of another position", 0, [2, 2], false],
-])("findStaleObjects: %s", (_, stored, sources, isStale) => {
-  const list = (number: number | undefined) =>
-    number === undefined ? [] : [{ name: "a", hash: 1, version: { epoch: epoch(1), number } }];
-  const listings = sources.map((number) => ({ objects: list(number) }));
-  expect(findStaleObjects(list(stored), listings)).toHaveLength(Number(isStale));
+describe("a waiting target costs little", () => {
+  async function start() {
+    const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
+    const [, , full] = cluster.acting as ThreeOsds;
+    await cluster.putAll(
+      Array.from({ length: 100 }, (_, index) => `o${index}`),
+      "one",
+    );
+    cluster.stop(full);
+    await cluster.overflowLog();
+    cluster.publish((map) => ({ ...map, ratios: { ...map.ratios, nearfull: 0, backfillfull: 0 } }));
+    await cluster.restart(full);
+    await cluster.advance(10_000);
+    expect(cluster.primary?.isBackfillTooFull).toBe(true);
+    return { cluster, list: vi.spyOn(cluster.osd(full).store, "list") };
+  }
+
+  test("if one object changes all the time", async () => {
+    const { cluster, list } = await start();
+    for (let second = 0; second < 10; second++) {
+      await cluster.put("o1", "two");
+      await cluster.advance(1_000);
+    }
+    expect(list).not.toHaveBeenCalled();
+  });
+
+  test("if the log is trimmed faster than listings are compared", async () => {
+    const { cluster, list } = await start();
+    const names = Array.from({ length: 60 }, (_, index) => `o${index % 2}`);
+    cluster.admit = () => cluster.sleep(2_000);
+    for (let round = 0; round < 24; round++) {
+      await cluster.putAll(names, "two");
+      await cluster.advance(500);
+    }
+    expect(list.mock.calls.length).toBeLessThanOrEqual(2);
+  });
 });
