@@ -178,7 +178,7 @@ test("two hosts fill up while the third is down, and each gets a disk", async ()
       const range = {
         pool: poolId(1),
         limit: 1_000,
-        ...positionsOfPg({ pool: poolId(1), seed: 0 }, 1),
+        ...positionsOfPg({ seed: 0 }, 1),
       };
       each.usedPercent = (96 * (await each.store.list(range)).length) / names.length;
     }
