@@ -137,7 +137,7 @@ export function assembleGateway(
     issuers: parts.issuers,
     health: { isReady: () => users.isUsable, checkStorage: () => availability.get() },
     randomBytes,
-    authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
+    authenticator: createAuthenticator(options, parts, signers),
     swift: createSwiftServices(shared, {
       index,
       secrets: deriveGatewaySecrets(keyring, "swiftTokens"),
@@ -161,6 +161,15 @@ export function assembleGateway(
     resealTempUrlKeys({ index, buckets, accounts: gateway.swift.accounts, seal }, signal),
   );
   return { gateway, stripes, readers, storage, ownJobs: [sweepJob, sealJob] };
+}
+
+function createAuthenticator(
+  { publicUrls }: AssemblyOptions,
+  { config }: GatewayParts,
+  signers: Signers,
+): Authenticator {
+  const allowsV2 = () => config.values.signatureV2;
+  return new Authenticator({ findKey: signers.find.bind(signers), publicUrls, allowsV2 });
 }
 
 /** Like garbage collection, the sweep has no request timeout. */

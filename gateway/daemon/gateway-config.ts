@@ -71,6 +71,11 @@ export const gatewayConfig = defineConfig({
     min: "1d",
     runtime: true,
   }),
+  signatureV2: boolean({
+    about: "Whether S3 accepts Signature Version 2, with which boto3 presigns URLs by default.",
+    default: true,
+    runtime: true,
+  }),
   storageClasses: setting(classPools, {
     about: "The data pool of each storage class. Change it with kelp gateway class.",
     runtime: true,

@@ -1,6 +1,7 @@
 /** FormPOST: browser uploads that are signed with a TempURL key. */
 
 import { asHeaderValue, isValidHeaderValue } from "../../client/s3/protocol/object-headers.ts";
+import { hasLineBreak } from "../s3/auth/signed-text.ts";
 import { type FormLayout, readForm, type UploadForm } from "../s3/body/form.ts";
 import { UploadBody } from "../s3/body/upload-body.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
@@ -30,6 +31,8 @@ export async function postForm(incoming: SwiftRequest): Promise<S3Response> {
   // The client controls how long the fields take to arrive, so read the clock again.
   if (Number(expires) * 1_000 <= gateway.clock.wallMs())
     throw unauthorized("FormPost: Form Expired");
+  if (hasLineBreak(route.path) || hasLineBreak(redirect))
+    throw new SwiftError(400, "FormPost: the path and redirect must not contain a line break");
   const text = [route.path, redirect, ...limits, expires].join("\n");
   const principal = await findSigner(incoming, read("signature"), [text]);
   if (principal === undefined) throw unauthorized("FormPost: Invalid Signature");

@@ -3,6 +3,7 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { formatHttpDate, parseExtended } from "../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
+import { hasLineBreak } from "../s3/auth/signed-text.ts";
 import { findContainer, type SwiftRequest } from "./call.ts";
 import { type Principal, resolveOwner } from "./principal.ts";
 import type { SwiftRoute } from "./route.ts";
@@ -30,6 +31,7 @@ export async function verifyTempUrl(incoming: SwiftRequest): Promise<Principal> 
     TEMP_URL_METHODS.includes(method) &&
     (addresses === undefined || (range !== undefined && isInRange(remoteAddress, range)));
   const subject = prefix === undefined ? path : `prefix:${path.slice(0, -key.length)}${prefix}`;
+  if (hasLineBreak(subject)) throw unauthorized("Temp URL invalid: the path has a line break");
   const restriction = addresses === undefined ? "" : `ip=${addresses}\n`;
   const methods = method === "HEAD" ? ["HEAD", "GET", "PUT", "POST"] : [method];
   const texts = methods.map((signed) => `${restriction}${signed}\n${expires}\n${subject}`);

@@ -120,8 +120,6 @@ export type Headers = Readonly<Record<string, string | undefined>>;
 export interface RequestVariant {
   readonly host: string;
   readonly pathPrefix: string;
-  /** Separator between the values of a repeated header. */
-  readonly separator: string;
 }
 
 export interface ReceivedRequest {
@@ -144,7 +142,7 @@ function signV4(
   const { headers } = unsigned.request;
   const { host = "" } = headers;
   const signedHeaders = Object.keys(headers).sort();
-  const variant = { host, pathPrefix: "", separator: ", " };
+  const variant = { host, pathPrefix: "" };
   const canonical = canonicalRequest(unsigned, signedHeaders, variant);
   const stringToSign = formatStringToSign(timestamp, scope, canonical);
   return { signedHeaders, signature: hmacHex(deriveSigningKey(secretKey, scope), stringToSign) };
@@ -161,7 +159,7 @@ export function formatStringToSign(
 export function canonicalRequest(
   { request, parameters, payload }: ReceivedRequest,
   signedHeaders: readonly string[],
-  { host, pathPrefix, separator }: RequestVariant,
+  { host, pathPrefix }: RequestVariant,
 ): string {
   const signedList = signedHeaders.join(";");
   let lines = "";
@@ -169,7 +167,7 @@ export function canonicalRequest(
     // S3 tolerates signed header names that are not in the request.
     const value = Object.hasOwn(request.headers, name) ? request.headers[name] : undefined;
     if (name === "host") lines += `host:${host}\n`;
-    else if (value !== undefined) lines += `${name}:${canonicalValue(name, value, separator)}\n`;
+    else if (value !== undefined) lines += `${name}:${canonicalValue(value)}\n`;
   }
   const path = canonicalPath(pathPrefix + request.rawPath);
   const signed = parameters.filter(({ name }) => name.toLowerCase() !== "x-amz-signature");
@@ -185,10 +183,9 @@ export function withoutPadding(value: string): string {
   return trimTrailing(value.replace(/^[ \t]+/, ""), " \t");
 }
 
-function canonicalValue(name: string, value: string, separator: string): string {
+function canonicalValue(value: string): string {
   if (!/[ \t]/.test(value)) return value;
-  const text = withoutPadding(value).replace(/ {2,}/g, " ");
-  return separator === ", " || !name.startsWith("x-amz-") ? text : text.replaceAll(", ", separator);
+  return withoutPadding(value).replace(/ {2,}/g, " ");
 }
 
 const PLAIN = /^[A-Za-z0-9\-._~]*$/;

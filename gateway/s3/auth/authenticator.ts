@@ -24,6 +24,7 @@ import {
   parseQueryV4,
   verifyV4,
 } from "./signature-v4.ts";
+import { hoistHeaders, rejectRepeatedParameters } from "./signed-text.ts";
 import { SESSION_TOKEN } from "./signers.ts";
 import { EMPTY_SHA256, SigningKeys } from "./signing-keys.ts";
 
@@ -37,7 +38,7 @@ export interface Identity {
   readonly body: PayloadMode;
   /**
    * The request headers, plus headers that a presigned URL carries in its query (see
-   * `hoistHeaders`). Handlers must use these instead of the raw headers.
+   * `hoistHeaders`), in the form that was signed. Handlers must use these instead of the raw headers.
    */
   readonly headers: Headers;
 }
@@ -49,6 +50,8 @@ export interface AuthenticatorOptions {
     sessionToken: string | undefined,
   ): { readonly secretKey: Secret } | undefined;
   readonly publicUrls?: readonly PublicUrl[];
+  /** Whether Signature Version 2 is accepted. It is by default. */
+  readonly allowsV2?: () => boolean;
 }
 
 export interface AuthContext {
@@ -69,11 +72,13 @@ interface SignedRequest {
 export class Authenticator {
   readonly #findKey: AuthenticatorOptions["findKey"];
   readonly #publicUrls: readonly PublicUrl[];
+  readonly #allowsV2: () => boolean;
   readonly #keys = new SigningKeys();
 
-  constructor({ findKey, publicUrls = [] }: AuthenticatorOptions) {
+  constructor({ findKey, publicUrls = [], allowsV2 = () => true }: AuthenticatorOptions) {
     this.#findKey = findKey;
     this.#publicUrls = publicUrls;
+    this.#allowsV2 = allowsV2;
   }
 
   /** Throws an S3Error unless the request is correctly signed or anonymous. */
@@ -108,7 +113,10 @@ export class Authenticator {
   /** Authenticates a POST upload, whose signature is in its form fields. */
   authenticateForm(form: PostForm): FormIdentity {
     const token = form.fields.get(SESSION_TOKEN);
-    return authenticateForm(form, (accessKey) => this.#getSecret(accessKey, token), this.#keys);
+    const getSecret = (accessKey: string) => this.#getSecret(accessKey, token);
+    const identity = authenticateForm(form, getSecret, this.#keys);
+    if (identity.scheme === "v2") this.#requireV2();
+    return identity;
   }
 
   /** Returns the access key of an STS request, whose signature must cover the body. */
@@ -137,18 +145,26 @@ export class Authenticator {
     throw new S3Error("InvalidAccessKeyId", undefined, { details: { AWSAccessKeyId: accessKey } });
   }
 
+  #requireV2(): void {
+    if (this.#allowsV2()) return;
+    // Clients such as s3cmd recognize this message of Amazon S3, and switch to Version 4.
+    const message = `The authorization mechanism you have provided is not supported. Please use ${ALGORITHM}.`;
+    throw new S3Error("InvalidRequest", message);
+  }
+
   #verifyV4(received: SignedRequest, authorization: AuthorizationV4): Identity {
-    const { context, request, parameters, via, headers } = received;
+    const { context, request, parameters, via } = received;
     const { accessKey, scope, timestamp, signature } = authorization;
+    rejectRepeatedParameters(parameters);
     const payload = resolvePayloadHash(received);
     checkSignedHeaders(request.headers, authorization.signedHeaders, {
       "x-amz-content-sha256": payload,
-      "x-amz-date": via === "query" ? timestamp : headers["x-amz-date"],
+      "x-amz-date": via === "query" ? timestamp : request.headers["x-amz-date"],
     });
     // A presigned URL may list a header as signed, and carry its value in the query.
-    const signed = via === "query" ? { ...request, headers } : request;
-    const key = verifyV4({ request: signed, parameters, payload }, authorization, {
-      secretKey: this.#getSecret(accessKey, headers[SESSION_TOKEN]),
+    const signed = via === "query" ? { ...request, headers: received.headers } : request;
+    const { key, headers } = verifyV4({ request: signed, parameters, payload }, authorization, {
+      secretKey: this.#getSecret(accessKey, received.headers[SESSION_TOKEN]),
       keys: this.#keys,
       // With another host name, the same path could refer to a different bucket.
       publicUrls: context.hostBucket === undefined ? this.#publicUrls : [],
@@ -159,12 +175,14 @@ export class Authenticator {
   }
 
   #verifyV2(received: SignedRequest, authorization: AuthorizationV2): Identity {
-    const { context, request, parameters, via, headers } = received;
+    this.#requireV2();
+    const { context, request, parameters, via } = received;
     const { method, rawPath } = request;
     const { hostBucket } = context;
     const { accessKey, signedAtMs } = authorization;
-    const resource = { method, rawPath, headers, parameters, hostBucket };
-    verifyV2(resource, authorization, this.#getSecret(accessKey, headers[SESSION_TOKEN]));
+    const resource = { method, rawPath, headers: received.headers, parameters, hostBucket };
+    const secretKey = this.#getSecret(accessKey, received.headers[SESSION_TOKEN]);
+    const headers = verifyV2(resource, authorization, secretKey);
     const body = parsePayloadMode(inferPayloadHash(headers), headers, undefined);
     return { accessKey, scheme: "v2", via, signedAtMs, body, headers };
   }
@@ -236,34 +254,4 @@ function checkSignedHeaders(
       details: { HeadersNotSigned: names },
     },
   );
-}
-
-/** Query parameters that belong to the signature and are not hoisted. */
-const SIGNATURE_PARAMETERS = new Set([
-  ...["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires"],
-  ...["x-amz-signature", "x-amz-signedheaders"],
-]);
-const HOISTED_CONTENT_HEADERS = new Set(["content-type", "content-md5"]);
-/**
- * Checksum parameters that are not hoisted. SDKs put the checksum of an empty body into presigned
- * upload URLs, and S3 ignores it.
- */
-const CHECKSUM_PARAMETER = /^x-amz-(?:sdk-checksum-|checksum-(?!(?:algorithm|mode|type)$))/;
-
-/**
- * Presigned URLs carry headers such as x-amz-acl and x-amz-meta-* as signed query parameters, and
- * SigV2 also carries Content-Type and Content-MD5. This adds them to the headers. A real header
- * takes precedence.
- */
-export function hoistHeaders(headers: Headers, parameters: readonly QueryParameter[]): Headers {
-  const all: Record<string, string | undefined> = { ...headers };
-  for (const { name: original, value = "" } of parameters) {
-    const name = original.toLowerCase();
-    const isAmazon =
-      name.startsWith("x-amz-") &&
-      !SIGNATURE_PARAMETERS.has(name) &&
-      !CHECKSUM_PARAMETER.test(name);
-    if (isAmazon || HOISTED_CONTENT_HEADERS.has(name)) all[name] ??= value;
-  }
-  return all;
 }

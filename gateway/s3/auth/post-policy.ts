@@ -80,6 +80,8 @@ function holds({ operator, field, value }: Condition, fields: FormFields): boole
 }
 
 function parsePolicy(encoded: string): Policy {
+  // The HMAC reads only the low byte of each character, and the decoder may skip other characters.
+  if (/[^\w+/= \t\r\n-]/.test(encoded)) throw malformed("The policy is not valid base64.");
   let document: unknown;
   try {
     document = JSON.parse(Buffer.from(encoded, "base64").toString());
@@ -162,7 +164,7 @@ function malformed(reason: string, cause?: unknown): S3Error {
 export interface PostForm {
   /** The fields before the file. Names are lowercase, and ${filename} has been substituted. */
   readonly fields: FormFields;
-  /** The bucket in the request URL. It overrides a "bucket" field. */
+  /** The bucket in the request URL, as `tenant:name` if the URL has a tenant. It overrides a "bucket" field. */
   readonly bucket: string;
   readonly nowMs: number;
 }

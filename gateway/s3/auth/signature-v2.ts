@@ -7,7 +7,9 @@ import {
   withoutPadding,
 } from "../../../client/s3/protocol/signing.ts";
 import { isSameSecret } from "../../../cluster/auth/secrets.ts";
+import { SUBRESOURCES } from "../protocol/route.ts";
 import { checkExpiry, requestTime } from "./signature-v4.ts";
+import { hasLineBreak, joinWithCommas, rejectRepeatedParameters } from "./signed-text.ts";
 import { signatureDoesNotMatch } from "./signing-keys.ts";
 
 export interface AuthorizationV2 {
@@ -22,17 +24,15 @@ export interface AuthorizationV2 {
   readonly signedAtMs: number | undefined;
 }
 
-/** The signed query parameters. Adding any other parameter leaves the signature valid. */
-const SUBRESOURCES = new Set([
-  ...["accelerate", "acl", "analytics", "attributes", "cors", "defaultObjectAcl", "delete"],
-  ...["encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location"],
-  "kelp-replica",
-  ...["logging", "metrics", "notification", "object-lock", "ownershipControls", "partNumber"],
-  ...["policy", "policyStatus", "publicAccessBlock", "replication", "requestPayment", "restore"],
+/**
+ * The signed query parameters, which include all subresources that select an operation. Adding any
+ * other parameter leaves the signature valid.
+ */
+const SIGNED_PARAMETERS = new Set([
+  ...[...SUBRESOURCES].filter((name) => name !== ""),
+  ...["defaultObjectAcl", "partNumber", "select-type", "storageClass", "versionId"],
   ...["response-cache-control", "response-content-disposition", "response-content-encoding"],
-  ...["response-content-language", "response-content-type", "response-expires", "retention"],
-  ...["select", "select-type", "storageClass", "tagging", "torrent", "uploadId", "uploads"],
-  ...["versionId", "versioning", "versions", "website"],
+  ...["response-content-language", "response-content-type", "response-expires"],
 ]);
 
 /** `text` is the Authorization header after "AWS ". */
@@ -82,46 +82,71 @@ export interface ResourceV2 {
   readonly hostBucket: string | undefined;
 }
 
-/** Throws SignatureDoesNotMatch. */
+/** Returns the headers in the form that was signed. Throws SignatureDoesNotMatch. */
 export function verifyV2(
   resource: ResourceV2,
   { accessKey, signature, date }: AuthorizationV2,
   secretKey: string,
-): void {
-  const { rawPath } = resource;
-  // Some clients sign a bucket path with a trailing slash that they do not send.
-  const rawPaths = /^\/[^/]+$/.test(rawPath) ? [rawPath, `${rawPath}/`] : [rawPath];
-  // Clients join the values of a repeated header with ",", but Node joins them with ", ".
-  const texts = rawPaths.flatMap((path) =>
-    [", ", ","].map((separator) => stringToSign({ ...resource, rawPath: path }, date, separator)),
-  );
-  if (texts.some((text) => isSameSecret(signature, hmacSha1(secretKey, text)))) return;
-  throw signatureDoesNotMatch({ accessKey, signature, stringToSign: texts[0] ?? "" });
+): Headers {
+  const resources = listCanonicalResources(resource);
+  const joined = joinWithCommas(resource.headers, Object.keys(resource.headers));
+  let first: string | undefined;
+  for (const headers of joined === undefined ? [resource.headers] : [resource.headers, joined]) {
+    for (const canonical of resources) {
+      const text = stringToSign(resource.method, headers, date, canonical);
+      if (isSameSecret(signature, hmacSha1(secretKey, text))) return headers;
+      first ??= text;
+    }
+  }
+  throw signatureDoesNotMatch({ accessKey, signature, stringToSign: first ?? "" });
 }
 
 export function hmacSha1(secretKey: string, text: string): string {
   return createHmac("sha1", secretKey).update(text, "latin1").digest("base64");
 }
 
-function stringToSign(resource: ResourceV2, date: string, separator: string): string {
-  const { method, rawPath, headers, parameters, hostBucket } = resource;
+function stringToSign(method: string, headers: Headers, date: string, resource: string): string {
   const header = (name: string) => withoutPadding(headers[name] ?? "");
   const amzHeaders = Object.keys(headers)
     .filter((name) => name.startsWith("x-amz-") && headers[name] !== undefined)
     .sort()
-    .map((name) => `${name}:${header(name).replaceAll(", ", separator)}`);
-  const subresources = parameters
-    .filter(({ name }) => SUBRESOURCES.has(name))
+    .map((name) => `${name}:${header(name)}`);
+  const lines = [method, header("content-md5"), header("content-type"), date, ...amzHeaders];
+  return [...lines, resource].join("\n");
+}
+
+/** Returns the forms in which a client may have signed the bucket, the key and the subresources. */
+function listCanonicalResources({ rawPath, parameters, hostBucket }: ResourceV2): string[] {
+  const query = formatSubresources(parameters);
+  if (hostBucket !== undefined) {
+    if (/[/?]/.test(hostBucket))
+      throw invalidArgument("Host", hostBucket, 'A host name must not contain "/" or "?".');
+    return [`/${hostBucket}${rawPath}${query}`];
+  }
+  // Some clients sign a bucket path with a trailing slash that they do not send.
+  const isBucket = /^\/[^/]+$/.test(rawPath);
+  return isBucket ? [rawPath + query, `${rawPath}/${query}`] : [rawPath + query];
+}
+
+function formatSubresources(parameters: readonly QueryParameter[]): string {
+  const signed = parameters.filter(({ name }) => SIGNED_PARAMETERS.has(name));
+  rejectRepeatedParameters(signed);
+  for (const { name, value = "" } of signed) {
+    if (!isAmbiguous(value)) continue;
+    const message = `With Signature Version 2, ${name} cannot contain a line break, or "&" before the name of a signed parameter. Use Signature Version 4.`;
+    throw invalidArgument(name, value, message);
+  }
+  const fields = signed
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ name, value }) => (value === undefined ? name : `${name}=${value}`));
-  return [
-    method,
-    header("content-md5"),
-    header("content-type"),
-    date,
-    ...amzHeaders,
-    (hostBucket === undefined ? "" : `/${hostBucket}`) +
-      rawPath +
-      (subresources.length === 0 ? "" : `?${subresources.join("&")}`),
-  ].join("\n");
+  return fields.length === 0 ? "" : `?${fields.join("&")}`;
+}
+
+/** Values are signed without escapes. "Q&A.pdf" is safe, but "a&versionId=1" reads as two parameters. */
+function isAmbiguous(value: string): boolean {
+  const [, ...fields] = value.split("&");
+  const hidesParameter = fields.some((field) =>
+    SIGNED_PARAMETERS.has(field.split("=", 1)[0] ?? ""),
+  );
+  return hidesParameter || hasLineBreak(value);
 }

@@ -10,6 +10,7 @@ import { S3Error, type S3ErrorCode } from "../../../client/s3/protocol/s3-error.
 import {
   ALGORITHM,
   type CredentialScope,
+  canonicalPath,
   canonicalRequest,
   formatStringToSign,
   type Headers,
@@ -28,6 +29,7 @@ import {
 import { isSameSecret } from "../../../cluster/auth/secrets.ts";
 import { memoize } from "../../../cluster/base/cache.ts";
 import type { PublicUrl } from "../protocol/request.ts";
+import { joinWithCommas } from "./signed-text.ts";
 import { type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
 
 const ALGORITHM_ECDSA = "AWS4-ECDSA-P256-SHA256";
@@ -217,40 +219,71 @@ export interface Verification {
   readonly publicUrls: readonly PublicUrl[];
 }
 
-/** Returns the signing key, which also signs body chunks. Throws SignatureDoesNotMatch. */
+/**
+ * Returns the signing key, which also signs body chunks, and the headers in the form that was
+ * signed. Throws SignatureDoesNotMatch.
+ */
 export function verifyV4(
   received: ReceivedRequest,
-  authorization: AuthorizationV4,
+  { accessKey, scope, signature, signedHeaders, timestamp }: AuthorizationV4,
   { secretKey, keys, publicUrls }: Verification,
-): Uint8Array {
-  const { accessKey, scope, signature, timestamp } = authorization;
+): { readonly key: Uint8Array; readonly headers: Headers } {
   const key = keys.getOrDerive(secretKey, scope);
   let first: { readonly stringToSign: string; readonly canonicalRequest: string } | undefined;
-  for (const variant of requestVariants(received.request.headers, publicUrls)) {
-    const canonical = canonicalRequest(received, authorization.signedHeaders, variant);
-    const stringToSign = formatStringToSign(timestamp, scope, canonical);
-    if (isSameSecret(signature, hmacHex(key, stringToSign))) {
-      keys.add(secretKey, scope, key);
-      return key;
+  for (const form of headerForms(received, signedHeaders)) {
+    const { headers, rawPath } = form.request;
+    for (const variant of requestVariants(headers, publicUrls)) {
+      if (hasLongerPrefix(variant, rawPath, publicUrls)) continue;
+      const canonical = canonicalRequest(form, signedHeaders, variant);
+      const stringToSign = formatStringToSign(timestamp, scope, canonical);
+      if (isSameSecret(signature, hmacHex(key, stringToSign))) {
+        keys.add(secretKey, scope, key);
+        return { key, headers };
+      }
+      first ??= { stringToSign, canonicalRequest: canonical };
     }
-    first ??= { stringToSign, canonicalRequest: canonical };
   }
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: "", ...first });
 }
 
-/** Yields the request as received, then variants that undo changes by proxies and libraries. */
+function* headerForms(
+  received: ReceivedRequest,
+  signedHeaders: readonly string[],
+): Generator<ReceivedRequest> {
+  yield received;
+  const headers = joinWithCommas(received.request.headers, signedHeaders);
+  if (headers !== undefined) yield { ...received, request: { ...received.request, headers } };
+}
+
+/** Yields the address as received, then variants that undo changes by proxies and libraries. */
 function* requestVariants(
-  headers: Headers,
+  { host = "" }: Headers,
   publicUrls: readonly PublicUrl[],
 ): Generator<RequestVariant> {
-  const { host = "" } = headers;
-  yield { host, pathPrefix: "", separator: ", " };
-  const name = host.replace(/:(?:80|443)$/, "");
-  const hosts = new Set([host, name, ...(/:\d+$/.test(name) ? [] : [`${name}:80`, `${name}:443`])]);
-  const urls = [...Array.from(hosts, (alias) => ({ host: alias, pathPrefix: "" })), ...publicUrls];
-  for (const url of urls) yield { ...url, separator: ", " };
-  const isList = Object.entries(headers).some(
-    ([header, value]) => header.startsWith("x-amz-") && value?.includes(", "),
+  yield { host, pathPrefix: "" };
+  const name = withoutDefaultPort(host);
+  const aliases = /:\d+$/.test(name) ? [name] : [name, `${name}:80`, `${name}:443`];
+  for (const alias of aliases) if (alias !== host) yield { host: alias, pathPrefix: "" };
+  yield* publicUrls;
+}
+
+/**
+ * With the public URL https://host/files, a signature for /files/a/b is for the bucket "a". It must
+ * not also be valid for the key "a/b" in a bucket named "files" (invariant G57).
+ */
+function hasLongerPrefix(
+  { host, pathPrefix }: RequestVariant,
+  rawPath: string,
+  publicUrls: readonly PublicUrl[],
+): boolean {
+  return publicUrls.some(
+    (url) =>
+      url.pathPrefix.length > pathPrefix.length &&
+      withoutDefaultPort(url.host) === withoutDefaultPort(host.toLowerCase()) &&
+      canonicalPath(`${pathPrefix}${rawPath}/`).startsWith(`${canonicalPath(url.pathPrefix)}/`),
   );
-  if (isList) for (const url of urls) yield { ...url, separator: "," };
+}
+
+function withoutDefaultPort(host: string): string {
+  return host.replace(/:(?:80|443)$/, "");
 }

@@ -30,9 +30,10 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
   const fields = new Map([...form.fields, ["key", key]]);
   const { trace } = options;
   if (trace !== undefined) trace.route = { ...options.route, key };
+  const { tenant, bucket: name = "" } = options.route;
   const identity = gateway.authenticator.authenticateForm({
     fields,
-    bucket: options.route.bucket ?? "",
+    bucket: tenant === undefined ? name : `${tenant}:${name}`,
     // The client controls how long the fields take to arrive; the policy may have expired since.
     nowMs: gateway.clock.wallMs(),
   });

@@ -51,6 +51,15 @@ describe("TempURL", () => {
     expect(await statusOf(anonymous.get(url))).toBe(401);
   });
 
+  test("refuses a path whose line breaks could hide other signed lines", async () => {
+    const { anonymous } = await startWithKey();
+    const key = `planted\nGET\n${EXPIRES}\n${BOX}/a`;
+    // The application has signed a GET of "a", with an address range that a visitor has supplied.
+    const signature = sign(`ip=127.0.0.1\nPUT\n${EXPIRES}\n${BOX}/${key}`, "secret");
+    const query = `temp_url_sig=${signature}&temp_url_expires=${EXPIRES}&temp_url_ip_range=127.0.0.1`;
+    expect(await statusOf(anonymous.put(`/box/${encodeURI(key)}?${query}`, "x"))).toBe(401);
+  });
+
   test("accepts all digests and encodings, prefixes and address ranges", async () => {
     const { anonymous } = await startWithKey();
     const get = (key: string, signature: string, more = "", expires: string | number = EXPIRES) =>
@@ -125,9 +134,18 @@ describe("FormPOST", () => {
     expect((await alice.get("/box/up/y")).text).toBe("22");
   });
 
+  test("refuses a path that hides the start of the redirect", async () => {
+    const { anonymous } = await startWithKey();
+    const signature = sign(`${BOX}/up/\na\nb\n4\n2\n${EXPIRES}`, "secret");
+    const limits = { max_file_size: "4", max_file_count: "2", expires: String(EXPIRES) };
+    const body = formBody({ redirect: "b", ...limits, signature }, { x: "1" });
+    expect(await statusOf(anonymous.post("/box/up/%0Aa", body, FORM_TYPE))).toBe(400);
+  });
+
   test.each([
     ["a wrong signature", form({ x: "1" }, { key: "wrong" }), 401, []],
     ["an expired form", form({ x: "1" }, { expires: 0 }), 401, []],
+    ["a redirect that hides the end of the path", form({ x: "1" }, { redirect: "a/\n" }), 400, []],
     ["a large file", form({ x: "12345" }), 413, []],
     ["a truncated form", form({ x: "1234" }).slice(0, -18), 400, []],
     ["a truncated second file", form({ x: "1", y: "1234" }).slice(0, -18), 400, ["up/x"]],

@@ -2,6 +2,39 @@ import type { Mutant } from "../mutant.ts";
 
 export const INPUT_MUTANTS: readonly Mutant[] = [
   {
+    name: "input/signature-hoists-any-text",
+    invariant: "G57: A signature is valid for one request.",
+    file: "gateway/s3/auth/signed-text.ts",
+    find: "if (!isValidHeader(name, value)) {",
+    replace: 'if (!isValidHeader("name", "")) {',
+    killedBy: {
+      test: "test/gateway/s3/auth/signed-text.test.ts",
+      title: "cannot hide its signed lines in a header",
+    },
+  },
+  {
+    name: "input/signature-allows-line-break",
+    invariant: "G57: A signature is valid for one request.",
+    file: "gateway/s3/auth/signature-v2.ts",
+    find: "return hidesParameter || hasLineBreak(value);",
+    replace: 'return hidesParameter || hasLineBreak("");',
+    killedBy: {
+      test: "test/gateway/s3/auth/signed-text.test.ts",
+      title: "cannot hide its signed lines in a parameter",
+    },
+  },
+  {
+    name: "input/signature-v2-stays-on",
+    invariant: "Signature Version 2 can be turned off.",
+    file: "gateway/s3/auth/authenticator.ts",
+    find: 'if (identity.scheme === "v2") this.#requireV2();',
+    replace: "",
+    killedBy: {
+      test: "test/gateway/s3/auth/signed-text.test.ts",
+      title: "Version 2 can be turned off",
+    },
+  },
+  {
     name: "input/commits-truncated-form",
     invariant: "A form whose file is cut off stores nothing.",
     file: "gateway/s3/body/form.ts",

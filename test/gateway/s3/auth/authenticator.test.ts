@@ -2,7 +2,8 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseQuery } from "../../../../client/s3/protocol/signing.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
-import { Authenticator, hoistHeaders } from "../../../../gateway/s3/auth/authenticator.ts";
+import { Authenticator } from "../../../../gateway/s3/auth/authenticator.ts";
+import { hoistHeaders } from "../../../../gateway/s3/auth/signed-text.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 import { withCode } from "../protocol/fixture.ts";
 import {
@@ -109,18 +110,19 @@ test("rejects an unsigned x-amz-* header and names it", () => {
 });
 
 test.each([
-  ["x-amz-date", "20130523T235959Z", "20130524T000000Z"],
-  ["x-amz-content-sha256", "0".repeat(64), "UNSIGNED-PAYLOAD"],
-])("rejects an unsigned %s header that differs from the presigned URL", (name, other, same) => {
-  const url = "http://s3.example/b/k?X-Amz-Content-Sha256=UNSIGNED-PAYLOAD";
-  const request = presignV4(httpRequest("GET", url), signing, 60);
-  const send = (value: string) =>
-    authenticate({ ...request, headers: { ...request.headers, [name]: value } });
-  expect(() => send(other)).toThrow(
-    expect.objectContaining({ code: "AccessDenied", details: { HeadersNotSigned: name } }),
-  );
-  expect(send(same)).toMatchObject({ accessKey, signedAtMs: nowMs });
-});
+  ["x-amz-date", "20130523T235959Z", "20130524T000000Z", "AccessDenied"],
+  ["x-amz-content-sha256", "0".repeat(64), "UNSIGNED-PAYLOAD", "SignatureDoesNotMatch"],
+])(
+  "rejects an unsigned %s header that differs from the presigned URL",
+  (name, other, same, code) => {
+    const url = "http://s3.example/b/k?X-Amz-Content-Sha256=UNSIGNED-PAYLOAD";
+    const request = presignV4(httpRequest("GET", url), signing, 60);
+    const send = (value: string) =>
+      authenticate({ ...request, headers: { ...request.headers, [name]: value } });
+    expect(() => send(other)).toThrow(withCode(code));
+    expect(send(same)).toMatchObject({ accessKey, signedAtMs: nowMs });
+  },
+);
 
 test("takes the signing time only from signed values", () => {
   const timeOf = (kind: keyof typeof SIGNED) => authenticate(SIGNED[kind]).signedAtMs;
@@ -202,9 +204,9 @@ test("authenticates a form by its fields", () => {
   );
 });
 
-test("real headers take precedence over x-amz-* query parameters", () => {
+test("merges the headers in the query with the real headers", () => {
   const query =
-    "X-Amz-Expires=9&x-amz-acl=private&X-Amz-Meta-A=a%20b&content-type=a/b&prefix=p&x-amz-tagging=t";
+    "X-Amz-Expires=9&x-amz-acl=private&X-Amz-Meta-A=a%20b&content-type=a/b&prefix=p&x-amz-tagging=own";
   expect(hoistHeaders({ host: "h", "x-amz-tagging": "own" }, parseQuery(query))).toEqual({
     host: "h",
     "x-amz-acl": "private",

@@ -50,7 +50,8 @@ function verify(
   const payload = request.headers["x-amz-content-sha256"] ?? "";
   const parameters = parseQuery(request.rawQuery);
   const keys = new SigningKeys();
-  return verifyV4({ request, parameters, payload }, authorization, { secretKey, keys, publicUrls });
+  return verifyV4({ request, parameters, payload }, authorization, { secretKey, keys, publicUrls })
+    .key;
 }
 
 test.each([

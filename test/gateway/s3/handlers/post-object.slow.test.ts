@@ -1,4 +1,4 @@
-import { hash } from "node:crypto";
+import { createHmac, hash } from "node:crypto";
 import { PassThrough, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
@@ -238,4 +238,20 @@ test("uses the bucket's default storage class", async () => {
   await buckets.setStorageClass(await buckets.get({ tenant: "", name: "bucket" }), "STANDARD_IA");
   await fixture.caller("").post("/bucket", formOf({ key: "a" }, "text"), FORM);
   expect((await alice.get("/bucket")).all("StorageClass")).toEqual(["STANDARD_IA"]);
+});
+
+test("a policy for a bucket is not valid for another tenant's bucket with that name", async () => {
+  const fixture = await startBucket();
+  const carol = fixture.caller("carol");
+  await carol.put("/bucket", "", { "x-amz-acl": "public-read-write" });
+  const post = async (path: string, bucket: string) => {
+    const conditions = [{ bucket }, { key: "posted" }];
+    const policy = btoa(JSON.stringify({ expiration: "2099-01-01T00:00:00Z", conditions }));
+    const signature = createHmac("sha1", "alice").update(policy).digest("base64");
+    const form = formOf({ key: "posted", AWSAccessKeyId: "alice", policy, signature }, "text");
+    return (await fixture.caller("").post(path, form, FORM)).outcome;
+  };
+  expect(await post("/bucket", "bucket")).toBe("204");
+  expect(await post("/acme:bucket", "bucket")).toBe("403 AccessDenied");
+  expect(await post("/acme:bucket", "acme:bucket")).toBe("204");
 });
