@@ -54,15 +54,23 @@ export async function readRecord(
   return stored && { index: store.buckets.getIndex(stored.id), ...stored };
 }
 
-/** Yields the deleted buckets that can be restored, of all owners and in no order. */
-export async function* listDeleted(store: HistoryStore, only?: BucketName): AsyncGenerator<Bucket> {
+/** Yields the deleted buckets that can be restored, in no order. Only one name or owner, if given. */
+export async function* listDeleted(
+  store: HistoryStore,
+  only?: BucketName,
+  owner?: string,
+): AsyncGenerator<Bucket> {
   if (!store.buckets.hasHistory) return;
+  // A name selects few records by itself.
+  const isByOwner = owner !== undefined && only === undefined;
+  const skipped = isByOwner ? await store.buckets.findDeletedOfOthers(owner) : undefined;
   for await (const object of listMarked(store, "history")) {
     const name = parseDeletedObjectName(object);
     if (name === undefined || qualifiedName(name) !== qualifiedName(only ?? name)) continue;
+    if (skipped?.has(object)) continue;
     const bucket = await readRecord(store, name, object);
-    if (bucket && readHistory(bucket).periodMs > 0 && !(await findLive(store, bucket)))
-      yield bucket;
+    if (bucket === undefined || bucket.owner !== (owner ?? bucket.owner)) continue;
+    if (readHistory(bucket).periodMs > 0 && !(await findLive(store, bucket))) yield bucket;
   }
 }
 
@@ -188,7 +196,7 @@ export async function reviveBucket(
     const settings = new Map(held.settings).set("acl", encode(storedAcl, privateAcl(held.owner)));
     const revived = { ...held, author: bucket.author, settings };
     await store.buckets.revive(withHistory(revived, { deletedAtMs: undefined }), bucketsMax);
-    await annotateBucket(store, { object: deletedObjectName(held), ...held }, { type: "remove" });
+    await store.buckets.forgetDeleted(held);
   }
   await releaseHistory(store, bucket, "revival");
   return await store.buckets.reload(bucket);

@@ -9,6 +9,9 @@
  * user's shared buckets reads no others. Share entries change atomically with the bucket's entry.
  * They are only an index: access is decided by the bucket's own settings.
  *
+ * A deleted bucket that keeps history has an entry of the same type, keyed by its owner. These entries
+ * count an owner's deleted buckets, and tell whose they are. One that is missing hides nothing.
+ *
  * An entry must never outlive its bucket, even if a slow gateway writes it. A new entry is therefore
  * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
  * DeleteBucket marks the record as closing, removes the entry, and only then removes the record.
@@ -31,6 +34,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { readGrants } from "./bucket-grants.ts";
+import { deletedObjectName } from "./bucket-history.ts";
 import {
   BUCKET_OBJECT_PREFIX,
   BUCKET_SETTINGS,
@@ -84,6 +88,17 @@ export type ListedBucket = Pick<StoredBucket, "tenant" | "name" | "owner" | "cre
 /** A grantee ID contains no "|", so no prefix extends another. */
 function sharePrefix(granteeId: string): string {
   return `share.${granteeId}|`;
+}
+
+const DELETED_PREFIX = "deleted.";
+
+/** A user ID contains no "|", so no prefix extends another. */
+function deletedPrefix(owner: string): string {
+  return `${DELETED_PREFIX}${owner}|`;
+}
+
+function deletedKeyOf(bucket: StoredBucket): Uint8Array {
+  return utf8(deletedPrefix(bucket.owner) + deletedObjectName(bucket));
 }
 
 function shareKeysOf(bucket: StoredBucket | undefined): string[] {
@@ -188,6 +203,27 @@ export class BucketCatalog {
     for await (const { value } of this.#root.listOmapEntries({ from, until: prefixEnd(from) })) {
       const entry = decode(catalogEntry, value);
       if (entry.type === "share") yield entry;
+    }
+  }
+
+  /** Call after writing the record of the deleted bucket. Works on a full cluster. */
+  async addDeleted(bucket: StoredBucket): Promise<void> {
+    const value = encode(catalogEntry, { type: "share", ...bucket });
+    await this.#root.write(call(indexClass.setRowEvenIfFull, { key: deletedKeyOf(bucket), value }));
+  }
+
+  /** Call before removing the record of the deleted bucket, so that a crash leaves no stale entry. */
+  async removeDeleted(bucket: StoredBucket): Promise<void> {
+    await this.#root.write({ type: "removeOmapKeys", keys: [deletedKeyOf(bucket)] });
+  }
+
+  /** Yields the deleted buckets of one owner, or of all. `object` is the name of the record. */
+  async *listDeleted(only?: string): AsyncGenerator<{ owner: string; object: string }> {
+    const from = utf8(only === undefined ? DELETED_PREFIX : deletedPrefix(only));
+    for await (const { key } of this.#root.listOmapEntries({ from, until: prefixEnd(from) })) {
+      const text = decodeUtf8(key);
+      const end = text.indexOf("|");
+      yield { owner: text.slice(DELETED_PREFIX.length, end), object: text.slice(end + 1) };
     }
   }
 

@@ -34,7 +34,9 @@ import {
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import {
   closingSteps,
+  deletedObjectName,
   type HistorySetting,
+  MAX_DELETED_BUCKETS,
   recordDeletion,
   supersedeDeleted,
   withDefaultHistory,
@@ -42,6 +44,7 @@ import {
 } from "./bucket-history.ts";
 import { BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
 import {
+  annotateBucket,
   type BucketName,
   type BucketRecord,
   type BucketSetting,
@@ -281,14 +284,10 @@ export class Buckets {
     await this.#checkNotLost({ tenant, name });
     await this.#owned.markPending(owner, name, record);
     // Count the buckets after adding the entry, so that concurrent creations see each other.
-    let count = 1;
-    for await (const other of this.#owned.list(owner)) count += other.name === name ? 0 : 1;
-    if (count > bucketsMax) {
+    const excess = await this.#findExcess({ owner, name, bucketsMax }, isNew);
+    if (excess !== undefined) {
       await this.#reconcileOwner(owner, { tenant, name, id });
-      throw new ServiceError(
-        "TOO_MANY_BUCKETS",
-        `User ${owner} may own at most ${bucketsMax} buckets.`,
-      );
+      throw new ServiceError("TOO_MANY_BUCKETS", excess);
     }
     if (isNew) await createFirstShard(this.#options, { settings, ...record });
     const address = { pool, object: bucketObjectName({ tenant, name }) };
@@ -306,6 +305,21 @@ export class Buckets {
     await this.#options.audit?.(`created bucket ${qualifiedName({ tenant, name }, ":")}`, author);
     await this.#reconcileOwner(owner, { tenant, name, id });
     await this.#updateCatalog({ tenant, name });
+  }
+
+  /** Returns why the owner cannot have another bucket. Deleted ones never prevent a revival (invariant H21). */
+  async #findExcess(
+    { owner, name, bucketsMax }: Pick<NewBucket, "owner" | "name" | "bucketsMax">,
+    isNew: boolean,
+  ): Promise<string | undefined> {
+    let live = 1;
+    for await (const other of this.#owned.list(owner)) live += other.name === name ? 0 : 1;
+    if (live > bucketsMax) return `User ${owner} may own at most ${bucketsMax} buckets.`;
+    if (!isNew || !this.#hasRelease04) return undefined;
+    let deleted = 0;
+    for await (const _ of this.#catalog.listDeleted(owner)) deleted += 1;
+    if (live + deleted <= bucketsMax + MAX_DELETED_BUCKETS) return undefined;
+    return `User ${owner} has ${deleted} deleted buckets that can still be restored. Wait until their history expires, or raise the user's bucket limit.`;
   }
 
   /**
@@ -386,6 +400,10 @@ export class Buckets {
     return this.#options.features?.()?.has("incremental-backups") ?? false;
   }
 
+  get #hasRelease04(): boolean {
+    return this.#options.features?.()?.has("release-0-4") ?? false;
+  }
+
   advanceCheckpoint(bucket: BucketName, from: number): Promise<number> {
     return advanceCheckpoint(this.#options, bucket, from);
   }
@@ -429,13 +447,32 @@ export class Buckets {
       await this.#reopen(closing);
       throw error.code === "BUSY" ? bucketBusy(bucket, error) : bucketNotEmpty(bucket, error);
     }
-    if (bucket.settings.has("history")) await recordDeletion(this.#options, closing);
+    const keepsHistory = bucket.settings.has("history");
+    if (keepsHistory) await recordDeletion(this.#options, closing);
     else await writeTombstone(this.#options, closing);
+    if (keepsHistory && this.#hasRelease04) await this.#catalog.addDeleted(closing);
     await this.#updateCatalog(closing);
     // Fails if this deletion was so slow that another gateway has started to roll it back.
     const change = `deleted bucket ${qualifiedName(bucket, ":")}`;
     await this.#applyIfUnchanged(closing, change, [{ type: "remove" }]);
     await this.#reconcileOwner(owner, bucket);
+  }
+
+  /** Removes the record of a deleted bucket that has expired or is live again, unless it has changed. */
+  async forgetDeleted(bucket: StoredBucket): Promise<void> {
+    await this.#catalog.removeDeleted(bucket);
+    const record = { ...bucket, object: deletedObjectName(bucket) };
+    await annotateBucket(this.#options, record, { type: "remove" });
+  }
+
+  /** Returns the names of the deleted buckets' records that are known to belong to other users. */
+  async findDeletedOfOthers(user: string): Promise<ReadonlySet<string>> {
+    const [own, others] = [new Set<string>(), new Set<string>()];
+    for await (const { owner, object } of this.#catalog.listDeleted())
+      (owner === user ? own : others).add(object);
+    // A stale entry can name an earlier owner of the same bucket.
+    for (const object of own) others.delete(object);
+    return others;
   }
 
   /** Counts all versions, and unfinished multipart uploads with their parts. */

@@ -1,0 +1,78 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { listDeleted, reviveBucket } from "../../../gateway/history/retention.ts";
+import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
+import { MAX_DELETED_BUCKETS } from "../../../gateway/store/bucket-history.ts";
+import { PERIOD_MS, startHistory } from "./history-fixture.ts";
+
+async function start() {
+  const started = await startHistory();
+  const { fixture, store } = started;
+  fixture.defaultHistoryMs = PERIOD_MS;
+  return {
+    ...started,
+    catalog: new BucketCatalog({ ...store, marker: fixture.cluster.marker }),
+    async createAndDelete(user: "alice" | "bob", name: string) {
+      expect((await fixture.caller(user).put(`/${name}`)).outcome).toBe("200");
+      expect((await fixture.caller(user).delete(`/${name}`)).outcome).toBe("204");
+    },
+    async list(owner: string) {
+      const found = [];
+      for await (const bucket of listDeleted(store, undefined, owner)) found.push(bucket);
+      return found;
+    },
+  };
+}
+
+test("the limit of deleted buckets refuses only new buckets, until history expires", async () => {
+  const { fixture, store, alice, open, catalog, createAndDelete, list, expireAfter } = await start();
+  fixture.changeUser("alice", { bucketsMax: 2 });
+  const template = await open();
+  for (let count = 1; count < MAX_DELETED_BUCKETS; count++)
+    await catalog.addDeleted({ ...template, id: `earlier.${count}` });
+  await createAndDelete("alice", "first");
+  await createAndDelete("alice", "second");
+  expect((await alice.put("/third")).outcome).toBe("400 TooManyBuckets");
+  expect((await alice.get("/")).all("Name")).toEqual(["bucket"]);
+  await createAndDelete("bob", "third");
+
+  expect((await alice.delete("/bucket")).outcome).toBe("204");
+  const deleted = await list("alice");
+  expect(deleted.map(({ name }) => name).sort()).toEqual(["bucket", "first", "second"]);
+  const revived = await reviveBucket(store, assertDefined(deleted[0], "a deleted bucket"), 2);
+  expect((await alice.head(`/${revived.name}`)).outcome).toBe("200");
+  expect((await alice.put("/fourth")).outcome).toBe("400 TooManyBuckets");
+
+  expect(await expireAfter(2 * PERIOD_MS)).toEqual([]);
+  expect((await alice.put("/fourth")).outcome).toBe("200");
+});
+
+test("a revived bucket no longer counts as deleted", async () => {
+  const { store, catalog, createAndDelete, list } = await start();
+  await createAndDelete("alice", "first");
+  expect((await catalog.listDeleted("alice").next()).done).toBe(false);
+  for (const deleted of await list("alice")) await reviveBucket(store, deleted, 2);
+  expect((await catalog.listDeleted("alice").next()).done).toBe(true);
+});
+
+test("a user's listing reads no record of another owner", async () => {
+  const { store, createAndDelete, list } = await start();
+  await createAndDelete("alice", "own");
+  await createAndDelete("bob", "foreign");
+  const operate = vi.spyOn(store.client, "operate");
+  onTestFinished(() => operate.mockRestore());
+  expect(await list("alice")).toMatchObject([{ name: "own" }]);
+  const objects = operate.mock.calls.map(([{ object }]) => object);
+  expect(objects.filter((object) => object.endsWith("own"))).not.toEqual([]);
+  expect(objects.filter((object) => object.endsWith("foreign"))).toEqual([]);
+});
+
+test("a missing or stale catalog entry neither hides nor reveals a deleted bucket", async () => {
+  const { catalog, createAndDelete, list } = await start();
+  await createAndDelete("alice", "own");
+  const bucket = assertDefined((await list("alice"))[0], "the deleted bucket");
+  await catalog.addDeleted({ ...bucket, owner: "bob" });
+  expect([await list("alice"), await list("bob")]).toMatchObject([[{ name: "own" }], []]);
+  for (const owner of ["alice", "bob"]) await catalog.removeDeleted({ ...bucket, owner });
+  expect([await list("alice"), await list("bob")]).toMatchObject([[{ name: "own" }], []]);
+});
