@@ -69,7 +69,8 @@ export class VisibleBuckets {
       const bucket = await this.findHolder(each);
       if (bucket !== undefined && this.has(bucket)) yield bucket;
     }
-    for await (const bucket of listDeleted(this.store, only, this.#user?.id)) if (this.has(bucket)) yield bucket;
+    for await (const bucket of listDeleted(this.store, only, this.#user?.id))
+      if (this.has(bucket)) yield bucket;
   }
 
   /** Returns the buckets that have had the name, oldest first. Throws if there is none. */

@@ -6,6 +6,7 @@ import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
 import { Readable } from "node:stream";
 import { createSecureContext } from "node:tls";
+import { BUCKET_ID_HEADER } from "../../client/s3/deletion.ts";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import { readTrustedAuthorities } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -53,7 +54,8 @@ export const changeBucket = defineOperation({
   allow: ["apiAdmin", "apiUser"],
   input: bucketChangeFields,
   output: s3ResponseView,
-  async run(context, { method, bucket, setting, document, hasObjectLock }, access: S3Access) {
+  async run(context, change, access: S3Access) {
+    const { method, bucket, setting, document, hasObjectLock, bucketId } = change;
     if (hasObjectLock && (method !== "PUT" || setting !== undefined)) {
       throw usageError("hasObjectLock applies only to the creation of a bucket.");
     }
@@ -62,7 +64,10 @@ export const changeBucket = defineOperation({
       ...(setting && { [setting]: "" }),
       ...(hasObjectLock && { "x-amz-bucket-object-lock-enabled": "true" }),
     };
-    const headers = { "content-length": Buffer.byteLength(document ?? "") };
+    const headers = {
+      "content-length": Buffer.byteLength(document ?? ""),
+      ...(bucketId && { [BUCKET_ID_HEADER]: bucketId }),
+    };
     const signal = AbortSignal.timeout(GATEWAY_TIMEOUT_MS);
     const transfer = { headers, signal, body: Readable.from(document ?? "") };
     const response = await sendToGateway(context, access, { method, bucket, query }, transfer);

@@ -17,6 +17,7 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict } from "../../gateway/service-error.ts";
 import { ignoreMissingBucket } from "../../gateway/store/bucket-errors.ts";
 import { storedQuota } from "../../gateway/store/bucket-quota.ts";
+import { publicIdOf } from "../../gateway/store/bucket-record.ts";
 import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gateway/users/user.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
@@ -182,7 +183,10 @@ export const removeManagedBucket = defineOperation({
       new Map(),
     );
     // During the purge, the bucket may change its owner, or a new bucket may take its name.
-    const headers = { "x-amz-expected-bucket-owner": owner.id, [BUCKET_ID_HEADER]: bucket.id };
+    const headers = {
+      "x-amz-expected-bucket-owner": owner.id,
+      [BUCKET_ID_HEADER]: publicIdOf(bucket),
+    };
     const remove = () => client.send({ method: "DELETE", bucket: name, headers });
     // Trying the deletion first saves the objects of a bucket that its owner may not delete.
     const removal = remove().catch(async (error: unknown) => {

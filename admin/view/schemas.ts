@@ -261,6 +261,9 @@ export const bucketChangeFields = {
   hasObjectLock: json.optional(
     json.boolean({ description: "Whether a new bucket gets object lock." }),
   ),
+  bucketId: json.optional(
+    json.matching(/^[!-~]{1,200}$/, { description: "Sent to S3 as x-kelp-bucket-id." }),
+  ),
 };
 export type BucketChange = Shape<typeof bucketChangeFields>;
 export const s3ResponseView = json.object(

@@ -9,7 +9,7 @@ import { listUploads, listVersions, type ObjectVersion } from "./listing.ts";
 import { formatS3Url } from "./protocol/uri.ts";
 import { childrenNamed } from "./protocol/xml-reader.ts";
 import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "./protocol/xml-writer.ts";
-import { type Headers, type S3Client, textOf } from "./s3-client.ts";
+import { type Headers, type S3Client, type S3Request, textOf } from "./s3-client.ts";
 
 /** Keeps a request below the XML size limit even if every character of its keys is escaped. */
 const MAX_BATCH_KEYS = 500;
@@ -17,8 +17,8 @@ const CONCURRENCY = 2;
 
 export const BYPASS_HEADERS = { "x-amz-bypass-governance-retention": "true" };
 /**
- * A Kelp gateway returns a bucket's ID in this header of HeadBucket. It refuses a request with the
- * header if the name now belongs to a bucket with another ID.
+ * A Kelp gateway returns a bucket's ID in this header of HeadBucket and ListObjects. It refuses a
+ * request with the header if the bucket has been deleted since, even if it was then restored.
  */
 export const BUCKET_ID_HEADER = "x-kelp-bucket-id";
 
@@ -136,14 +136,28 @@ async function deleteBatch(
   );
 }
 
-/** Returns headers that bind requests to the bucket that has this name now, if the server can. */
-export async function pinBucket(client: S3Client, bucket: string): Promise<Headers> {
+/**
+ * Returns headers that bind requests to the bucket that has this name now, if the server can.
+ * `prefix` is the folder in which the caller will delete, which may be all that it can list.
+ */
+export async function pinBucket(client: S3Client, bucket: string, prefix = ""): Promise<Headers> {
+  const query = { "list-type": "2", prefix, "max-keys": "1", "encoding-type": "url" };
+  return (
+    (await requestPin(client, { method: "HEAD", bucket })) ??
+    (await requestPin(client, { method: "GET", bucket, query })) ??
+    {}
+  );
+}
+
+/** Returns undefined if the request is denied. */
+async function requestPin(client: S3Client, request: S3Request): Promise<Headers | undefined> {
   try {
-    const id = (await client.send({ method: "HEAD", bucket })).headers[BUCKET_ID_HEADER];
+    const id = (await client.send(request)).headers[BUCKET_ID_HEADER];
     return typeof id === "string" ? { [BUCKET_ID_HEADER]: id } : {};
   } catch (error) {
     const status = error instanceof S3ClientError && error.status;
-    if (status === 400 || status === 403) return {};
+    if (status === 403) return undefined;
+    if (status === 400) return {};
     // No bucket that is created later has this ID.
     if (status === 404) return { [BUCKET_ID_HEADER]: "missing" };
     throw error;

@@ -82,7 +82,7 @@ async function updateRecord(options: ExpiryOptions, object: string): Promise<voi
   const live = isDeleted(bucket) ? await findLive(options, bucket) : undefined;
   if (live !== undefined) {
     // The deletion was rolled back or undone, unless it is still in progress.
-    if (live.closing === undefined) await options.buckets.forgetDeleted(bucket);
+    if (live.closing === undefined) await options.buckets.deleted.remove(bucket);
     return;
   }
   const { earliestMs } = await readIndexTime(options, bucket);
@@ -96,7 +96,7 @@ async function updateRecord(options: ExpiryOptions, object: string): Promise<voi
   if (hasEnded(bucket)) {
     await removeLastDeleted(options, bucket);
     await writeTombstone(options, bucket);
-    await options.buckets.forgetDeleted(bucket);
+    await options.buckets.deleted.remove(bucket);
     return;
   }
   const ends = Array.from(holds.values(), ({ untilMs }) => untilMs);

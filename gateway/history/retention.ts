@@ -63,7 +63,7 @@ export async function* listDeleted(
   if (!store.buckets.hasHistory) return;
   // A name selects few records by itself.
   const isByOwner = owner !== undefined && only === undefined;
-  const skipped = isByOwner ? await store.buckets.findDeletedOfOthers(owner) : undefined;
+  const skipped = isByOwner ? await store.buckets.deleted.findOfOthers(owner) : undefined;
   for await (const object of listMarked(store, "history")) {
     const name = parseDeletedObjectName(object);
     if (name === undefined || qualifiedName(name) !== qualifiedName(only ?? name)) continue;
@@ -196,7 +196,7 @@ export async function reviveBucket(
     const settings = new Map(held.settings).set("acl", encode(storedAcl, privateAcl(held.owner)));
     const revived = { ...held, author: bucket.author, settings };
     await store.buckets.revive(withHistory(revived, { deletedAtMs: undefined }), bucketsMax);
-    await store.buckets.forgetDeleted(held);
+    await store.buckets.deleted.remove(held);
   }
   await releaseHistory(store, bucket, "revival");
   return await store.buckets.reload(bucket);

@@ -7,10 +7,8 @@
  *
  * A bucket also has a share entry for each of its grantees, keyed by the grantee, so that listing a
  * user's shared buckets reads no others. Share entries change atomically with the bucket's entry.
- * They are only an index: access is decided by the bucket's own settings.
- *
- * A deleted bucket that keeps history has an entry of the same type, keyed by its owner. These entries
- * count an owner's deleted buckets, and tell whose they are. One that is missing hides nothing.
+ * They are only an index: access is decided by the bucket's own settings. The entries of
+ * deleted buckets (deleted-buckets.ts) have the same type.
  *
  * An entry must never outlive its bucket, even if a slow gateway writes it. A new entry is therefore
  * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
@@ -34,7 +32,6 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { readGrants } from "./bucket-grants.ts";
-import { deletedObjectName } from "./bucket-history.ts";
 import {
   BUCKET_OBJECT_PREFIX,
   BUCKET_SETTINGS,
@@ -90,15 +87,8 @@ function sharePrefix(granteeId: string): string {
   return `share.${granteeId}|`;
 }
 
-const DELETED_PREFIX = "deleted.";
-
-/** A user ID contains no "|", so no prefix extends another. */
-function deletedPrefix(owner: string): string {
-  return `${DELETED_PREFIX}${owner}|`;
-}
-
-function deletedKeyOf(bucket: StoredBucket): Uint8Array {
-  return utf8(deletedPrefix(bucket.owner) + deletedObjectName(bucket));
+export function encodeListedBucket(bucket: ListedBucket): Uint8Array {
+  return encode(catalogEntry, { type: "share", ...bucket });
 }
 
 function shareKeysOf(bucket: StoredBucket | undefined): string[] {
@@ -206,27 +196,6 @@ export class BucketCatalog {
     }
   }
 
-  /** Call after writing the record of the deleted bucket. Works on a full cluster. */
-  async addDeleted(bucket: StoredBucket): Promise<void> {
-    const value = encode(catalogEntry, { type: "share", ...bucket });
-    await this.#root.write(call(indexClass.setRowEvenIfFull, { key: deletedKeyOf(bucket), value }));
-  }
-
-  /** Call before removing the record of the deleted bucket, so that a crash leaves no stale entry. */
-  async removeDeleted(bucket: StoredBucket): Promise<void> {
-    await this.#root.write({ type: "removeOmapKeys", keys: [deletedKeyOf(bucket)] });
-  }
-
-  /** Yields the deleted buckets of one owner, or of all. `object` is the name of the record. */
-  async *listDeleted(only?: string): AsyncGenerator<{ owner: string; object: string }> {
-    const from = utf8(only === undefined ? DELETED_PREFIX : deletedPrefix(only));
-    for await (const { key } of this.#root.listOmapEntries({ from, until: prefixEnd(from) })) {
-      const text = decodeUtf8(key);
-      const end = text.indexOf("|");
-      yield { owner: text.slice(DELETED_PREFIX.length, end), object: text.slice(end + 1) };
-    }
-  }
-
   /** Adds any share entry that is missing, because a repair restores only the bucket's entry. */
   async #planShares(before: StoredBucket | undefined, after: StoredBucket | undefined) {
     const wanted = shareKeysOf(after);
@@ -236,7 +205,7 @@ export class BucketCatalog {
     const steps: ObjectStep[] = keys.length === 0 ? [] : [{ type: "removeOmapKeys", keys }];
     if (after === undefined || wanted.length === 0) return steps;
     const found = await this.#root.getOmapValues(...wanted.map(utf8));
-    const value = encode(catalogEntry, { type: "share", ...after });
+    const value = encodeListedBucket(after);
     const current = found.filter((entry) => equalBytes(entry.value, value));
     const existing = new Set(current.map(({ key }) => decodeUtf8(key)));
     for (const key of wanted) {

@@ -47,8 +47,6 @@ import {
 import { firstShardName } from "./shard-directory.ts";
 
 export const MAX_HOLDS = 16;
-/** A user's live and restorable deleted buckets may together exceed its bucket limit by this many. */
-export const MAX_DELETED_BUCKETS = 5_000;
 /** Puts a reopened bucket above the generations that concurrent changes of its deleted record can reach. */
 const GENERATION_GAP = 100;
 

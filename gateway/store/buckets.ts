@@ -34,17 +34,15 @@ import {
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import {
   closingSteps,
-  deletedObjectName,
   type HistorySetting,
-  MAX_DELETED_BUCKETS,
   recordDeletion,
   supersedeDeleted,
   withDefaultHistory,
   withHistory,
 } from "./bucket-history.ts";
-import { BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
+import { type BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
+import { findBucketExcess } from "./bucket-limit.ts";
 import {
-  annotateBucket,
   type BucketName,
   type BucketRecord,
   type BucketSetting,
@@ -56,6 +54,7 @@ import {
   type OwnedBucket,
   OwnedBuckets,
   parseBucketObjectName,
+  publicIdOf,
   qualifiedName,
   RECORD_ATTRIBUTE,
   readBucket,
@@ -65,10 +64,11 @@ import {
   writeTombstone,
 } from "./bucket-record.ts";
 import { checkWritable, isAllowedOnReplica, shardReplicationOf } from "./bucket-replication.ts";
+import { DeletedBuckets } from "./deleted-buckets.ts";
+import { IndexCache } from "./index-cache.ts";
 import { markStep, parseIndexObject } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import { callIndex, failureToError, isIndexError } from "./operation.ts";
-import { RangeCache } from "./range-cache.ts";
 import { advanceCheckpoint } from "./replication-status.ts";
 import { type RootedPool, reportLoss } from "./roots.ts";
 import { SettingsLimit, settingsBytes } from "./settings-limit.ts";
@@ -78,7 +78,6 @@ import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 export const CACHE_TTL_MS = 1_000;
-const MAX_CACHED_BUCKETS = 10_000;
 /** Counts encoded settings. With their parsed forms, they take several times as much memory. */
 const MAX_CACHED_BYTES = 16 << 20;
 const CACHE_ENTRY_BYTES = 1_536;
@@ -140,18 +139,14 @@ export interface Usage extends HistoryUsage {
 }
 
 export class Buckets {
+  readonly deleted: DeletedBuckets;
   readonly #options: BucketsOptions;
   readonly #catalog: BucketCatalog;
   readonly #owned: OwnedBuckets;
   readonly #usage: UsageReader;
   /** Keyed by the name of the bucket object. */
   readonly #cache: PromiseCache<Bucket>;
-  /**
-   * Keyed by bucket ID. Stale shard ranges are corrected on use, so these entries do not expire
-   * with the cached bucket record.
-   */
-  readonly #indexes = new Map<string, { index: BucketIndex; isNamed: boolean }>();
-  readonly #ranges = new RangeCache();
+  readonly #indexes: IndexCache;
   readonly #settingsLimit: SettingsLimit;
 
   constructor(options: BucketsOptions) {
@@ -159,6 +154,8 @@ export class Buckets {
     this.#catalog = new BucketCatalog(options);
     this.#owned = new OwnedBuckets(this.#catalog.ownerLists);
     this.#settingsLimit = new SettingsLimit(options, this.#owned);
+    this.deleted = new DeletedBuckets(options);
+    this.#indexes = new IndexCache(options, (name) => this.#find(name));
     this.#usage = new UsageReader(options, options.clock);
     this.#cache = new PromiseCache(options.clock, {
       ttlMs: CACHE_TTL_MS,
@@ -170,6 +167,15 @@ export class Buckets {
   /** Throws BUCKET_NOT_FOUND. The result may be up to CACHE_TTL_MS old. */
   async get(name: BucketName): Promise<Bucket> {
     return await this.#cache.get(bucketObjectName(name), () => this.#load(name));
+  }
+
+  /** Like `get`, but never returns a bucket that had been deleted before the call. */
+  async getCurrent(name: BucketName): Promise<Bucket> {
+    const cached = await this.get(name);
+    const stored = await readBucket(this.#options, name);
+    if (stored !== undefined && publicIdOf(stored) === publicIdOf(cached)) return cached;
+    this.#invalidate(name);
+    return await this.get(name);
   }
 
   /** Searches the catalog only if the usage ledger does not have the bucket yet. */
@@ -259,7 +265,9 @@ export class Buckets {
   async revive(bucket: Bucket, bucketsMax: number): Promise<void> {
     const { id, owner, createdMs, versioning, generation } = bucket;
     const closing = { startedAtMs: REOPENING };
-    const record = { id, owner, createdMs, versioning, generation, closing };
+    // A record with the field proves that the feature is enabled, even if this process's map is older.
+    const revivedAt = this.#hasRelease04 || bucket.revivedAt !== undefined ? generation : undefined;
+    const record = { id, owner, createdMs, versioning, generation, closing, revivedAt };
     await this.#insert({ ...bucket, bucketsMax }, record);
     await this.reload(bucket);
   }
@@ -284,7 +292,9 @@ export class Buckets {
     await this.#checkNotLost({ tenant, name });
     await this.#owned.markPending(owner, name, record);
     // Count the buckets after adding the entry, so that concurrent creations see each other.
-    const excess = await this.#findExcess({ owner, name, bucketsMax }, isNew);
+    // Deleted buckets must not prevent a revival.
+    const deleted = isNew && this.#hasRelease04 ? this.deleted : undefined;
+    const excess = await findBucketExcess({ owner, name, bucketsMax }, this.#owned, deleted);
     if (excess !== undefined) {
       await this.#reconcileOwner(owner, { tenant, name, id });
       throw new ServiceError("TOO_MANY_BUCKETS", excess);
@@ -305,21 +315,6 @@ export class Buckets {
     await this.#options.audit?.(`created bucket ${qualifiedName({ tenant, name }, ":")}`, author);
     await this.#reconcileOwner(owner, { tenant, name, id });
     await this.#updateCatalog({ tenant, name });
-  }
-
-  /** Returns why the owner cannot have another bucket. Deleted ones never prevent a revival (invariant H21). */
-  async #findExcess(
-    { owner, name, bucketsMax }: Pick<NewBucket, "owner" | "name" | "bucketsMax">,
-    isNew: boolean,
-  ): Promise<string | undefined> {
-    let live = 1;
-    for await (const other of this.#owned.list(owner)) live += other.name === name ? 0 : 1;
-    if (live > bucketsMax) return `User ${owner} may own at most ${bucketsMax} buckets.`;
-    if (!isNew || !this.#hasRelease04) return undefined;
-    let deleted = 0;
-    for await (const _ of this.#catalog.listDeleted(owner)) deleted += 1;
-    if (live + deleted <= bucketsMax + MAX_DELETED_BUCKETS) return undefined;
-    return `User ${owner} has ${deleted} deleted buckets that can still be restored. Wait until their history expires, or raise the user's bucket limit.`;
   }
 
   /**
@@ -450,29 +445,12 @@ export class Buckets {
     const keepsHistory = bucket.settings.has("history");
     if (keepsHistory) await recordDeletion(this.#options, closing);
     else await writeTombstone(this.#options, closing);
-    if (keepsHistory && this.#hasRelease04) await this.#catalog.addDeleted(closing);
+    if (keepsHistory && this.#hasRelease04) await this.deleted.add(closing);
     await this.#updateCatalog(closing);
     // Fails if this deletion was so slow that another gateway has started to roll it back.
     const change = `deleted bucket ${qualifiedName(bucket, ":")}`;
     await this.#applyIfUnchanged(closing, change, [{ type: "remove" }]);
     await this.#reconcileOwner(owner, bucket);
-  }
-
-  /** Removes the record of a deleted bucket that has expired or is live again, unless it has changed. */
-  async forgetDeleted(bucket: StoredBucket): Promise<void> {
-    await this.#catalog.removeDeleted(bucket);
-    const record = { ...bucket, object: deletedObjectName(bucket) };
-    await annotateBucket(this.#options, record, { type: "remove" });
-  }
-
-  /** Returns the names of the deleted buckets' records that are known to belong to other users. */
-  async findDeletedOfOthers(user: string): Promise<ReadonlySet<string>> {
-    const [own, others] = [new Set<string>(), new Set<string>()];
-    for await (const { owner, object } of this.#catalog.listDeleted())
-      (owner === user ? own : others).add(object);
-    // A stale entry can name an earlier owner of the same bucket.
-    for (const object of own) others.delete(object);
-    return others;
   }
 
   /** Counts all versions, and unfinished multipart uploads with their parts. */
@@ -589,23 +567,7 @@ export class Buckets {
    * reports lost shards once a caller has supplied the bucket's name.
    */
   getIndex(id: string, bucket?: BucketName): BucketIndex {
-    const cached = this.#indexes.get(id);
-    if (cached !== undefined && (cached.isNamed || bucket === undefined)) return cached.index;
-    if (this.#indexes.size >= MAX_CACHED_BUCKETS) this.#indexes.clear();
-    const name = bucket && { tenant: bucket.tenant, name: bucket.name };
-    const reportIfLost = async (object: string) => {
-      // Shards are removed only after the record, so the bucket must not be read from the cache.
-      if (name === undefined || (await this.#find(name))?.id !== id) return undefined;
-      return reportLoss(this.#options, bucketSubject(name), `index shard ${object} is missing`);
-    };
-    const index = new BucketIndex({
-      ...this.#options,
-      bucket: id,
-      ranges: this.#ranges,
-      reportIfLost,
-    });
-    this.#indexes.set(id, { index, isNamed: name !== undefined });
-    return index;
+    return this.#indexes.get(id, bucket);
   }
 
   #invalidate(name: BucketName): void {

@@ -543,6 +543,23 @@ describeInBrowser("the Buckets page", () => {
     expect(`${await read(Bucket, Key)}`).toBe("new");
   });
 
+  test("a stalled deletion of a bucket spares a new bucket with the same name", async () => {
+    const Bucket = "replaced-bucket";
+    await s3.createBucket({ Bucket });
+    const page = await open("#/buckets");
+    await page.route(/s3\/bucket-changes/, async (route) => {
+      await s3.deleteBucket({ Bucket });
+      await s3.createBucket({ Bucket });
+      await route.continue();
+    });
+    await button(page, `Actions for ${Bucket}`).click();
+    await button(page, "Delete bucket").click();
+    const deletion = page.waitForResponse(/s3\/bucket-changes/);
+    await button(page.getByRole("dialog"), "Delete bucket").click();
+    expect(await (await deletion).json()).toMatchObject({ status: 412 });
+    await s3.headBucket({ Bucket });
+  });
+
   test("says when a relayed request fails", async () => {
     const page = await open("#/buckets", { expectedErrors: /ERR_FAILED/ });
     await link(page, "admin-only").waitFor();

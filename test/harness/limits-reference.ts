@@ -92,7 +92,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Notification rules | ${count("gateway/store/notification-rules.ts", "MAX_NOTIFICATION_RULES")} |
 | Retention that a replicate grant can set | ${count("gateway/service/object-lock.ts", "MAX_GRANTED_LOCK_DAYS")} days, or the default retention if that is longer |
 | Replication rules | ${count("gateway/store/bucket-replication.ts", "MAX_REPLICATION_RULES")} |
-| Deleted buckets with history per user | CreateBucket fails once they and the live ones are ${count("gateway/store/bucket-history.ts", "MAX_DELETED_BUCKETS")} above the user's \`--max-buckets\` |
+| Deleted buckets with history per user | CreateBucket fails once they and the live ones are ${count("gateway/store/deleted-buckets.ts", "MAX_DELETED_BUCKETS")} above the user's \`--max-buckets\` |
 | Bucket settings per user | ${bytes("gateway/store/settings-limit.ts", "MAX_CHARGED_BYTES")}, beyond ${bytes("gateway/store/settings-limit.ts", "FREE_BYTES")} per bucket |
 | Bucket setting that a repair can restore | ${bytes("gateway/store/bucket-catalog.ts", "MAX_COPIED_SETTING_SIZE")}; any size for the ACL, grants, policy and replication |
 | Keys and groups per user | ${count("gateway/users/user.ts", "MAX_KEYS_PER_USER")} and ${count("gateway/users/user.ts", "MAX_GROUPS_PER_USER")} |

@@ -140,7 +140,7 @@ async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Prom
 async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
   const directory = asDirectory(url);
   const name = formatS3Url(directory);
-  const headers = await pinBucket(client, url.bucket);
+  const headers = await pinBucket(client, url.bucket, directory.key);
   const deleted = await countDeletions((onDeleted) =>
     deleteObjects(client, url.bucket, listObjects(client, directory), { headers, onDeleted }),
   );

@@ -21,7 +21,7 @@ export const S3_ERRORS = {
     "Your previous request to create the named bucket succeeded and you already own it.",
   ],
   BucketNotEmpty: [409, "The bucket that you tried to delete is not empty."],
-  BucketReplaced: [412, "The bucket was deleted, and its name now belongs to another bucket."],
+  BucketReplaced: [412, "The bucket was deleted, and has since been created again or restored."],
   EntityTooLarge: [400, "Your proposed upload exceeds the maximum allowed size."],
   EntityTooSmall: [400, "Your proposed upload is smaller than the minimum allowed size."],
   ExpiredToken: [400, "The session token has expired."],

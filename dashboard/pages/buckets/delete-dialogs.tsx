@@ -8,18 +8,18 @@ import { Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showToast } from "../../ui/overlays.tsx";
 import { linkToBucketList } from "./names.tsx";
 import { type DeleteTarget, deleteAll } from "./objects.ts";
-import { type Bucket, changeBucket, hasCode } from "./s3.ts";
+import { type Bucket, changeBucket, hasCode, pinBucket } from "./s3.ts";
 
 const MAX_LISTED_TARGETS = 5;
 
 /** Closing the dialog stops the deletion. */
-function useDeletion(bucket: Bucket) {
+function useDeletion() {
   const [controller] = useState(() => new AbortController());
   const [count, setCount] = useState(0);
   const [hasLockedVersions, setHasLockedVersions] = useState(false);
   const [bypassesGovernance, setBypassesGovernance] = useState(false);
   useEffect(() => () => controller.abort(), [controller]);
-  const run = (targets: readonly DeleteTarget[], withVersions: boolean) => {
+  const run = (bucket: Bucket, targets: readonly DeleteTarget[], withVersions: boolean) => {
     const onDeleted = (more: number) => setCount((old) => old + more);
     const options = { withVersions, bypassesGovernance, signal: controller.signal, onDeleted };
     return deleteAll(bucket, targets, options)
@@ -64,7 +64,7 @@ export function confirmDelete(
 
 function DeleteDialog(props: DeleteProps & { onClose: () => void }) {
   const { bucket, targets, isVersioned, onDeleted, onClose } = props;
-  const { run, progress } = useDeletion(bucket);
+  const { run, progress } = useDeletion();
   const [withVersions, setWithVersions] = useState(false);
   const isOneVersion = targets.some(({ versionId }) => versionId !== undefined);
   const canKeepVersions = isVersioned && !isOneVersion;
@@ -75,7 +75,7 @@ function DeleteDialog(props: DeleteProps & { onClose: () => void }) {
     ...(objectCount > 0 ? [formatQuantity(objectCount, isOneVersion ? "version" : "object")] : []),
   ].join(" and ");
   const submit = async (): Promise<void> => {
-    await run(targets, withVersions);
+    await run(bucket, targets, withVersions);
     showToast(`Deleted ${what}.`);
     onDeleted?.();
   };
@@ -123,13 +123,14 @@ export function confirmDeleteBucket(bucket: Bucket): void {
 }
 
 function DeleteBucketDialog({ bucket, onClose }: { bucket: Bucket; onClose: () => void }) {
-  const { run, progress, signal } = useDeletion(bucket);
+  const { run, progress, signal } = useDeletion();
   const [withContents, setWithContents] = useState(false);
   const confirmation = useInput();
   const submit = async (): Promise<void> => {
-    if (withContents) await run([{ kind: "folder", key: "" }], true);
+    const pinned = await pinBucket(bucket, "", signal);
+    if (withContents) await run(pinned, [{ kind: "folder", key: "" }], true);
     signal.throwIfAborted();
-    await changeBucket(bucket, { method: "DELETE" });
+    await changeBucket(pinned, { method: "DELETE" });
     showToast(`Deleted bucket ${bucket.name}.`);
     const list = linkToBucketList(bucket.owner);
     if (location.hash === list) refreshListings();

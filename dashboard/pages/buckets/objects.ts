@@ -231,7 +231,7 @@ export async function deleteAll(
 ): Promise<void> {
   const { withVersions, signal } = options;
   // A stalled deletion must not continue in a new bucket with the same name.
-  const bucket = await pinBucket(unpinned, signal);
+  const bucket = await pinBucket(unpinned, targets[0]?.key ?? "", signal);
   const needsListing = ({ kind }: DeleteTarget) => withVersions || kind === "folder";
   let lockedCount = 0;
   let firstLocked = undefined as LockedVersion | undefined;

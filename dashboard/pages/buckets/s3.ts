@@ -60,7 +60,7 @@ export interface Bucket {
   readonly name: string;
   /** Set if `owner` does not own the bucket: what its grants allow in the current folder. */
   readonly granted?: "read" | "write" | "replicate" | "none" | undefined;
-  /** If set, requests fail once the name belongs to a bucket with another ID. */
+  /** If set, requests fail once the bucket has been deleted, even if its name is in use again. */
   readonly pinnedId?: string | undefined;
 }
 
@@ -125,20 +125,33 @@ export async function sendForXml(...args: Parameters<typeof send>): Promise<Elem
   return parseXml((await send(...args)).responseText);
 }
 
-/** Binds requests to the bucket that has this name now, if the gateway reveals its ID. */
-export async function pinBucket(bucket: Bucket, signal: AbortSignal): Promise<Bucket> {
-  try {
-    const head = await withRetries(() => send(bucket, { method: "HEAD", signal }), signal);
-    return { ...bucket, pinnedId: head.getResponseHeader(BUCKET_ID_HEADER) ?? undefined };
-  } catch (error) {
-    // A user with a grant for one folder may delete in it, but may not send HeadBucket.
-    if (hasCode(error, "AccessDenied")) return bucket;
-    if (!hasCode(error, "NoSuchKey")) throw error;
-    throw new RequestError(
-      { code: "NoSuchBucket", message: "This bucket no longer exists." },
-      { cause: error },
-    );
+/**
+ * Binds requests to the bucket that has this name now, if the gateway reveals its ID. `prefix` is
+ * where the caller will delete, which may be all that it can list.
+ */
+export async function pinBucket(
+  bucket: Bucket,
+  prefix: string,
+  signal: AbortSignal,
+): Promise<Bucket> {
+  if (bucket.pinnedId !== undefined) return bucket;
+  const query = { "list-type": "2", prefix, "max-keys": "1", "encoding-type": "url" };
+  const targets: Target[] = [{ method: "HEAD" }, { method: "GET", query }];
+  for (const target of targets) {
+    try {
+      const response = await withRetries(() => send(bucket, { ...target, signal }), signal);
+      return { ...bucket, pinnedId: response.getResponseHeader(BUCKET_ID_HEADER) ?? undefined };
+    } catch (error) {
+      // A user with a grant for one folder may list that folder, but may not send HeadBucket.
+      if (hasCode(error, "AccessDenied")) continue;
+      if (!hasCode(error, "NoSuchKey")) throw error;
+      throw new RequestError(
+        { code: "NoSuchBucket", message: "This bucket no longer exists." },
+        { cause: error },
+      );
+    }
   }
+  return bucket;
 }
 
 function responseError(status: number, document: string): RequestError {
@@ -192,7 +205,12 @@ async function sleep(delayMs: number, signal: AbortSignal): Promise<void> {
 
 /** Creates, configures or deletes a bucket. The admin API records that in the security log. */
 export async function changeBucket(bucket: Bucket, change: Omit<BucketChange, "user" | "bucket">) {
-  const body = { ...change, user: actingUser(bucket.owner), bucket: bucket.name };
+  const body = {
+    ...change,
+    user: actingUser(bucket.owner),
+    bucket: bucket.name,
+    bucketId: bucket.pinnedId,
+  };
   const { status, document } = await request("POST /s3/bucket-changes", body);
   if (status >= 300) throw responseError(status, document);
 }

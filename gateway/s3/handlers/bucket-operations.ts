@@ -9,7 +9,7 @@ import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
 import { REPLICA_HEADER } from "../../service/replica-protocol.ts";
 import { isServiceError } from "../../service-error.ts";
 import { formatRequester } from "../../store/bucket-changes.ts";
-import { type BucketSetting, bucketObjectName } from "../../store/bucket-record.ts";
+import { type BucketSetting, bucketObjectName, publicIdOf } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
 import { toAclHeaders } from "../access/acl-headers.ts";
 import type { S3Action } from "../access/actions.ts";
@@ -112,7 +112,10 @@ function bucketExists(cause: Error): S3Error {
 
 export async function headBucket(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
-  const headers = { "x-amz-bucket-region": call.gateway.region, [BUCKET_ID_HEADER]: bucket.id };
+  const headers = {
+    "x-amz-bucket-region": call.gateway.region,
+    [BUCKET_ID_HEADER]: publicIdOf(bucket),
+  };
   // read-stats is an RGW extension.
   if (call.query.get("read-stats") !== "true") return { status: 200, headers };
   const { objects, bytes } = await call.gateway.buckets.usage(bucket);

@@ -20,6 +20,7 @@ import type { CommitGuard } from "../../service/object-service.ts";
 import { REPLICA_HEADER } from "../../service/replica-protocol.ts";
 import { checkStream } from "../../service/sites.ts";
 import { getClassSetting, STANDARD } from "../../service/storage-classes.ts";
+import { publicIdOf } from "../../store/bucket-record.ts";
 import { checkWritable } from "../../store/bucket-replication.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
@@ -188,15 +189,26 @@ export class ApiCall implements CommitGuard {
   /** Returns the current settings of the request's bucket, without checking permissions. */
   async bucket(): Promise<Bucket> {
     if (this.#bucket !== undefined) return await this.gateway.buckets.refresh(this.#bucket);
-    const { bucket, tenant } = this.options.route;
+    const { bucket, tenant, operation } = this.options.route;
     assert(bucket !== undefined, "the route must have a bucket");
-    const found = await this.findBucket({ bucket, tenant });
+    let found = await this.findBucket({ bucket, tenant });
+    // The cache can have an earlier bucket with this name, whose ID must not be returned or compared.
+    if (operation === "HeadBucket" || !this.#matchesPinnedId(found))
+      found = await this.gateway.buckets.getCurrent(found);
     checkExpectedOwner(getAccessSettings(found), this.headers["x-amz-expected-bucket-owner"]);
-    if (found.id !== (this.headers[BUCKET_ID_HEADER] ?? found.id))
-      throw new S3Error("BucketReplaced");
+    this.#checkPinnedId(found);
     this.#bucket = found;
     attributeToBucket(this.ticket, found);
     return found;
+  }
+
+  #matchesPinnedId(bucket: Bucket): boolean {
+    const pinned = this.headers[BUCKET_ID_HEADER];
+    return pinned === undefined || pinned === publicIdOf(bucket);
+  }
+
+  #checkPinnedId(bucket: Bucket): void {
+    if (!this.#matchesPinnedId(bucket)) throw new S3Error("BucketReplaced");
   }
 
   async findBucket({ bucket: name, tenant }: Pick<Route, "tenant"> & { readonly bucket: string }) {
@@ -235,6 +247,7 @@ export class ApiCall implements CommitGuard {
   /** Checks the access key again, and repeats `authorizeBucket` if the bucket has been reloaded. */
   reauthorize(current: Bucket): void {
     this.checkAccessKey();
+    this.#checkPinnedId(current);
     const allowed = this.#lastAuthorization;
     // A grant depends on the user's groups, which can change without a reload of the bucket.
     if (allowed !== undefined && (allowed.bucket !== current || current.settings.has("grants"))) {

@@ -22,8 +22,10 @@ import {
   sequenceHintOf,
 } from "../../../client/class/bucket-index/version-id.ts";
 import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
+import { BUCKET_ID_HEADER } from "../../../client/s3/deletion.ts";
 import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";
+import { publicIdOf } from "../../store/bucket-record.ts";
 import { mayBeRaisedPast, readSite } from "../../store/bucket-replication.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import { isIndexError } from "../../store/operation.ts";
@@ -77,7 +79,9 @@ export async function listObjects(call: ApiCall): Promise<S3Response> {
   await addMetadata(call, entries);
   const last = isComplete ? undefined : items.at(-1);
   const next = last === undefined ? earlyEnd : cursorOf(last);
-  return xmlResponse(objectsXml(bucket.name, query, { entries, commonPrefixes, next }));
+  // A user who may list only a folder cannot get the ID from HeadBucket.
+  const headers = { [BUCKET_ID_HEADER]: publicIdOf(bucket) };
+  return xmlResponse(objectsXml(bucket.name, query, { entries, commonPrefixes, next }), headers);
 }
 
 /**

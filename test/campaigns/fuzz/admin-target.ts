@@ -143,7 +143,11 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
       key: "a/b c",
       query: { partNumber: "1" },
     }),
-    AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
+    AdminChangeBucket: json("POST /v1/s3/bucket-changes", {
+      method: "PUT",
+      bucket: name,
+      bucketId: "a.b",
+    }),
     AdminGetBucket: createDraft(`GET /v1/buckets/${name}`),
     AdminUpdateBucket: json(`PATCH /v1/buckets/${name}`, {
       isVersioned: true,

@@ -6,10 +6,14 @@ import { S3Client } from "../../../client/s3/s3-client.ts";
 
 const PUT = { method: "PUT", bucket: "bucket", key: "key" } as const;
 
-async function connectTo(head: string, body = ""): Promise<S3Client> {
-  const response = `HTTP/1.1 ${head}\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
+async function connectTo(
+  head: string | ((request: string) => string),
+  body = "",
+): Promise<S3Client> {
+  const respond = (request: string) =>
+    `HTTP/1.1 ${typeof head === "string" ? head : head(request)}\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
   const server = createServer((socket) => {
-    socket.on("error", () => {}).on("data", () => socket.write(response));
+    socket.on("error", () => {}).on("data", (data) => socket.write(respond(`${data}`)));
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
   const { address: host, port } = server.address() as AddressInfo;
@@ -52,9 +56,16 @@ test.each([
   ["an unused ID if it is missing", "404 Not Found", { [BUCKET_ID_HEADER]: "missing" }],
   ["nothing if the server has no IDs", "200 OK", {}],
   ["nothing if it is in another region", "400 Bad Request", {}],
-  ["nothing if HeadBucket is denied", "403 Forbidden", {}],
+  ["nothing if HeadBucket and the listing are denied", "403 Forbidden", {}],
 ])("pins a bucket to %s", async (_, head, headers) => {
   expect(await pinBucket(await connectTo(head), "bucket")).toEqual(headers);
+});
+
+test("pins a bucket by listing the folder if HeadBucket is denied", async () => {
+  const client = await connectTo((request) =>
+    request.includes("prefix=folder%2F") ? `200 OK\r\n${BUCKET_ID_HEADER}: a.b` : "403 Forbidden",
+  );
+  expect(await pinBucket(client, "bucket", "folder/")).toEqual({ [BUCKET_ID_HEADER]: "a.b" });
 });
 
 test("does not leave a bucket unpinned after an unexpected error", async () => {

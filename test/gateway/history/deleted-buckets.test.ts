@@ -1,8 +1,10 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
 import { listDeleted, reviveBucket } from "../../../gateway/history/retention.ts";
-import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
-import { MAX_DELETED_BUCKETS } from "../../../gateway/store/bucket-history.ts";
+import { encodeListedBucket } from "../../../gateway/store/bucket-catalog.ts";
+import { MAX_DELETED_BUCKETS } from "../../../gateway/store/deleted-buckets.ts";
+import { CATALOG_OBJECT } from "../../../gateway/store/roots.ts";
 import { PERIOD_MS, startHistory } from "./history-fixture.ts";
 
 async function start() {
@@ -11,7 +13,6 @@ async function start() {
   fixture.defaultHistoryMs = PERIOD_MS;
   return {
     ...started,
-    catalog: new BucketCatalog({ ...store, marker: fixture.cluster.marker }),
     async createAndDelete(user: "alice" | "bob", name: string) {
       expect((await fixture.caller(user).put(`/${name}`)).outcome).toBe("200");
       expect((await fixture.caller(user).delete(`/${name}`)).outcome).toBe("204");
@@ -25,11 +26,16 @@ async function start() {
 }
 
 test("the limit of deleted buckets refuses only new buckets, until history expires", async () => {
-  const { fixture, store, alice, open, catalog, createAndDelete, list, expireAfter } = await start();
+  const { fixture, store, alice, open, createAndDelete, list, expireAfter } = await start();
   fixture.changeUser("alice", { bucketsMax: 2 });
-  const template = await open();
-  for (let count = 1; count < MAX_DELETED_BUCKETS; count++)
-    await catalog.addDeleted({ ...template, id: `earlier.${count}` });
+  const value = encodeListedBucket(await open());
+  const earlier = Array.from({ length: MAX_DELETED_BUCKETS - 1 }, (_, index) => {
+    return { key: utf8(`deleted.alice|earlier.${index}`), value };
+  });
+  while (earlier.length > 0) {
+    const step = { type: "setOmapValues", entries: earlier.splice(0, 1_000) } as const;
+    await store.client.operate({ pool: store.pool, object: CATALOG_OBJECT }, [step]);
+  }
   await createAndDelete("alice", "first");
   await createAndDelete("alice", "second");
   expect((await alice.put("/third")).outcome).toBe("400 TooManyBuckets");
@@ -48,11 +54,11 @@ test("the limit of deleted buckets refuses only new buckets, until history expir
 });
 
 test("a revived bucket no longer counts as deleted", async () => {
-  const { store, catalog, createAndDelete, list } = await start();
+  const { store, createAndDelete, list } = await start();
   await createAndDelete("alice", "first");
-  expect((await catalog.listDeleted("alice").next()).done).toBe(false);
+  expect(await store.buckets.deleted.count("alice")).toBe(1);
   for (const deleted of await list("alice")) await reviveBucket(store, deleted, 2);
-  expect((await catalog.listDeleted("alice").next()).done).toBe(true);
+  expect(await store.buckets.deleted.count("alice")).toBe(0);
 });
 
 test("a user's listing reads no record of another owner", async () => {
@@ -68,11 +74,13 @@ test("a user's listing reads no record of another owner", async () => {
 });
 
 test("a missing or stale catalog entry neither hides nor reveals a deleted bucket", async () => {
-  const { catalog, createAndDelete, list } = await start();
+  const { store, createAndDelete, list } = await start();
   await createAndDelete("alice", "own");
   const bucket = assertDefined((await list("alice"))[0], "the deleted bucket");
-  await catalog.addDeleted({ ...bucket, owner: "bob" });
+  await store.buckets.deleted.add({ ...bucket, owner: "bob" });
   expect([await list("alice"), await list("bob")]).toMatchObject([[{ name: "own" }], []]);
-  for (const owner of ["alice", "bob"]) await catalog.removeDeleted({ ...bucket, owner });
+  // With another generation, only the entries are removed.
+  for (const owner of ["alice", "bob"])
+    await store.buckets.deleted.remove({ ...bucket, owner, generation: 0 });
   expect([await list("alice"), await list("bob")]).toMatchObject([[{ name: "own" }], []]);
 });

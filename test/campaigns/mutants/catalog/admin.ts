@@ -451,8 +451,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/rgw-purges-by-name",
     invariant: "A17: a purge cannot continue in a later bucket with the same name.",
     file: "admin/s3/rgw-admin.ts",
-    find: ", [BUCKET_ID_HEADER]: bucket.id }",
-    replace: ', [BUCKET_ID_HEADER.slice(1)]: "" }',
+    find: "[BUCKET_ID_HEADER]: publicIdOf(bucket)",
+    replace: "[BUCKET_ID_HEADER.slice(1)]: publicIdOf(bucket)",
     killedBy: {
       test: "test/admin/s3/bucket-purge.cluster.test.ts",
       title: "spares a bucket that is recreated",
@@ -462,8 +462,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/rgw-bucket-id-ignored",
     invariant: "A17: a gateway refuses a request that names the ID of an earlier bucket.",
     file: "gateway/s3/handlers/call.ts",
-    find: "found.id !== (this.headers[BUCKET_ID_HEADER] ?? found.id)",
-    replace: 'this.headers[BUCKET_ID_HEADER] === ""',
+    find: "pinned === publicIdOf(bucket)",
+    replace: 'publicIdOf(bucket) !== ""',
     killedBy: { test: "test/gateway/s3/handlers/call.test.ts", title: "a later bucket" },
   },
   {

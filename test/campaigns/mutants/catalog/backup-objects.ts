@@ -5,22 +5,6 @@ const incremental = "test/admin/backup/buckets/incremental.slow.test.ts";
 
 export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   {
-    name: "history/deleted-buckets-unbounded",
-    invariant: "H21: A user's deleted buckets are bounded.",
-    file: "gateway/store/buckets.ts",
-    find: "live + deleted <= bucketsMax + MAX_DELETED_BUCKETS",
-    replace: "live <= bucketsMax + MAX_DELETED_BUCKETS",
-    killedBy: { test: "test/gateway/history/deleted-buckets.test.ts", title: "refuses only new buckets" },
-  },
-  {
-    name: "history/deleted-buckets-block-revival",
-    invariant: "H21: The limit of deleted buckets refuses no revival.",
-    file: "gateway/store/buckets.ts",
-    find: "if (!isNew || !this.#hasRelease04) return undefined;",
-    replace: "if (!(isNew || this.#hasRelease04)) return undefined;",
-    killedBy: { test: "test/gateway/history/deleted-buckets.test.ts", title: "refuses only new buckets" },
-  },
-  {
     name: "backup-objects/lists-later-versions",
     invariant: "B24: a backup undoes the changes after its time.",
     file: "admin/backup/buckets/listing.ts",

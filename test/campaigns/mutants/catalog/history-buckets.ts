@@ -8,6 +8,44 @@ const REVIVAL_TESTS = "test/gateway/history/revival.slow.test.ts";
 
 export const BUCKET_HISTORY_MUTANTS: readonly Mutant[] = [
   {
+    name: "history-buckets/deleted-are-unbounded",
+    invariant: "H21: A user's deleted buckets are bounded.",
+    file: "gateway/store/bucket-limit.ts",
+    find: "liveCount + deletedCount <=",
+    replace: "liveCount <=",
+    killedBy: {
+      test: "test/gateway/history/deleted-buckets.test.ts",
+      title: "refuses only new buckets",
+    },
+  },
+  {
+    name: "history-buckets/deleted-block-revival",
+    invariant: "H21: The limit of deleted buckets refuses no revival.",
+    file: "gateway/store/buckets.ts",
+    find: "isNew && this.#hasRelease04 ?",
+    replace: "this.#hasRelease04 ?",
+    killedBy: {
+      test: "test/gateway/history/deleted-buckets.test.ts",
+      title: "refuses only new buckets",
+    },
+  },
+  {
+    name: "history-buckets/revival-keeps-public-id",
+    invariant: "G58: A stalled deletion does not continue in a restored bucket.",
+    file: "gateway/store/bucket-record.ts",
+    find: "revivedAt === undefined ? id :",
+    replace: "revivedAt !== -1 ? id :",
+    killedBy: { test: "test/gateway/s3/handlers/call.test.ts", title: "a restored bucket" },
+  },
+  {
+    name: "history-buckets/pinned-id-checked-once",
+    invariant: "G58: A stalled deletion does not continue in a restored bucket.",
+    file: "gateway/s3/handlers/call.ts",
+    find: "this.#checkPinnedId(current);",
+    replace: "",
+    killedBy: { test: "test/gateway/s3/handlers/call.test.ts", title: "a restored bucket" },
+  },
+  {
     name: "history-buckets/step-forward-counts",
     invariant: "H1: only running time ages history.",
     file: "cluster/coordination/history-clock.ts",

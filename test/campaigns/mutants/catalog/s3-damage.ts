@@ -14,7 +14,7 @@ export const S3_DAMAGE_MUTANTS: readonly Mutant[] = [
   {
     name: "s3-damage/lost-shard-means-deleted",
     invariant: "A lost shard is not reported as a deleted bucket (G18).",
-    file: "gateway/store/buckets.ts",
+    file: "gateway/store/index-cache.ts",
     find: "(await this.#find(name))?.id !== id",
     replace: "(await this.#find(name))?.id === id",
     killedBy: { test: TESTS, title: "affects only their keys" },

@@ -1,7 +1,9 @@
 import { expect, test } from "vitest";
+import { listDeleted, reviveBucket } from "../../../../gateway/history/retention.ts";
+import { startHistory } from "../../history/history-fixture.ts";
 import { policyJson } from "../access/fixture.ts";
 import { startBucket, startFixture } from "./gateway-fixture.ts";
-import { type S3Caller, startOnePartUpload } from "./s3-caller.ts";
+import { type ClientResponse, type S3Caller, startOnePartUpload } from "./s3-caller.ts";
 
 test("denies other users and anonymous requests by default", async () => {
   const fixture = await startBucket("key");
@@ -45,6 +47,50 @@ test("a request with a bucket's ID cannot reach a later bucket with the same nam
   await alice.put("/bucket/key", "new");
   expect((await alice.delete("/bucket/key", pinned)).outcome).toBe("412 BucketReplaced");
   expect((await alice.get("/bucket/key")).text).toBe("new");
+});
+
+const ID = "x-kelp-bucket-id";
+const pinOf = ({ headers }: ClientResponse) => ({ [ID]: headers[ID] ?? "none" });
+
+test("a request with a bucket's ID cannot reach a restored bucket", async () => {
+  const { fixture, store, alice } = await startHistory();
+  for (let round = 0; round < 2; round++) {
+    const stale = fixture.newGatewayCaller();
+    const pinned = pinOf(await stale.head("/bucket"));
+    expect((await alice.delete("/bucket/key", pinned)).outcome).toBe("204");
+    await alice.delete("/bucket");
+    for await (const deleted of listDeleted(store)) await reviveBucket(store, deleted, 10);
+    await alice.put("/bucket/key", "restored");
+    for (const caller of [stale, alice])
+      expect((await caller.delete("/bucket/key", pinned)).outcome).toBe("412 BucketReplaced");
+    expect((await alice.get("/bucket/key")).text).toBe("restored");
+  }
+});
+
+test("a gateway that has cached the earlier bucket returns and accepts the new ID", async () => {
+  const fixture = await startBucket();
+  const [alice, first, second] = [
+    fixture.caller(),
+    fixture.newGatewayCaller(),
+    fixture.newGatewayCaller(),
+  ];
+  for (const caller of [first, second]) await caller.head("/bucket");
+  await alice.delete("/bucket");
+  await alice.put("/bucket");
+  const pinned = pinOf(await alice.head("/bucket"));
+  expect(pinOf(await first.head("/bucket"))).toEqual(pinned);
+  expect((await second.delete("/bucket/key", pinned)).outcome).toBe("204");
+});
+
+test("a user who may list only a folder gets the bucket's ID from that listing", async () => {
+  const fixture = await startBucket();
+  const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
+  const Condition = { StringLike: { "s3:prefix": "folder/*" } };
+  await alice.put("/bucket?policy", policyJson({ Action: "s3:ListBucket", Condition }));
+  const denied = await bob.head("/bucket");
+  expect([denied.status, denied.headers[ID]]).toEqual([403, undefined]);
+  const listing = await bob.get("/bucket?list-type=2&prefix=folder%2F");
+  expect(listing.headers[ID]).toBe(pinOf(await alice.head("/bucket"))[ID]);
 });
 
 test("the public URL determines aws:SecureTransport and Location behind a proxy", async () => {
