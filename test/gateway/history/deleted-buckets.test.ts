@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { listDeleted, reviveBucket } from "../../../gateway/history/retention.ts";
 import { encodeListedBucket } from "../../../gateway/store/bucket-catalog.ts";
 import { MAX_DELETED_BUCKETS } from "../../../gateway/store/deleted-buckets.ts";
@@ -83,4 +84,22 @@ test("a missing or stale catalog entry neither hides nor reveals a deleted bucke
   for (const owner of ["alice", "bob"])
     await store.buckets.deleted.remove({ ...bucket, owner, generation: 0 });
   expect([await list("alice"), await list("bob")]).toMatchObject([[{ name: "own" }], []]);
+});
+
+test("a full cluster deletes and counts a bucket, and lets its history expire", async () => {
+  const { fixture, store, alice, expireAfter } = await start();
+  fixture.cluster.isFull = true;
+  expect((await alice.delete("/bucket")).outcome).toBe("204");
+  expect(await store.buckets.deleted.count("alice")).toBe(1);
+  expect(await expireAfter(2 * PERIOD_MS)).toEqual([]);
+  expect(await store.buckets.deleted.count("alice")).toBe(0);
+});
+
+test("a deletion and a revival use no new format before its feature is enabled", async () => {
+  const { fixture, store, createAndDelete, list } = await start();
+  fixture.cluster.features = new Set([...ALL_FEATURES].filter((name) => name !== "release-0-4"));
+  await createAndDelete("alice", "first");
+  expect(await store.buckets.deleted.count("alice")).toBe(0);
+  const deleted = assertDefined((await list("alice"))[0], "the deleted bucket");
+  expect((await reviveBucket(store, deleted, 2)).revivedAt).toBeUndefined();
 });
