@@ -7760,6 +7760,10 @@ paths:
                 hasObjectLock:
                   type: boolean
                   description: Whether a new bucket gets object lock.
+                bucketId:
+                  type: string
+                  pattern: ^[!-~]{1,200}$
+                  description: Sent to S3 as x-kelp-bucket-id.
       x-operation: bucket.change
       x-audience: user
       responses:
