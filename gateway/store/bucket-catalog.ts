@@ -7,7 +7,8 @@
  *
  * A bucket also has a share entry for each of its grantees, keyed by the grantee, so that listing a
  * user's shared buckets reads no others. Share entries change atomically with the bucket's entry.
- * They are only an index: access is decided by the bucket's own settings.
+ * They are only an index: access is decided by the bucket's own settings. The entries of
+ * deleted buckets (deleted-buckets.ts) have the same type.
  *
  * An entry must never outlive its bucket, even if a slow gateway writes it. A new entry is therefore
  * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
@@ -84,6 +85,10 @@ export type ListedBucket = Pick<StoredBucket, "tenant" | "name" | "owner" | "cre
 /** A grantee ID contains no "|", so no prefix extends another. */
 function sharePrefix(granteeId: string): string {
   return `share.${granteeId}|`;
+}
+
+export function encodeListedBucket(bucket: ListedBucket): Uint8Array {
+  return encode(catalogEntry, { type: "share", ...bucket });
 }
 
 function shareKeysOf(bucket: StoredBucket | undefined): string[] {
@@ -200,7 +205,7 @@ export class BucketCatalog {
     const steps: ObjectStep[] = keys.length === 0 ? [] : [{ type: "removeOmapKeys", keys }];
     if (after === undefined || wanted.length === 0) return steps;
     const found = await this.#root.getOmapValues(...wanted.map(utf8));
-    const value = encode(catalogEntry, { type: "share", ...after });
+    const value = encodeListedBucket(after);
     const current = found.filter((entry) => equalBytes(entry.value, value));
     const existing = new Set(current.map(({ key }) => decodeUtf8(key)));
     for (const key of wanted) {
