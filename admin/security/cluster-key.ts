@@ -136,10 +136,17 @@ export const rekeyHost = defineOperation({
   allow: [],
   input: { host: text, id: count },
   output: "internal",
-  async run({ session }, { host, id }, needs: KeyNeeds) {
-    if ((await readJoinedHosts(session.client)).get(host)?.id !== id) {
+  async run(context, { host, id }, needs: KeyNeeds) {
+    const { session } = context;
+    const record = (await readJoinedHosts(session.client)).get(host);
+    if (record?.id !== id) {
       throw refusalError(`host ${host} was removed from the cluster`, "Add it with kelp join.");
     }
+    // The host's daemons can write any name and needs into its layout (invariant S33).
+    const advice = `If you trust it, rejoin it with kelp host replace ${host}.`;
+    if (needs.address !== record.address)
+      throw refusalError(`${host} has the address ${record.address}, not ${needs.address}`, advice);
+    await requireEntitledHosts(context, new Map([[host, needs]]), () => advice);
     if (session.keyring.credential && (await readRotation(session.client)) !== undefined) {
       const hint = "Pass the file of kelp auth rotate-cluster-key with --key-file.";
       throw refusalError("an admin credential cannot do this during a rotation", hint);
@@ -192,7 +199,8 @@ async function distributeKeys(
   const hosts = await queryHosts(context, input.skip);
   if (hosts.length > 0) await requireRestartable(context, input);
   if (keyring.next !== undefined) {
-    await requireEntitledHosts(context, hosts);
+    const requests = new Map(hosts.map(({ agent, request }) => [agent.uuid, request]));
+    await requireEntitledHosts(context, requests, (host) => `Stop it, and add --skip ${host}.`);
     requireConfirmedHosts(context, hosts, [...input.confirm, await files.readLocalFingerprint()]);
     await recordRotation(session);
     await context.audit("started distributing a new cluster key");

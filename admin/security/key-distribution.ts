@@ -76,14 +76,15 @@ async function queryHost(context: OperationContext, agent: AgentEndpoint, stageI
  * A compromised host without the cluster key chooses its own request and fingerprint, so the
  * operator's confirmation does not limit what it gets. Its record does (invariant S9).
  */
-export async function requireEntitledHosts(context: OperationContext, hosts: readonly HostKeys[]) {
+export async function requireEntitledHosts(
+  context: OperationContext,
+  requests: ReadonlyMap<string, KeyNeeds>,
+  advise: (host: string) => string,
+): Promise<void> {
   const records = await readJoinedHosts(context.session.client);
   const { osds } = await context.map();
   const osdHosts = new Map([...osds].map(([id, { host }]) => [`osd.${id}`, host]));
-  for (const {
-    agent: { uuid: host },
-    request,
-  } of hosts) {
+  for (const [host, request] of requests) {
     const record = records.get(host);
     if (record === undefined || record.roles.includes("monitor")) continue;
     const foreign = request.credentials.find(({ name, role }) => {
@@ -98,7 +99,7 @@ export async function requireEntitledHosts(context: OperationContext, hosts: rea
     if (file === undefined && request.address === record.address) continue;
     throw refusalError(
       sanitize(`${host} is not entitled to ${file ?? `the address ${request.address}`}`),
-      `The host may be compromised. Stop it, and add --skip ${host}.`,
+      `The host may be compromised. ${advise(host)}`,
     );
   }
 }

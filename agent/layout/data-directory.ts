@@ -1,6 +1,14 @@
 /** Finds, reads and writes the directory that holds a layout (see layout.ts). */
 
-import { closeSync, existsSync, fstatSync, openSync, readdirSync, statSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  fstatSync,
+  lstatSync,
+  openSync,
+  readdirSync,
+  statSync,
+} from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { configError } from "../../cluster/base/error.ts";
@@ -47,6 +55,12 @@ export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIR
 }
 
 export const findHostOwner = (directory: string) => findOwner(layoutPath(directory));
+
+/** Returns the user who owns the layout, or the link in its place. */
+export function findLayoutUid(directory: string): number | undefined {
+  const path = [layoutPath(directory), oldLayoutPath(directory)].find(existsSync);
+  return path === undefined ? undefined : lstatSync(path).uid;
+}
 
 /**
  * Calls `callback` when the directory is deleted or replaced, or its host.json is deleted. Other
@@ -145,6 +159,7 @@ export function findLocalCluster(dir?: string) {
   return {
     coordinator: connectStringOf(layout),
     keyFile: keyPath(directory),
+    directory,
     remedy,
     host: layout.member,
   };

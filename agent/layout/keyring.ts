@@ -1,37 +1,76 @@
 /** Opens a key file with the TLS settings of its directory, or else those of the environment. */
 
 import { X509Certificate } from "node:crypto";
+import { existsSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
-import { usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { readConfinedFile } from "../../cluster/kv/path-owner.ts";
-import { isKelpDirectory, readLayout } from "./data-directory.ts";
-import { credentialPath, type JoinedLayout, keyPath, type Layout, tlsDirectory } from "./layout.ts";
+import { findLayoutUid, isKelpDirectory, readLayout } from "./data-directory.ts";
+import {
+  credentialPath,
+  type JoinedLayout,
+  keyPath,
+  type Layout,
+  layoutPath,
+  tlsDirectory,
+} from "./layout.ts";
 
 export const TLS_VARIABLE = "KELP_TLS";
 export const COORDINATOR_TLS_VARIABLE = "KELP_COORDINATOR_TLS";
 
+export interface KeyLocation {
+  readonly keyFile: string;
+  /** Set if the coordinator's address was read from the layout in this directory. */
+  readonly directory?: string | undefined;
+}
+
+/** Opens a key for a coordinator that the caller has named, or for use without a coordinator. */
+export function openKeyring(keyFile: string): Promise<Keyring> {
+  return openKeyringAt({ keyFile });
+}
+
 /** `hosts` are extra names for a self-issued certificate. */
-export async function openKeyring(keyFile: string, hosts?: readonly string[]): Promise<Keyring> {
-  const layout = findLayoutOfKey(keyFile);
-  if (!layout?.tls) {
-    return await Keyring.open(keyFile, { ...(await readTlsSettings()), hosts });
-  }
-  const keyring = await Keyring.open(keyFile, {
-    ...hostTlsSettings(layout.member?.externalTls),
-    hosts,
-  });
+export async function openKeyringAt(
+  location: KeyLocation,
+  hosts?: readonly string[],
+): Promise<Keyring> {
+  const tls = await chooseTlsSettings(location);
+  const keyring = await Keyring.open(location.keyFile, { ...tls, hosts });
   // Load the X.509 library now, so that this does not count against a connection timeout.
-  await keyring.certificate();
+  if (tls.mode === "always" || tls.coordinator === "always") await keyring.certificate();
   return keyring;
 }
 
-export function findLayoutOfKey(keyFile: string): Layout | undefined {
+/** A layout can waive the coordinator's proof of the cluster key only for its own keys (invariant S33). */
+async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<TlsSettings> {
+  const home = findHomeOfKey(keyFile);
+  const isForeign = directory !== undefined && directory !== home?.directory;
+  const layout = isForeign ? readLayout(directory) : home?.layout;
+  if (isForeign && layout?.member?.externalTls !== undefined) {
+    throw errorWithHint(
+      "INVALID",
+      `cannot use ${keyFile} with the ZooKeeper in ${layoutPath(directory)}, because this host's daemons can change that file`,
+      `Name the servers with --coordinator, and set ${COORDINATOR_TLS_VARIABLE}.`,
+    );
+  }
+  if (layout?.tls) return hostTlsSettings(layout.member?.externalTls);
+  const settings = await readTlsSettings();
+  // Any local user can listen on the port of a stopped monitor.
+  return isForeign || layout ? { mode: settings.mode, coordinator: "always" } : settings;
+}
+
+/** Finds the directory that the key file belongs to. Its layout must be root's or the key owner's. */
+export function findHomeOfKey(keyFile: string): { directory: string; layout: Layout } | undefined {
   const path = resolve(keyFile);
   const parent = dirname(path);
   const directory = path === keyPath(parent) ? parent : dirname(parent);
   const isOwn = path === keyPath(directory) || parent === tlsDirectory(directory);
-  return isOwn && isKelpDirectory(directory) ? readLayout(directory) : undefined;
+  const layout = isOwn && isKelpDirectory(directory) ? readLayout(directory) : undefined;
+  if (layout === undefined) return undefined;
+  const author = findLayoutUid(directory);
+  const isTrusted = author === 0 || (existsSync(path) && author === statSync(path).uid);
+  return isTrusted ? { directory, layout } : undefined;
 }
 
 /** Without the cluster key, an agent has a credential that can only read the cluster map. */

@@ -5,7 +5,7 @@
  */
 import type { Command } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP, findLayout, findLocalCluster } from "../../agent/layout/data-directory.ts";
-import { openKeyring } from "../../agent/layout/keyring.ts";
+import { type KeyLocation, openKeyringAt } from "../../agent/layout/keyring.ts";
 import { type HostMembership, isJoined } from "../../agent/layout/layout.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -33,9 +33,8 @@ const S3_KEYS_HINT = "For the commands that need only S3 keys, see kelp bucket -
 
 export type CoordinatorFlags = FlagsOf<typeof addClusterOptions>;
 
-export interface ClusterLocation {
+export interface ClusterLocation extends KeyLocation {
   readonly coordinator: string;
-  readonly keyFile: string;
   /** Advice to print if the coordinator is unreachable. */
   readonly remedy?: string;
   /** Set if the location comes from this host's directory. */
@@ -115,7 +114,7 @@ export async function withCluster<T>(
   body: (session: ClusterSession) => Promise<T>,
 ): Promise<T> {
   const location = resolveCluster(flags);
-  const keyring = await openKeyring(location.keyFile);
+  const keyring = await openKeyringAt(location);
   return await withSession({ ...location, keyring }, async (client) => {
     const cluster = await readCluster(client);
     if (cluster !== undefined) return await body({ ...location, client, keyring, cluster });

@@ -5,7 +5,7 @@ import { access, constants } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { Option } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
-import { openKeyring, readAuthorities } from "../../agent/layout/keyring.ts";
+import { openKeyringAt, readAuthorities } from "../../agent/layout/keyring.ts";
 import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
 import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
 import {
@@ -64,6 +64,8 @@ export interface ServerLocation {
   readonly server: string;
   /** The key file that goes with these servers, unless an option names another. */
   readonly keyFile: string | undefined;
+  /** Set if the connect string was read from the layout in this directory. */
+  readonly directory?: string | undefined;
   readonly remedy?: string;
 }
 
@@ -81,7 +83,7 @@ export function resolveServer({ server, dir }: ServerFlags): ServerLocation {
   }
   const local = findLocalCluster(dir);
   if (local === undefined) return { server: DEFAULT_SERVER, keyFile };
-  return { server: local.coordinator, keyFile: local.keyFile, remedy: local.remedy };
+  return { ...local, server: local.coordinator };
 }
 
 function sharesServer(left: string, right: string): boolean {
@@ -108,13 +110,19 @@ export interface ConnectionFlags extends ServerFlags {
   readonly maxRequestSize?: number;
 }
 
+export interface ClientOptions {
+  readonly onStatus?: StatusListener;
+  /** Used instead of the servers that the flags name. */
+  readonly location?: ServerLocation;
+}
+
 export async function withClient<T>(
   flags: ConnectionFlags,
   body: (client: ZooKeeperClient) => Promise<T>,
-  onStatus?: StatusListener,
+  { onStatus, location = resolveServer(flags) }: ClientOptions = {},
 ): Promise<T> {
-  const { server, keyFile, remedy } = resolveServer(flags);
-  const network = await openServerNetwork(flags, keyFile);
+  const { server, remedy } = location;
+  const network = await openServerNetwork(flags, location);
   const client = createClient({ servers: server, network }, flags, onStatus);
   try {
     await waitForSession(client, { server, network, flag: "--server", remedy });
@@ -178,7 +186,8 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
     const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
     // A majority that is running may only be slow.
     const running = members.filter((member, index) => isRunning(member) || hung[index]);
-    const isSlow = running.length > members.length / 2 && !isTlsFailure(client.lastFailure);
+    const isRefused = isTlsFailure(client.lastFailure) && !client.lastFailure.includes("timed out");
+    const isSlow = running.length > members.length / 2 && !isRefused;
     deadlineMs *= 2;
     if (isSlow && deadlineMs <= maxDeadlineMs) continue;
     if (client.status === "connected") continue;
@@ -224,12 +233,12 @@ async function authenticate(client: ZooKeeperClient, auth: string): Promise<void
 
 /**
  * Returns the network on which to reach the servers. A key file supplies only certificates: the
- * session does not sign in to the cluster's accounts. `defaultKeyFile` is skipped if it cannot be
- * read, since a plaintext port needs no key.
+ * session does not sign in to the cluster's accounts. The location's key file is skipped if it
+ * cannot be read, since a plaintext port needs no key.
  */
 export async function openServerNetwork(
-  flags: ServerFlags,
-  defaultKeyFile: string | undefined,
+  flags: ConnectionFlags,
+  { keyFile: defaultKeyFile, directory }: Partial<ServerLocation>,
 ): Promise<StreamNetwork> {
   const { network } = DEFAULT_MACHINE;
   const { tlsCa, tlsCert, tlsKey } = flags;
@@ -237,7 +246,13 @@ export async function openServerNetwork(
   if (tlsCa !== undefined) return withTls(network, await createPolicy(tlsCa, flags));
   if (tlsCert !== undefined) throw usageError("--tls-cert needs --tls-ca");
   const keyFile = flags.keyFile ?? (await ifReadable(defaultKeyFile));
-  return keyFile === undefined ? network : coordinatorNetwork(network, await openKeyring(keyFile));
+  if (keyFile !== undefined)
+    return coordinatorNetwork(network, await openKeyringAt({ keyFile, directory }));
+  if (directory !== undefined && flags.auth?.length) {
+    const problem = `--auth needs a key to verify the servers that ${directory} names`;
+    throw usageError(`${problem}; pass --key-file, or name them with --server`);
+  }
+  return network;
 }
 
 async function ifReadable(path: string | undefined): Promise<string | undefined> {

@@ -3,7 +3,9 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { decodeUtf8Lossy, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { memoize } from "../../cluster/base/cache.ts";
+import { ROLES, type Role } from "../../cluster/base/principal.ts";
 import { scopesFor } from "../../cluster/coordination/config-scopes.ts";
+import { digestOf } from "../../cluster/coordination/identity.ts";
 import { configPath } from "../../cluster/coordination/paths.ts";
 import { isInRanges } from "../../cluster/net/ip-range.ts";
 import { isLoopbackHost } from "../../cluster/net/tcp.ts";
@@ -14,6 +16,7 @@ import { formatSubject } from "../tree/distinguished-name.ts";
 import { ROLE_SCHEME } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
 import { unpackBytes } from "../tree/znode.ts";
+import type { RoleDigests } from "../zookeeper/credentials.ts";
 
 export interface X509Options {
   /** The subject that bypasses all ACLs. */
@@ -30,6 +33,24 @@ export function certifiedIdentities(
   if (id === undefined) return identities;
   const schemes = id === x509?.superUser ? ["super", "x509"] : ["x509"];
   return [...identities, ...schemes.map((scheme) => ({ scheme, id }))];
+}
+
+/** Returns the certificates with which each of the cluster's passwords is accepted (invariant S3). */
+export function listRoleDigests(keyring: Keyring): RoleDigests {
+  const owners: (Role | undefined)[] = ["monitor", "admin"];
+  // Where plaintext is allowed, a holder of the cluster key may connect without a certificate.
+  if (keyring.tls.mode !== "always") owners.push(undefined);
+  return new Map(
+    keyring.generations.flatMap((each): [string, readonly (Role | undefined)[]][] => [
+      [digestOf(each, "super"), owners],
+      [digestOf(each, "owner"), owners],
+      [digestOf(each, "reader"), ROLES],
+      [digestOf(each, "osd"), ["osd"]],
+      [digestOf(each, "gateway"), ["gateway"]],
+      [digestOf(each, "nbd"), ["nbd"]],
+      [digestOf(each, "nfs"), ["nfs"]],
+    ]),
+  );
 }
 
 const parseRanges = memoize((text) => monitorConfig.anonymousClients.parse(text) ?? []);

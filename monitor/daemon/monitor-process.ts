@@ -13,7 +13,6 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, configError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { ROLES, type Role } from "../../cluster/base/principal.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
 import { digestOf } from "../../cluster/coordination/identity.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
@@ -59,7 +58,7 @@ import type { Tree } from "../tree/state.ts";
 import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { createAdminServer } from "./admin-server.ts";
 import { ClientPort, capConnections, MAX_CONNECTIONS } from "./client-port.ts";
-import { ClientPortTlsPolicy, isExemptHost } from "./client-tls.ts";
+import { ClientPortTlsPolicy, isExemptHost, listRoleDigests } from "./client-tls.ts";
 import { Monitor, type MonitorOptions, monitorName, parseMonitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
 import { PeerRoutes } from "./peer-routes.ts";
@@ -322,17 +321,7 @@ async function buildServerOptions(
       : undefined,
     sasl: await loadSaslOptions(cfg),
     superDigests: keyring?.generations.map((each) => digestOf(each, "super")),
-    roleDigests:
-      keyring &&
-      new Map(
-        keyring.generations.flatMap((each): [string, readonly Role[]][] => [
-          [digestOf(each, "reader"), ROLES],
-          [digestOf(each, "osd"), ["osd"]],
-          [digestOf(each, "gateway"), ["gateway"]],
-          [digestOf(each, "nbd"), ["nbd"]],
-          [digestOf(each, "nfs"), ["nfs"]],
-        ]),
-      ),
+    roleDigests: keyring && listRoleDigests(keyring),
     requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigests },
   };
 }
@@ -470,8 +459,9 @@ export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Key
   const hosts = listServers(cfg).flatMap(({ addresses }) => addresses.map(({ host }) => host));
   const { secureClient } = cfg;
   if (secureClient !== undefined && secureClient.host !== ANY_HOST) hosts.push(secureClient.host);
-  // The embedded controller may have to use a secure port. A clientPort accepts TLS too.
-  const coordinator = secureClient && "always";
+  // The embedded controller must not send its password to a process that has taken the port of a
+  // stopped member (invariant S33). A clientPort accepts TLS in every mode.
+  const coordinator = secureClient || cfg.tls !== "off" ? "always" : undefined;
   const keyring = await Keyring.open(path, { mode: cfg.tls, hosts, coordinator });
   if (keyring.hasClusterKey) return keyring;
   const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;

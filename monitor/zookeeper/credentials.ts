@@ -53,10 +53,10 @@ export function initialIdentities(
 }
 
 /**
- * The digest identities that credentials share, and the roles that may use each. A password alone
- * is not enough, because it would outlive the revocation of its credential (invariant S3).
+ * The cluster's digest identities, and the roles that may use each; undefined stands for a client
+ * without a role. A password alone would outlive the revocation of its credential (invariant S3).
  */
-export type RoleDigests = ReadonlyMap<string, readonly Role[]>;
+export type RoleDigests = ReadonlyMap<string, readonly (Role | undefined)[]>;
 
 export interface Credentials {
   readonly scheme: string;
@@ -80,8 +80,8 @@ export function authenticate(
   }
   if (scheme !== "digest" || auth === undefined) return undefined;
   const id = digestId(decodeUtf8Lossy(auth));
-  const roles: readonly string[] | undefined = roleDigests?.get(id);
-  const role = client.identities.find((identity) => identity.scheme === ROLE_SCHEME)?.id ?? "";
+  const roles: readonly (string | undefined)[] | undefined = roleDigests?.get(id);
+  const role = client.identities.find((identity) => identity.scheme === ROLE_SCHEME)?.id;
   if (roles?.includes(role) === false) return undefined;
   return addIdentity(client.identities, { scheme: "digest", id }, superDigests.includes(id));
 }

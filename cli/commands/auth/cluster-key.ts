@@ -5,8 +5,9 @@ import type { Command } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { findHostOwner, findLayout } from "../../../agent/layout/data-directory.ts";
 import { fingerprintPath, listKeyNeeds, prepareKeyFiles } from "../../../agent/layout/key-files.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { isDirectoryLocked } from "../../../agent/layout/lock.ts";
+import { requireLocalAddress } from "../../../agent/layout/preflight.ts";
 import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey, isRotatedKey } from "../../../cluster/auth/secrets.ts";
@@ -143,8 +144,9 @@ async function requireSeparateFile(file: string, flags: MapFlags): Promise<void>
 
 /** Opens the rotation's key file. It is durable before any host receives the new key. */
 async function openRotation(file: string, flags: Flags): Promise<Keyring> {
-  const { keyFile } = resolveCluster(flags);
-  const { tls } = await openKeyring(keyFile);
+  const location = resolveCluster(flags);
+  const { keyFile } = location;
+  const { tls } = await openKeyringAt(location);
   const isNew = !existsSync(file);
   if (!isNew) await requireSeparateFile(file, flags);
   const keys = isNew ? await withCluster(flags, chooseKeys) : await Keyring.open(file);
@@ -218,6 +220,8 @@ async function rekey(flags: MapFlags): Promise<void> {
   const { name: host, id } = layout.member;
   if (await isDirectoryLocked(directory))
     throw refusalError(`the daemons of ${host} are running`, "Stop them with kelp down.");
+  // The address is the only proof that this machine is the host that its layout names.
+  await requireLocalAddress(layout.address, `run this on ${host}`);
   const { rekeyHost } = await loadOperations();
   await withContext(flags, async (context) => {
     const { cluster, keyring } = context.session;

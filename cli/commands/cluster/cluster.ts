@@ -7,7 +7,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
-import { openKeyring, readTlsSettings } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt, readTlsSettings } from "../../../agent/layout/keyring.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { OperationError, withUsageErrors } from "../../../cluster/base/operation-error.ts";
@@ -160,10 +160,11 @@ function collectSetting(argument: string, previous: readonly CentralEntry[] = []
  * fails: znodes created so far are protected by it, and a retry needs the same key.
  */
 async function readOrCreateKey(
-  { coordinator, keyFile }: ClusterLocation,
+  location: ClusterLocation,
   waitMs: number | undefined,
 ): Promise<{ readonly isNew: boolean; readonly keyring: Keyring }> {
-  if (existsSync(keyFile)) return { isNew: false, keyring: await openKeyring(keyFile) };
+  const { coordinator, keyFile } = location;
+  if (existsSync(keyFile)) return { isNew: false, keyring: await openKeyringAt(location) };
   // Look for an existing cluster with a throwaway key, so that a refusal leaves no key file.
   const keyring = new Keyring(randomBytes(CLUSTER_KEY_SIZE), await readTlsSettings());
   await withSession({ coordinator, keyring, waitMs }, async (client) => {
@@ -171,7 +172,7 @@ async function readOrCreateKey(
       throw clusterExistsError({ coordinator, keyFile });
   });
   await createKeyFile(keyFile);
-  return { isNew: true, keyring: await openKeyring(keyFile) };
+  return { isNew: true, keyring: await openKeyringAt(location) };
 }
 
 function clusterExistsError({ coordinator }: ClusterLocation): OperationError {

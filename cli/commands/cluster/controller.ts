@@ -5,7 +5,7 @@ import { type Command, Option } from "@commander-js/extra-typings";
 import { followJournal } from "../../../admin/alerts/journal.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { FloatingIpWatch } from "../../../cluster/coordination/floating-address.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
@@ -76,7 +76,7 @@ async function run(flags: Flags): Promise<void> {
   const location = resolveCluster(flags);
   if (advertise === undefined)
     await rejectLoopback({ ...location, flag: "--listen", address: listen });
-  const keyring = await openKeyring(location.keyFile);
+  const keyring = await openKeyringAt(location);
   const daemon = { name: `controller.${name}`, label: "the controller", level: logLevel };
   await runInForeground(daemon, async (foreground) => {
     const running = await runController({

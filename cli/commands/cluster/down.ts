@@ -8,7 +8,7 @@ import {
   findLayout,
   resolveDirectory,
 } from "../../../agent/layout/data-directory.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { findRunningAgent } from "../../../agent/local/prepare-directory.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
@@ -50,8 +50,9 @@ export function registerDown(program: Command): void {
 /** Returns a warning unless the cluster shows that it can spare the host (invariant S23). */
 async function findStopRisk(dir: string, name: string): Promise<string | undefined> {
   try {
-    const { coordinator, keyFile } = resolveCluster({ dir });
-    const access = { coordinator, keyring: await openKeyring(keyFile) };
+    const location = resolveCluster({ dir });
+    const { coordinator } = location;
+    const access = { coordinator, keyring: await openKeyringAt(location) };
     await withSession({ ...access, waitMs: CHECK_TIMEOUT_MS }, (client) =>
       withContextOn({ ...access, client }, { timeout: CHECK_TIMEOUT_MS }, async (context) => {
         const check = requireOkToStop(context, name).then(() => true);

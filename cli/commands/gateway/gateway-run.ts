@@ -5,7 +5,7 @@ import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
 import { countGatewayProcesses, readCgroupLimits } from "../../../agent/layout/gateway-size.ts";
-import { findLayoutOfKey, openKeyring } from "../../../agent/layout/keyring.ts";
+import { findHomeOfKey, openKeyringAt } from "../../../agent/layout/keyring.ts";
 import {
   type CertificateChoice,
   toCertificateHosts,
@@ -115,7 +115,7 @@ function listHostNames({ listen, domain, publicUrl }: Flags, shortName: string):
 
 function planWorkers({ workers, memory }: Flags, keyFile: string) {
   // A joined host needs no option, because its agent may be of an older build.
-  const layout = findLayoutOfKey(keyFile);
+  const layout = findHomeOfKey(keyFile)?.layout;
   const { cores, bytes } = readCgroupLimits();
   const limits = { cores, bytes: Math.min(bytes, memory ?? Infinity) };
   const host = memory === undefined && layout?.member ? layout : undefined;
@@ -139,7 +139,7 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
     readCertificatePaths(flags) ?? (flags.tls && "cluster");
   const host = hostname().split(".")[0] ?? "";
   const location = resolveCluster(flags);
-  const keyring = await openKeyring(location.keyFile, listHostNames(flags, host));
+  const keyring = await openKeyringAt(location, listHostNames(flags, host));
   if (admin !== undefined && !keyring.hasClusterKey) {
     throw usageError("--admin needs the cluster key; use the admin API of a monitor or controller");
   }

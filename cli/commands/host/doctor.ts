@@ -12,7 +12,7 @@ import { readCredentials, readHostFiles } from "../../../agent/doctor/host-inspe
 import { readPeerCache } from "../../../agent/doctor/peer-cache.ts";
 import { addressOf } from "../../../agent/layout/daemons.ts";
 import { findHostOwner, findLayout } from "../../../agent/layout/data-directory.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
@@ -122,7 +122,7 @@ async function collect(flags: Flags, local: LocalHost) {
       isClusterError(error, "FORBIDDEN") ||
       isClusterError(error, "CONFIG_INVALID");
     if (isRefused || !isExpected(error)) throw error;
-    const keyring = await openKeyring(resolveCluster(flags).keyFile);
+    const keyring = await openKeyringAt(resolveCluster(flags));
     const survey: Survey = {
       ...(await surveyOffline(keyring, local)),
       cluster: { error: error.message },

@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { findClusterRoots, restoreSubtree } from "../../../admin/znodes/restore-subtree.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyring, openKeyringAt } from "../../../agent/layout/keyring.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import {
@@ -64,7 +64,7 @@ function registerBackup(monitor: Command): void {
       let snapshot: TreeSnapshot;
       if (config === undefined) {
         const location = resolveCluster(flags);
-        const source = { ...location, keyring: await openKeyring(location.keyFile) };
+        const source = { ...location, keyring: await openKeyringAt(location) };
         snapshot = await withSession(source, (client) =>
           save(new BackupDownload({ ...source, client }), source.keyring),
         );
@@ -139,16 +139,20 @@ async function restore(file: string, flags: RestoreFlags): Promise<void> {
 
 async function restoreOnline(file: string, path: string, flags: RestoreFlags): Promise<void> {
   const { to = path } = flags;
-  const { coordinator, keyFile } = resolveCluster(flags);
-  const keyring = await openKeyring(keyFile);
+  const location = resolveCluster(flags);
+  const { coordinator } = location;
+  const keyring = await openKeyringAt(location);
   const { tree, createdMs } = await readSnapshotFile(file, keyring);
   // The paths in a snapshot are absolute, so the cluster's chroot does not apply.
   const server = parseConnectString(coordinator).servers.join(",");
   // This identity passes enforce.auth, and keeps access to the znodes of an interrupted restore.
   const identity = `digest:${loginOf(keyring, "owner")}`;
   const auth = [identity, ...(flags.auth ?? [])];
-  const counts = await withTransfer({ ...flags, server, keyFile, auth }, (transfer) =>
-    restoreSubtree({ ...transfer, tree, path, to, maxRequestSize: flags.maxRequestSize }),
+  const counts = await withTransfer(
+    { ...flags, auth },
+    (transfer) =>
+      restoreSubtree({ ...transfer, tree, path, to, maxRequestSize: flags.maxRequestSize }),
+    { ...location, server },
   );
   const parts = Object.entries(counts).map(([what, count]) => `${formatCount(count)} ${what}`);
   await print(flags, { path: to, createdMs, ...counts }, () =>

@@ -10,7 +10,7 @@ import {
 } from "../../../admin/cluster/monitors.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { MONITOR_COUNT } from "../../../cluster/coordination/host-store.ts";
@@ -73,7 +73,7 @@ async function changeMembers(
     const hint = "Pass --coordinator and --key-file to change an ensemble that you run yourself.";
     throw errorWithHint("INVALID", "cannot change the monitors of a kelp up cluster", hint);
   }
-  const keyring = await openKeyring(location.keyFile);
+  const keyring = await openKeyringAt(location);
   const result = await withSession({ ...location, keyring }, async (client) => {
     if (isManaged && readEnsembleConfig(await client.getConfig()).servers.length < MONITOR_COUNT)
       throw managedError();

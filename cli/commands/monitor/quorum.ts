@@ -116,11 +116,11 @@ async function resolveMembers({
   ...flags
 }: Flags): Promise<{ addresses: MemberAddress[]; network: StreamNetwork }> {
   if (config === undefined) {
-    const { server, keyFile } = resolveServer(flags);
+    const location = resolveServer(flags);
     // Drop the chroot suffix.
-    const [list = ""] = server.split("/");
+    const [list = ""] = location.server.split("/");
     const addresses = list.split(",").map(parseMember);
-    return { addresses, network: await openServerNetwork(flags, keyFile) };
+    return { addresses, network: await openServerNetwork(flags, location) };
   }
   if (flags.server !== undefined || flags.dir !== undefined) {
     throw usageError("--config cannot be used with --server or --dir");
@@ -138,10 +138,10 @@ async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags, owner: PathOwn
   const { clusterKeyFile, secureClient } = cfg;
   const ports = [defaultClientAddress(cfg), ...listServers(cfg).map(({ client }) => client)];
   const isSecure = secureClient && ports.some((address) => address?.port === secureClient.port);
-  if (cfg.tls !== "always" && !isSecure) return await openServerNetwork(flags, undefined);
+  if (cfg.tls !== "always" && !isSecure) return await openServerNetwork(flags, {});
   const { KELP_KEY_FILE: fromEnvironment } = process.env;
   if (clusterKeyFile === undefined || flags.keyFile || flags.tlsCa || fromEnvironment)
-    return await openServerNetwork(flags, fromEnvironment);
+    return await openServerNetwork(flags, { keyFile: fromEnvironment });
   const { openMonitorKeyring } = await loadMonitor();
   becomeUser(owner);
   return coordinatorNetwork(DEFAULT_MACHINE.network, await openMonitorKeyring(cfg, clusterKeyFile));

@@ -1,7 +1,7 @@
 /** `kelp nbd run`: runs a block server in the foreground. */
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { BLOCK_SESSION_TIMEOUT_MS, runBlockServer } from "../../../block/daemon/block-process.ts";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
@@ -39,9 +39,10 @@ export function registerRun(nbd: Command, version: string): void {
     .action(async (flags) => {
       const { listen, http, publicHost } = flags;
       const host = hostname().split(".")[0] ?? "";
-      const { coordinator, keyFile } = resolveCluster(flags);
+      const location = resolveCluster(flags);
+      const { coordinator } = location;
       const hosts = toCertificateHosts([host, parseAddress(listen).host, ...publicHost]);
-      const keyring = await openKeyring(keyFile, hosts);
+      const keyring = await openKeyringAt(location, hosts);
       const daemon = { name: "nbd", label: "the block server", level: flags.logLevel };
       await runInForeground(daemon, async (foreground) => {
         tuneGarbageCollector();

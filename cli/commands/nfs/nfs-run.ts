@@ -4,7 +4,7 @@ import { isIP } from "node:net";
 import { hostname } from "node:os";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
-import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { formatAddress, isLoopbackHost, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
@@ -45,8 +45,9 @@ export function registerRun(nfs: Command, version: string): void {
     .action(async (flags) => {
       const { listen, group, http, publicHost, rpcbind, endpointSlice } = flags;
       parseAddress(listen); // Reject a bad address before waiting for the cluster.
-      const { coordinator, keyFile } = resolveCluster(flags);
-      const keyring = await openKeyring(keyFile);
+      const location = resolveCluster(flags);
+      const { coordinator } = location;
+      const keyring = await openKeyringAt(location);
       const daemon = { name: "nfs", label: "the NFS server", level: flags.logLevel };
       await runInForeground(daemon, async (foreground) => {
         tuneGarbageCollector();

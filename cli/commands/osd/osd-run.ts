@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-
 import { DIRECTORY_VARIABLE } from "../../../agent/layout/data-directory.ts";
 import {
   COORDINATOR_TLS_VARIABLE,
-  openKeyring,
+  openKeyringAt,
   TLS_VARIABLE,
 } from "../../../agent/layout/keyring.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
@@ -130,7 +130,7 @@ async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner):
   const path = await realpath(dir).catch(() => resolve(dir));
   // On Kubernetes, the machine's name is that of the pod.
   const name = `${hostname()}:${describeDisk({ path, drives: await listDrives(path) })}`;
-  const keyring = await openKeyring(location.keyFile);
+  const keyring = await openKeyringAt(location);
   becomeUser(owner);
   await runDaemon(
     { name: "osd", label: "the OSD", level: logLevel },

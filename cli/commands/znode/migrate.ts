@@ -133,9 +133,10 @@ async function* readChunks(handle: FileHandle): AsyncGenerator<Uint8Array> {
 export function withTransfer<T>(
   flags: ConnectionFlags,
   body: (transfer: TransferOptions) => Promise<T>,
+  location = resolveServer(flags),
 ): Promise<T> {
-  return withClient(flags, async (client) => {
-    const chroot = new Chroot(parseConnectString(resolveServer(flags).server).chroot);
+  const transfer = async (client: TransferOptions["client"]): Promise<T> => {
+    const chroot = new Chroot(parseConnectString(location.server).chroot);
     let current: { readonly step: string; readonly bar: Progress } | undefined;
     let drawAtMs = performance.now() + PROGRESS_DELAY_MS;
     const onProgress = (step: string, done: number, total: number): void => {
@@ -150,5 +151,6 @@ export function withTransfer<T>(
     } finally {
       current?.bar.clear();
     }
-  });
+  };
+  return withClient(flags, transfer, { location });
 }

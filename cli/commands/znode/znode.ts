@@ -186,9 +186,11 @@ function registerWatch(znode: Command): void {
               wallMs: Date.now,
               signal: abort.signal,
             }),
-          ({ status, reason }) => {
-            if (status === "disconnected")
-              process.stderr.write(`kelp: connection lost: ${reason}\n`);
+          {
+            onStatus: ({ status, reason }) => {
+              if (status === "disconnected")
+                process.stderr.write(`kelp: connection lost: ${reason}\n`);
+            },
           },
         );
       } finally {

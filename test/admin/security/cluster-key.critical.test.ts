@@ -1,6 +1,6 @@
 /** Key rotation with daemons in this process, and a thief of the old key (invariants S9 and S10). */
 import { randomBytes, randomInt } from "node:crypto";
-import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
@@ -67,6 +67,7 @@ import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 
+const INVALID = 2;
 const REJECTED = 3;
 const NO_DAEMONS = { monitors: 0, gateways: 0, osds: 0, nbd: false, nfs: false };
 const APPLICANT = { name: "host9", address: "127.0.0.9", disks: 0, hostSecret: randomBytes(16) };
@@ -275,7 +276,8 @@ test("the new password is not sent to a server that has only proved the old key"
   expect((await client.getAcl("/probe")).acl).toHaveLength(1);
 });
 
-test("rekey-host gives a host its credentials, but not a cluster key that it never had", async () => {
+/** Admits host9 with only the osd role, and writes its layout. */
+async function createStorageHost() {
   const grant = await admitHost(admission(), { ...APPLICANT, roles: ["osd"] });
   assert(grant.type === "granted", "the host must be admitted");
   const { id } = assertDefined(await readCluster(cluster.owner.client), "the cluster");
@@ -287,10 +289,35 @@ test("rekey-host gives a host its credentials, but not a cluster key that it nev
   };
   const directory = cluster.pathOf("host9");
   mkdirSync(directory);
-  await writeLayout(directory, { ...newLayout(id, NO_DAEMONS), tls: true, member });
+  const layout = { ...newLayout(id, NO_DAEMONS), address: APPLICANT.address, tls: true, member };
+  await writeLayout(directory, layout);
+  return { directory, layout };
+}
+
+test("rekey-host gives a host its credentials, but not a cluster key that it never had", async () => {
+  const { directory } = await createStorageHost();
   await kelp("auth rekey-host --dir ~host9");
   await kelp("auth ls", 0, credentialPath("host9", "agent.host9"));
   expect(existsSync(keyPath(directory))).toBe(false);
+});
+
+test("rekey-host gives a storage host nothing that it has only claimed in its layout", async () => {
+  const { directory, layout } = await createStorageHost();
+  const other = { ...APPLICANT, name: "host8", address: "192.0.2.8", hostSecret: randomBytes(16) };
+  const grant = await admitHost(admission(), { ...other, roles: ["monitor"] });
+  assert(grant.type === "granted", "the host must be admitted");
+  const monitor = { ...layout.member, id: grant.id, name: other.name, hasClusterKey: true };
+  const forgeries: [Partial<Layout>, number][] = [
+    [{ member: { ...layout.member, hasClusterKey: true } }, REJECTED],
+    [{ daemons: [{ name: "gateway.host9" }] }, REJECTED],
+    [{ member: monitor }, REJECTED],
+    [{ member: monitor, address: other.address }, INVALID],
+  ];
+  for (const [forgery, exitCode] of forgeries) {
+    await writeLayout(directory, { ...layout, ...forgery });
+    await kelp("auth rekey-host --dir ~host9", exitCode);
+    expect(readdirSync(directory)).toEqual(["host.json"]);
+  }
 });
 
 test("a rotation that starts again with another key keeps running daemons valid", async () => {

@@ -44,7 +44,7 @@ describe("resolveCluster", () => {
   test("falls back to the data directory if no coordinator is given", async () => {
     const layout = newLayout("x", { monitors: 1 });
     const remedy = `Run kelp up to start the cluster in ${directory}.`;
-    const local = { coordinator: "127.0.0.1:2181", keyFile: join(directory, "key"), remedy };
+    const local = { coordinator: "127.0.0.1:2181", keyFile, directory, remedy };
     await writeLayout(directory, layout);
     expect(resolveCluster(await flagsOf())).toEqual(local);
     expect(resolveCluster(await flagsOf("--key-file", "/a"))).toEqual({ ...local, keyFile: "/a" });

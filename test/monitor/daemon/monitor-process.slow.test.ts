@@ -5,9 +5,17 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
-import { openCoordinator } from "../../../cluster/coordination/identity.ts";
+import { ROLES } from "../../../cluster/base/principal.ts";
+import {
+  coordinatorNetwork,
+  loginOf,
+  openCoordinator,
+} from "../../../cluster/coordination/identity.ts";
+import { type StreamNetwork, withTls } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import type { TlsPolicy } from "../../../cluster/net/tls.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -19,10 +27,18 @@ import {
   readZooCfg,
   runMonitor,
 } from "../../../monitor/daemon/monitor-process.ts";
+import { issueKeyring } from "../../cluster/auth/credential-fixture.ts";
 import { fourLetterWord } from "../../harness/cluster/four-letter-word.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { RawClient } from "./raw-client.ts";
+
+const ANONYMOUS_TLS: TlsPolicy = {
+  allowsPlaintext: () => false,
+  identity: async () => ({ key: "", cert: "", ca: [] }),
+  admit: ({ certificate }) => ({ certificate, principal: undefined }),
+  watch: () => () => {},
+};
 
 let directory: string;
 let path: string;
@@ -192,6 +208,33 @@ describe("a running monitor", () => {
     await new RawClient(servers).closed();
     expect(daemon.status).toBe("connected");
     await Promise.all([outsider.close(), daemon.close()]);
+  });
+
+  test.each([
+    ["auto", "monitor admin none"],
+    ["always", "monitor admin"],
+  ])("accepts the owner's passwords on no lesser certificate: kelp.tls=%s", async (mode, roles) => {
+    const keyFile = join(directory, "key");
+    const owner = new Keyring(await createKeyFile(keyFile));
+    const { running } = await run(`kelp.clusterKeyFile=${keyFile}`, `kelp.tls=${mode}`);
+    assertDefined(running.keyring, "a keyring").revocations = () => new Map();
+    const networks = new Map<string, StreamNetwork>();
+    for (const role of ROLES)
+      networks.set(role, coordinatorNetwork(tcpNetwork, await issueKeyring(owner, role, "a")));
+    networks.set("none", withTls(tcpNetwork, ANONYMOUS_TLS));
+    for (const account of ["owner", "super"] as const) {
+      const accepted: string[] = [];
+      for (const [role, network] of networks) {
+        const servers = running.clientAddress;
+        const client = new ZooKeeperClient({ servers, network, clock: realClock, seed: 1 });
+        await client.addAuth("digest", loginOf(owner, account)).then(
+          () => accepted.push(role),
+          (error) => expect(error).toMatchObject({ code: "AUTHFAILED" }),
+        );
+        await client.close();
+      }
+      expect(accepted.join(" ")).toBe(roles);
+    }
   });
 
   test("refuses to run with a missing or invalid JAAS file", async () => {
