@@ -453,6 +453,7 @@ export async function completeSetup(
     const grant = await admit(async () => {
       if (isResumed) return;
       await rm(marker);
+      lock.abort(); // The lock's socket is in the directory.
       if (isNew) await rmdir(directory);
     });
     const { clusterKey, authority, credentials, osds } = grant;

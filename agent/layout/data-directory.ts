@@ -12,7 +12,7 @@ import {
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { configError } from "../../cluster/base/error.ts";
-import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { findOwner, readConfinedFile } from "../../cluster/kv/path-owner.ts";
@@ -47,11 +47,62 @@ const oldLayoutPath = (directory: string): string => join(directory, "cluster.js
 
 const POLL_INTERVAL_MS = 1_000;
 
-/** Returns an absolute path, so that daemons do not depend on the working directory. */
+/** Evaluated before a command can give up root. */
+const STARTING_UID = process.getuid?.() ?? 0;
+
+/** The directories that this process has already reported as ignored. */
+const reportedDirectories = new Set<string>();
+
+/**
+ * Returns an absolute path, so that daemons do not depend on the working directory. Throws if that
+ * is a default directory that belongs to another user.
+ */
 export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIRECTORY): string {
   // Usually an unset shell variable; it would resolve to the working directory.
   if (dir === "") throw usageError("--dir must not be empty");
+  const problem = fallback === DEFAULT_DIRECTORY ? whyDefaultIsForeign(dir) : undefined;
+  if (problem !== undefined) {
+    const hint = "Run this in another directory, or name the data directory with --dir.";
+    throw errorWithHint("INVALID", `cannot use ${problem}`, hint);
+  }
   return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || fallback));
+}
+
+/** Whether commands use the directory without --dir. */
+export function isDefaultDirectory(directory: string): boolean {
+  return whyDefaultIsForeign(undefined) === undefined && directory === resolveDirectory(undefined);
+}
+
+const namesDirectory = (dir: string | undefined): boolean =>
+  dir !== undefined || Boolean(process.env[DIRECTORY_VARIABLE]);
+
+/** Returns undefined if a directory was named, or the user can trust ./.kelp (invariant S34). */
+function whyDefaultIsForeign(dir: string | undefined): string | undefined {
+  if (namesDirectory(dir)) return undefined;
+  const path = resolve(DEFAULT_DIRECTORY);
+  const { SUDO_UID } = process.env;
+  const trusted = [0, STARTING_UID, ...(STARTING_UID === 0 && SUDO_UID ? [Number(SUDO_UID)] : [])];
+  const owners = [
+    lstatSync(path, { throwIfNoEntry: false })?.uid,
+    existsSync(path) ? statSync(path).uid : undefined,
+    findLayoutUid(path),
+  ];
+  const stranger = owners.find((uid) => uid !== undefined && !trusted.includes(uid));
+  return stranger === undefined ? undefined : `${path}, which belongs to user ${stranger}`;
+}
+
+/** Returns the directories in which to look for a cluster, and reports one that it skips. */
+function listCandidates(dir: string | undefined): string[] {
+  const host = resolveDirectory(dir, DEFAULT_HOST_DIRECTORY);
+  if (namesDirectory(dir)) return [host];
+  const local = resolve(DEFAULT_DIRECTORY);
+  if (!existsSync(local)) return [host];
+  const problem = whyDefaultIsForeign(dir);
+  if (problem === undefined) return [local, host];
+  if (!reportedDirectories.has(local))
+    process.stderr.write(`kelp: ignoring ${problem}; if you trust it, name it with --dir\n`);
+  reportedDirectories.add(local);
+  return [host];
 }
 
 export const findHostOwner = (directory: string) => findOwner(layoutPath(directory));
@@ -136,7 +187,7 @@ export function readJoinedLayout(directory: string): JoinedLayout | undefined {
 
 /** Looks in `dir` or $KELP_DIR, or else in the default directories of `kelp up` and of hosts. */
 export function findLayout(dir?: string): { directory: string; layout: Layout } | undefined {
-  for (const directory of [resolveDirectory(dir), resolveDirectory(dir, DEFAULT_HOST_DIRECTORY)]) {
+  for (const directory of listCandidates(dir)) {
     const layout = readLayout(directory);
     if (layout !== undefined) return { directory, layout };
     if (isKelpDirectory(directory)) requireStateFile(layoutPath(directory));
@@ -177,11 +228,8 @@ export async function withDirectoryErrors<Result>(
   }
 }
 
-/** Evaluated before a command can give up root. */
-const WAS_STARTED_BY_ROOT = process.getuid?.() === 0;
-
 function directoryError(path: string, cause: NodeJS.ErrnoException): OperationError {
-  const remedy = WAS_STARTED_BY_ROOT
+  const remedy = STARTING_UID === 0
     ? "root acts as the directory's owner, so give that user the file with chown"
     : "run this command as its owner, or with sudo";
   const advice = cause.code === "EACCES" ? `; ${remedy}` : "";
@@ -244,7 +292,7 @@ export async function createDataDirectory(directory: string): Promise<void> {
     return await readdir(directory);
   });
   const ignored = [...DETACHED_LOGS, "lost+found"];
-  const others = names.filter((name) => !ignored.includes(name) && !isLeftover(name));
+  const others = names.filter((name) => !ignored.includes(name) && !isLeftover(name) && !isLockFile(name));
   if (others.length === 0) return;
   throw configError(
     `${directory} contains other files (${others[0]}) and no cluster; use an empty directory`,
@@ -260,6 +308,9 @@ export async function emptyDirectory(directory: string): Promise<void> {
   // The layout is deleted last, so that an interrupted deletion can be repeated.
   await rm(existsSync(layoutPath(directory)) ? layoutPath(directory) : oldLayoutPath(directory));
 }
+
+/** Matches the socket of a process that holds the directory's lock, or that died with it. */
+export const isLockFile = (name: string): boolean => /^lock\.[0-9a-f]{16}$/.test(name);
 
 /** Matches files left by an interrupted first start, or by the daemons of a deleted cluster. */
 function isLeftover(name: string): boolean {

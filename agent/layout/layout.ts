@@ -5,6 +5,7 @@
  *   host.json      the layout; written last, so it marks the setup as complete
  *   key            the cluster key, unless the host joined without the monitor role
  *   tls/           with TLS: the CA's certificate, and the daemons' credentials
+ *   lock.ID        the socket of the process that holds the directory's lock
  *   drives         a cache of the disks' devices and serial numbers
  *   mon.1/         a monitor's store, and its zoo.cfg, which is generated from the layout
  *   osd.0/         the data of an OSD that has no disk of its own

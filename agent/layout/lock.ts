@@ -1,47 +1,176 @@
 /**
- * Exclusive lock on a data directory, implemented as an abstract Unix socket. The kernel holds it
- * for as long as the owning process exists, even if that process is stopped or unresponsive.
+ * Exclusive lock on a data directory (invariant S35).
+ *
+ * The holder listens on a Unix socket in the directory, so only a user who can write there can take
+ * the lock. The kernel accepts connections for as long as the holder exists, even if it is stopped
+ * or unresponsive. Each socket has a random name, so removing a stale one cannot affect a new holder.
+ *
+ * The holder also binds an abstract socket. That is the whole lock of release 0.3, and of a
+ * directory in which no socket can be created, as on a full disk. Any user can bind its name, so it
+ * counts only while a process of root or of the directory's owner appears to hold it.
  */
-import { closeSync, openSync } from "node:fs";
-import { stat } from "node:fs/promises";
-import { connect, createServer } from "node:net";
+import { randomBytes, randomInt } from "node:crypto";
+import {
+  type BigIntStats,
+  closeSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  unlinkSync,
+} from "node:fs";
+import { connect, createServer, type Server } from "node:net";
+import { setTimeout as delay } from "node:timers/promises";
+import { isSystemError } from "../../cluster/base/operation-error.ts";
+import { hasCode } from "../../cluster/kv/durable-directory.ts";
+import { asUser } from "../../cluster/kv/path-owner.ts";
+import { findHostOwner, isLockFile } from "./data-directory.ts";
+
+/** Processes that start together both withdraw, and try again after a random delay. */
+const MAX_ATTEMPTS = 10;
+const MAX_RETRY_DELAY_MS = 50;
+
+/** The socket files of this process. `process.exit` would leave them behind. */
+const ownSockets = new Set<Server>();
+process.on("exit", () => {
+  for (const server of ownSockets) server.close();
+});
 
 /**
  * Holds the lock until the process exits or `signal` aborts. Returns false if another process has
  * it.
  */
 export async function lockDirectory(directory: string, signal?: AbortSignal): Promise<boolean> {
-  const name = await socketName(directory);
-  const server = createServer((socket) => socket.destroy()).unref();
-  const isAcquired = await new Promise<boolean>((resolve) => {
-    // Systems without abstract sockets fail with another code; there the lock is not enforced.
-    server.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code !== "EADDRINUSE"));
-    server.listen(name, () => resolve(true));
-  });
-  if (!isAcquired) return false;
+  const stats = statSync(directory, { bigint: true });
+  const [abstract, file] = [createLockServer(), createLockServer()];
+  // Systems without abstract sockets fail with another code; there the lock is not enforced.
+  const isNameTaken = (await listen(abstract, abstractNameOf(stats))) === "EADDRINUSE";
+  if (isNameTaken && hasTrustedHolder(stats)) return false;
   // Keep the directory open, so that its inode number cannot be reused while the lock is held.
   const handle = openSync(directory, "r");
-  signal?.addEventListener("abort", () => {
-    server.close();
+  const release = (): void => {
+    ownSockets.delete(file);
+    file.close();
+    abstract.close();
     closeSync(handle);
-  });
+  };
+  // The directory's owner must be able to probe the socket, even if root holds the lock.
+  const outcome = await asUser(findHostOwner(directory), () => claimSocketFile(file, handle));
+  if (outcome === "busy" || (outcome === "unwritable" && isNameTaken)) {
+    release();
+    return false;
+  }
+  ownSockets.add(file);
+  signal?.addEventListener("abort", release);
   return true;
 }
 
 export async function isDirectoryLocked(directory: string): Promise<boolean> {
-  const name = await socketName(directory);
+  const stats = statSync(directory, { bigint: true });
+  if (await hasLiveSocketFile(directory)) return true;
+  return (await isListening(abstractNameOf(stats))) && hasTrustedHolder(stats);
+}
+
+async function hasLiveSocketFile(directory: string): Promise<boolean> {
+  const handle = tryCall(() => openSync(directory, "r"));
+  if (handle === undefined) return false;
+  return await isAnyListening(listSocketFiles(handle)).finally(() => closeSync(handle));
+}
+
+/** Each process listens before it looks for others, so at most one finds itself alone. */
+async function claimSocketFile(server: Server, handle: number) {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+    if (await isAnyListening(listSocketFiles(handle))) return "busy";
+    const own = `${pathOf(handle)}/lock.${randomBytes(8).toString("hex")}`;
+    if ((await listen(server, own)) !== undefined) return "unwritable";
+    const others = listSocketFiles(handle).filter((path) => path !== own);
+    // An earlier holder may have removed this socket as stale, between its bind and its listen.
+    if (!(await isAnyListening(others)) && existsSync(own)) {
+      for (const path of others) tryCall(() => unlinkSync(path));
+      return "acquired";
+    }
+    server.close();
+    await delay(randomInt(MAX_RETRY_DELAY_MS));
+  }
+  return "busy";
+}
+
+/** A socket's path is limited to 107 bytes, which the directory's own path may exceed. */
+const pathOf = (handle: number): string => `/proc/self/fd/${handle}`;
+
+function listSocketFiles(handle: number): string[] {
+  const names = tryCall(() => readdirSync(pathOf(handle))) ?? [];
+  return names.filter(isLockFile).map((name) => `${pathOf(handle)}/${name}`);
+}
+
+/** Derived from the device and inode, so every path to the directory gives the same name. */
+const abstractNameOf = ({ dev, ino }: BigIntStats): string => `\0kelp-up.${dev}.${ino}`;
+
+/** Whether a process of root, of this user or of the directory's owner has the directory open. */
+function hasTrustedHolder(directory: BigIntStats): boolean {
+  const users = [Number(directory.uid), process.geteuid?.()];
+  const pids = (tryCall(() => readdirSync("/proc")) ?? []).filter((name) => /^\d+$/.test(name));
+  return pids.some((pid) => {
+    const status = tryCall(() => readFileSync(`/proc/${pid}/status`, "utf8")) ?? "";
+    const uid = Number(/^Uid:\t(\d+)/m.exec(status)?.[1]);
+    if (uid !== 0 && !users.includes(uid)) return false;
+    const isOpen = hasOpenFile(pid, directory);
+    if (isOpen !== undefined) return isOpen;
+    // A process that has given up root hides its files, so assume that any supervisor is the holder.
+    if (uid === 0 || Number(pid) === process.ppid) return false;
+    const args = tryCall(() => readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")) ?? [];
+    return args.includes("up") || args.includes("agent");
+  });
+}
+
+/** Returns undefined if the process cannot be inspected. */
+function hasOpenFile(pid: string, { dev, ino }: BigIntStats): boolean | undefined {
+  // Skip other inodes without a stat, which could hang on a dead disk. Linux lists them since 5.14.
+  const mayMatch = (fd: string): boolean => {
+    const info = tryCall(() => readFileSync(`/proc/${pid}/fdinfo/${fd}`, "utf8")) ?? "";
+    return !info.includes("\nino:") || info.includes(`\nino:\t${ino}\n`);
+  };
+  const isMatch = (fd: string): boolean => {
+    const file = statSync(`/proc/${pid}/fd/${fd}`, { bigint: true, throwIfNoEntry: false });
+    return file?.dev === dev && file.ino === ino;
+  };
+  return tryCall(() => readdirSync(`/proc/${pid}/fd`).filter(mayMatch).some(isMatch));
+}
+
+/** Returns undefined if the system call fails, as it does for a file that is gone or protected. */
+function tryCall<Result>(call: () => Result): Result | undefined {
+  try {
+    return call();
+  } catch (error) {
+    if (isSystemError(error)) return undefined;
+    throw error;
+  }
+}
+
+const createLockServer = (): Server => createServer((socket) => socket.destroy()).unref();
+
+/** Returns the error code, or undefined on success. */
+async function listen(server: Server, path: string): Promise<string | undefined> {
   return await new Promise((resolve) => {
-    const socket = connect(name);
-    socket.once("error", () => resolve(false));
+    server.removeAllListeners("error");
+    server.on("error", ({ code = "UNKNOWN" }: NodeJS.ErrnoException) => resolve(code));
+    server.listen({ path, exclusive: true }, () => resolve(undefined));
+  });
+}
+
+async function isAnyListening(paths: readonly string[]): Promise<boolean> {
+  return (await Promise.all(paths.map(isListening))).includes(true);
+}
+
+function isListening(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path);
+    // The backlog of a stopped holder fills up.
+    socket.once("error", (error) => resolve(hasCode(error, "EAGAIN")));
     socket.once("connect", () => {
       socket.destroy();
       resolve(true);
     });
   });
-}
-
-/** Derived from the device and inode, so every path to the directory gives the same name. */
-async function socketName(directory: string): Promise<string> {
-  const { dev, ino } = await stat(directory, { bigint: true });
-  return `\0kelp-up.${dev}.${ino}`;
 }

@@ -225,7 +225,10 @@ export class Keyring {
     if (this.credential !== undefined) return this.credential;
     this.#selfIssued ??= this.#issueOwnCertificate();
     const issued = this.#selfIssued;
-    const isDue = Date.now() >= renewalTimeOf((await issued).certificate);
+    const { certificate } = await issued;
+    // The clock may also have been set back.
+    const isDue =
+      Date.now() >= renewalTimeOf(certificate) || Date.now() < Date.parse(certificate.validFrom);
     if (isDue && this.#selfIssued === issued) this.#selfIssued = this.#issueOwnCertificate();
     return await this.#selfIssued;
   }

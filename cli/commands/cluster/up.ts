@@ -11,6 +11,7 @@ import {
   DETACHED_LOG,
   DIRECTORY_VARIABLE,
   findHostOwner,
+  isDefaultDirectory,
   onDirectoryRemoved,
   readLayout,
   resolveDirectory,
@@ -125,8 +126,7 @@ async function up(flags: Flags, version: string): Promise<void> {
   if (connection === undefined) return;
   const tookMs = performance.now() - startMs;
   // Suggested commands need KELP_DIR only if this is not the default directory.
-  const isDefault = directory === resolveDirectory(undefined);
-  const prefix = isDefault ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
+  const prefix = isDefaultDirectory(directory) ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
   const layout = readLayout(directory);
   const osds = layout ? osdsOf(layout) : [];
   // Outside a project that contains Kelp, npx would download an unrelated package.
@@ -156,7 +156,9 @@ async function run(
   presets: Presets,
   version: string,
 ): Promise<ConnectionInfo | undefined> {
-  const layout = await prepareDirectory(directory, flags, notify, lockDirectory);
+  // Another user may have created the default directory since it was resolved (invariant S34).
+  const lock = () => lockDirectory(resolveDirectory(flags.dir));
+  const layout = await prepareDirectory(directory, flags, notify, lock);
   const launch =
     flags.single && (await import("./in-process.ts")).createInProcessLauncher(version, fail);
   const shutdown = new Shutdown(SILENT_LOG);

@@ -136,6 +136,33 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: ROLES, title: "password is useless" },
   },
   {
+ name: "auth/password-to-impostor", invariant: "An address from a layout gets a password only after it has proved the cluster key.", file: "agent/layout/keyring.ts", find: "return isForeign || layout ? { mode: settings.mode, coordinator: \"always\" } : settings;", replace: "return settings;", killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "stopped local cluster gets no password" },
+  },
+  {
+ name: "auth/layout-waives-tls", invariant: "A layout cannot turn TLS off for a key from elsewhere.", file: "agent/layout/keyring.ts", find: "if (isForeign && layout?.member?.externalTls !== undefined) {", replace: "if (isForeign && layout?.member?.externalTls === \"\") {", killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "cannot declare its address" },
+  },
+  {
+ name: "auth/controller-trusts-loopback", invariant: "An embedded controller verifies the other monitors, even on loopback.", file: "monitor/daemon/monitor-process.ts", find: "secureClient || cfg.tls !== \"off\" ? \"always\"", replace: "secureClient ? \"always\"", killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "from the other daemons" },
+  },
+  {
+ name: "auth/owner-password-on-any-certificate", invariant: "The owner's password is useless with a lesser certificate.", file: "monitor/daemon/client-tls.ts", find: "[digestOf(each, \"owner\"), owners],", replace: "", killedBy: { test: "test/monitor/daemon/monitor-process.slow.test.ts", title: "on no lesser certificate" },
+  },
+  {
+ name: "auth/rekey-trusts-layout", invariant: "A rekeyed host gets only the files that its record permits.", file: "admin/security/cluster-key.ts", find: "await requireEntitledHosts(context, new Map([[host, needs]]), () => advice);", replace: "", killedBy: { test: "test/admin/security/cluster-key.critical.test.ts", title: "only claimed in its layout" },
+  },
+  {
+ name: "auth/planted-directory", invariant: "A command ignores another user's default directory.", file: "agent/layout/data-directory.ts", find: "uid !== undefined && !trusted.includes(uid)", replace: "uid !== undefined && trusted.length === 0", killedBy: { test: "test/cli/connect/planted-directory.slow.test.ts", title: "is ignored" },
+  },
+  {
+ name: "auth/lock-by-any-user", invariant: "A process without access to a directory cannot take its lock.", file: "agent/layout/lock.ts", find: "if (isNameTaken && hasTrustedHolder(stats)) return false;", replace: "if (isNameTaken) return false;", killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "does not block" },
+  },
+  {
+ name: "auth/lock-without-second-look", invariant: "At most one of several processes that start together gets the lock.", file: "agent/layout/lock.ts", find: "if (!(await isAnyListening(others)) && existsSync(own)) {", replace: "if (existsSync(own)) {", killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "start together" },
+  },
+  {
+ name: "auth/lock-ignores-older-build", invariant: "The lock excludes a process of release 0.3.", file: "agent/layout/lock.ts", find: "if (isOpen !== undefined) return isOpen;", replace: "if (isOpen !== undefined) return false;", killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "release 0.3" },
+  },
+  {
     name: "auth/rotation-drops-wrapping-keys",
     invariant: "A rotated admin file opens older snapshots.",
     file: "cluster/coordination/credential-store.ts",
