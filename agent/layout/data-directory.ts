@@ -12,7 +12,12 @@ import {
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { configError } from "../../cluster/base/error.ts";
-import { errorWithHint, isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  isSystemError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { findOwner, readConfinedFile } from "../../cluster/kv/path-owner.ts";
@@ -229,9 +234,10 @@ export async function withDirectoryErrors<Result>(
 }
 
 function directoryError(path: string, cause: NodeJS.ErrnoException): OperationError {
-  const remedy = STARTING_UID === 0
-    ? "root acts as the directory's owner, so give that user the file with chown"
-    : "run this command as its owner, or with sudo";
+  const remedy =
+    STARTING_UID === 0
+      ? "root acts as the directory's owner, so give that user the file with chown"
+      : "run this command as its owner, or with sudo";
   const advice = cause.code === "EACCES" ? `; ${remedy}` : "";
   return new OperationError("FAILED", `cannot use ${path}: ${cause.message}${advice}`, { cause });
 }
@@ -292,7 +298,9 @@ export async function createDataDirectory(directory: string): Promise<void> {
     return await readdir(directory);
   });
   const ignored = [...DETACHED_LOGS, "lost+found"];
-  const others = names.filter((name) => !ignored.includes(name) && !isLeftover(name) && !isLockFile(name));
+  const others = names.filter(
+    (name) => !ignored.includes(name) && !isLeftover(name) && !isLockFile(name),
+  );
   if (others.length === 0) return;
   throw configError(
     `${directory} contains other files (${others[0]}) and no cluster; use an empty directory`,

@@ -16,11 +16,13 @@ import {
   type Endpoint,
   tryReadEndpoint,
 } from "../../cluster/coordination/endpoint.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { HTTPS_PORT } from "../../cluster/net/tcp.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
-import { withCluster } from "./coordinator.ts";
+import { type ClusterSession, withCluster } from "./coordinator.ts";
 
 export type EndpointFlags = FlagsOf<typeof addEndpointOptions>;
 
@@ -66,7 +68,7 @@ export async function resolveEndpoint(
   const env = flags.endpoint === undefined ? {} : process.env;
   const isLocalUser = !(flags.endpoint || flags.accessKey || flags.secretKey);
   const [credentials, named] = isLocalUser
-    ? await readDefaults(flags.dir)
+    ? await readDefaults(flags.dir, url)
     : [readCredentials(flags, env)];
   const { AWS_REGION, AWS_DEFAULT_REGION, AWS_CA_BUNDLE } = env;
   const region = flags.region || AWS_REGION || AWS_DEFAULT_REGION || DEFAULT_REGION;
@@ -118,8 +120,20 @@ function findLocalGateway(dir: string | undefined): URL {
   );
 }
 
-function readDefaults(dir: string | undefined): Promise<[Credentials, Endpoint | undefined]> {
-  return withCluster({ dir: findDirectory(dir) }, async ({ client, keyring }) => {
+/** A host without the cluster key can name any address as its gateway (invariant S33). */
+async function requireRegisteredGateway(client: ClusterSession["client"], url: URL): Promise<void> {
+  const gateways = await readRegistrations(client, "gateway");
+  const address = `${url.hostname}:${url.port || HTTPS_PORT}`;
+  if ([...gateways.values()].some((gateway) => gateway.address === address)) return;
+  throw errorWithHint("FAILED", `no gateway is running at ${address}`, "See kelp gateway ls.");
+}
+
+function readDefaults(
+  dir: string | undefined,
+  url: URL,
+): Promise<[Credentials, Endpoint | undefined]> {
+  return withCluster({ dir: findDirectory(dir) }, async ({ client, keyring, host }) => {
+    if (host?.hasClusterKey === false) await requireRegisteredGateway(client, url);
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     const found = findUnscopedKey(await findDefaultUser(users));
     if (found) {

@@ -31,9 +31,9 @@ export class FakeCoordinator {
     return Number(this.address.split(":")[1]);
   }
 
-  async start(): Promise<void> {
+  async start(network = tcpNetwork): Promise<void> {
     this.server = new FakeServer();
-    this.#listener = await this.server.listen(tcpNetwork, "127.0.0.1:0");
+    this.#listener = await this.server.listen(network, "127.0.0.1:0");
     this.address = this.#listener.address;
   }
 

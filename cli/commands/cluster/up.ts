@@ -126,7 +126,9 @@ async function up(flags: Flags, version: string): Promise<void> {
   if (connection === undefined) return;
   const tookMs = performance.now() - startMs;
   // Suggested commands need KELP_DIR only if this is not the default directory.
-  const prefix = isDefaultDirectory(directory) ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
+  const prefix = isDefaultDirectory(directory)
+    ? ""
+    : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
   const layout = readLayout(directory);
   const osds = layout ? osdsOf(layout) : [];
   // Outside a project that contains Kelp, npx would download an unrelated package.

@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { Command } from "@commander-js/extra-typings";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -11,8 +11,11 @@ import {
   withCluster,
 } from "../../../cli/connect/coordinator.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
+import { withTls } from "../../../cluster/net/stream.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { FakeFourLetterServer } from "../commands/monitor/fake-four-letter-server.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
 
 const coordinator = FakeCoordinator.forEachTest();
@@ -85,6 +88,29 @@ describe("resolveCluster", () => {
 const initCluster = () =>
   runInProcess(["cluster", "init", "--coordinator", coordinator.address, "--key-file", keyFile]);
 
+/** Creates the key file, and returns a network whose servers prove that key. */
+async function createMonitorNetwork() {
+  return withTls(tcpNetwork, new ClusterTlsPolicy(new Keyring(await createKeyFile(keyFile))));
+}
+
+async function restartWithKey(): Promise<void> {
+  await coordinator.stop();
+  await coordinator.start(await createMonitorNetwork());
+}
+
+test("a storage host cannot name a gateway for the default user's keys", async () => {
+  await restartWithKey();
+  await initCluster();
+  const host = join(directory, "host");
+  const member = { id: 2, name: "b", hasClusterKey: false, coordinator: coordinator.address };
+  const forged = { tls: true, member, daemons: [{ name: "gateway.b" }], ports: { "gateway.b": 1 } };
+  mkdirSync(host);
+  await writeLayout(host, { ...newLayout("x", {}), ...forged });
+  vi.stubEnv("KELP_KEY_FILE", keyFile);
+  const err = expect.stringContaining("127.0.0.1:1\n");
+  expect(await runInProcess(["env", "--dir", host])).toMatchObject({ exitCode: 1, out: "", err });
+});
+
 test("cluster init creates no key if the coordinator is unreachable", async () => {
   await coordinator.stop();
   const err = expect.stringContaining("--coordinator host:port");
@@ -114,10 +140,10 @@ describe("withCluster", () => {
   });
 
   test("suggests waiting if kelp up has not created the cluster yet", async () => {
+    await restartWithKey();
     const { port } = coordinator;
     const layout = newLayout("x", { monitors: 1 });
     await writeLayout(directory, { ...layout, ports: { ...layout.ports, "mon.1": port } });
-    await createKeyFile(keyFile);
     await expect(withCluster({}, async () => {})).rejects.toThrow(
       /; wait until kelp up reports that it is ready$/,
     );
@@ -142,12 +168,19 @@ describe("withCluster", () => {
 describe("kelp status on a local cluster that does not accept sessions", () => {
   /** Runs `kelp status` with mon.1 sending `response` to everything and the other monitors dead. */
   async function statusError(response: string | undefined): Promise<string> {
-    const server = await FakeFourLetterServer.start(response);
-    onTestFinished(() => server.stop());
+    const network = await createMonitorNetwork();
+    const server = await network.listen("127.0.0.1:0", (stream) => {
+      const data = (): void => {
+        if (response === undefined) return;
+        stream.write([Buffer.from(response)]);
+        stream.end();
+      };
+      stream.start({ data, drain: () => {}, close: () => {} });
+    });
+    onTestFinished(() => server.close());
     const layout = newLayout("x", {});
     const monitors = { "mon.1": Number(server.address.split(":")[1]), "mon.2": 1, "mon.3": 2 };
     await writeLayout(directory, { ...layout, ports: { ...layout.ports, ...monitors } });
-    await createKeyFile(keyFile);
     const { out, err, exitCode } = await runInProcess(["status", "--json", "--dir", directory]);
     expect(exitCode).toBe(1);
     expect(out.includes('"quorum"')).toBe(err.includes("quorum lost"));
