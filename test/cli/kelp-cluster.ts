@@ -13,6 +13,9 @@ import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import { withTls } from "../../cluster/net/stream.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
@@ -74,7 +77,6 @@ export class KelpCluster {
   }
 
   async #start({ withController = true, osds = 0 }: KelpClusterOptions = {}): Promise<void> {
-    await this.coordinator.start();
     const directory = await mkdtemp(join(tmpdir(), "kelp-cli-"));
     this.#cleanups.push(
       () => rm(directory, { recursive: true }),
@@ -82,6 +84,8 @@ export class KelpCluster {
     );
     this.keyFile = join(directory, "key");
     this.keyring = new Keyring(await createKeyFile(this.keyFile));
+    // Like a monitor, the fake accepts both plaintext and TLS.
+    await this.coordinator.start(withTls(tcpNetwork, new ClusterTlsPolicy(this.keyring)));
     const { address } = this.coordinator;
     this.client = openCoordinator({
       coordinator: address,
