@@ -36,10 +36,7 @@ export async function openKeyringAt(
   hosts?: readonly string[],
 ): Promise<Keyring> {
   const tls = await chooseTlsSettings(location);
-  const keyring = await Keyring.open(location.keyFile, { ...tls, hosts });
-  // Load the X.509 library now, so that this does not count against a connection timeout.
-  if (tls.mode === "always" || tls.coordinator === "always") await keyring.certificate();
-  return keyring;
+  return await Keyring.open(location.keyFile, { ...tls, hosts });
 }
 
 /** A layout can waive the coordinator's proof of the cluster key only for its own keys (invariant S33). */

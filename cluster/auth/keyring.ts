@@ -13,7 +13,7 @@ import { assert } from "../base/assert.ts";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import { describePrincipal, type Role } from "../base/principal.ts";
-import type { Authority } from "./authority.ts";
+import { type Authority, generateKeyPair, openAuthority } from "./authority.ts";
 import { renewalTimeOf } from "./certificate.ts";
 import { type Credential, formatCredential } from "./credential.ts";
 import {
@@ -215,7 +215,7 @@ export class Keyring {
   /** Throws FORBIDDEN unless `hasClusterKey`. */
   authority(): Promise<Authority> {
     const { clusterKey } = this;
-    this.#authority ??= import("./authority.ts").then((module) => module.openAuthority(clusterKey));
+    this.#authority ??= openAuthority(clusterKey);
     return this.#authority;
   }
 
@@ -283,7 +283,7 @@ export class Keyring {
 
   async #issueOwnCertificate(): Promise<OwnCertificate> {
     const authority = await this.authority();
-    const { publicKey, privateKey } = (await import("./authority.ts")).generateKeyPair();
+    const { publicKey, privateKey } = generateKeyPair();
     const name = hostname().replaceAll(/[^\w.-]/g, "-");
     const addresses = Object.values(networkInterfaces())
       .flatMap((each) => each ?? [])

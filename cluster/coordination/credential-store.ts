@@ -3,6 +3,7 @@
  * `/kelp/auth` is the revocation list. One transaction changes both. Records hold no private keys.
  */
 import { createHmac, createPublicKey, type X509Certificate } from "node:crypto";
+import { deriveKeyPair, generateKeyPair } from "../auth/authority.ts";
 import { expiryOf, keyIdOf } from "../auth/certificate.ts";
 import { formatCredential } from "../auth/credential.ts";
 import { listRecipients, RECIPIENTS_ENTRY } from "../auth/disk-keys.ts";
@@ -229,7 +230,6 @@ export class CredentialStore {
 
   /** Returns the shared key that was created at `sharedKeyMs`, or else a random one. */
   async #keyPair(name: string, sharedKeyMs: number | undefined, { clusterKey }: Keyring) {
-    const { deriveKeyPair, generateKeyPair } = await import("../auth/authority.ts");
     if (sharedKeyMs === undefined) return generateKeyPair();
     return deriveKeyPair(deriveSharedKey(clusterKey, name, sharedKeyMs));
   }
