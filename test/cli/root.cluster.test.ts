@@ -53,6 +53,7 @@ describe.runIf(isRoot() && canServiceRunKelp())("root", { timeout: 300_000 }, ()
     const member = { id: 1, name: "a", hasClusterKey: false, coordinator: "127.0.0.1:1" };
     const layout = { format: 2, cluster: "c", address: "::1", tls: true, daemons: [], ports: {} };
     fs.writeFileSync(join(host, "host.json"), JSON.stringify({ ...layout, member }));
+    fs.chownSync(join(host, "host.json"), uid, uid);
     const victim = spawn("sleep", ["300"]);
     const lock = new AbortController();
     onCleanup(async () => {

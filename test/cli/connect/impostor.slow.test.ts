@@ -26,6 +26,8 @@ const SESSION = Buffer.from(
   "00000025000000000000271000000000000000010000001".padEnd(82, "0"),
   "hex",
 );
+/** Ends the command, which would otherwise reconnect forever. */
+const AUTH_FAILED = Buffer.from("00000010fffffffc0000000000000000ffffff8d", "hex");
 const NO_DAEMONS = { monitors: 0, gateways: 0, osds: 0, nbd: false, nfs: false };
 
 const root = useTemporaryDirectory(beforeEach);
@@ -45,7 +47,7 @@ beforeEach(async () => {
       socket.write(SESSION);
       socket.once("data", (chunk) => {
         received += chunk.toString("latin1");
-        socket.destroy();
+        socket.end(AUTH_FAILED);
       });
     });
   });
