@@ -1,9 +1,9 @@
 /** The directory lock within one process (invariant S35). See lock.cluster.test.ts for several. */
 import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readdirSync, statSync } from "node:fs";
-import { createServer } from "node:net";
+import { createServer, Server } from "node:net";
 import { join } from "node:path";
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { createDataDirectory } from "../../../agent/layout/data-directory.ts";
 import { isDirectoryLocked, lockDirectory } from "../../../agent/layout/lock.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -46,6 +46,25 @@ test("release 0.3 cannot take a lock that is held", async () => {
 test("one of several callers that start together gets the lock", async () => {
   const granted = await Promise.all(Array.from({ length: 8 }, () => lock()));
   expect(granted.filter(Boolean)).toHaveLength(1);
+});
+
+test("a caller withdraws if another process creates its socket at the same moment", async () => {
+  const rival = createServer((socket) => socket.destroy());
+  const { listen } = Server.prototype;
+  const spy = vi.spyOn(Server.prototype, "listen");
+  spy.mockImplementation(function (this: Server, ...args) {
+    if (JSON.stringify(args[0]).includes("/lock.")) {
+      spy.mockRestore();
+      rival.listen(join(directory, "lock.0123456789abcdef"));
+    }
+    return listen.apply(this, args);
+  });
+  onTestFinished(() => {
+    spy.mockRestore();
+    rival.close();
+  });
+  expect(await lock()).toBe(false);
+  expect(readdirSync(directory)).toEqual(["lock.0123456789abcdef"]);
 });
 
 test("a directory with a long path has its socket until the lock is released", async () => {

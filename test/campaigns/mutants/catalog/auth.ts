@@ -209,7 +209,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "agent/layout/lock.ts",
     find: "if (!(await isAnyListening(others)) && existsSync(own)) {",
     replace: "if (existsSync(own)) {",
-    killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "start together" },
+    killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "at the same moment" },
   },
   {
     name: "auth/lock-ignores-older-build",
