@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { vi } from "vitest";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -20,6 +21,8 @@ import { RELEASE } from "../../cluster/map/build.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import type { OsdStat } from "../../cluster/message/osd-report.ts";
+import { withTls } from "../../cluster/net/stream.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -74,7 +77,6 @@ export class KelpCluster {
   }
 
   async #start({ withController = true, osds = 0 }: KelpClusterOptions = {}): Promise<void> {
-    await this.coordinator.start();
     const directory = await mkdtemp(join(tmpdir(), "kelp-cli-"));
     this.#cleanups.push(
       () => rm(directory, { recursive: true }),
@@ -82,6 +84,8 @@ export class KelpCluster {
     );
     this.keyFile = join(directory, "key");
     this.keyring = new Keyring(await createKeyFile(this.keyFile));
+    // Like a monitor, the fake accepts both plaintext and TLS.
+    await this.coordinator.start(withTls(tcpNetwork, new ClusterTlsPolicy(this.keyring)));
     const { address } = this.coordinator;
     this.client = openCoordinator({
       coordinator: address,
