@@ -218,6 +218,7 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
   const keyring = hasKey
     ? await Keyring.open(keyPath(directory), tls)
     : new Keyring(options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE), tls);
+  await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   if (externalTls && !hasKey) {
     await options.withSession({ coordinator, keyring }, (client) =>
       requireUnused(client, coordinator),

@@ -36,7 +36,10 @@ export async function openKeyringAt(
   hosts?: readonly string[],
 ): Promise<Keyring> {
   const tls = await chooseTlsSettings(location);
-  return await Keyring.open(location.keyFile, { ...tls, hosts });
+  const keyring = await Keyring.open(location.keyFile, { ...tls, hosts });
+  // Load the X.509 library now, so that this does not count against a connection timeout.
+  if (tls.mode === "always" || tls.coordinator === "always") await keyring.certificate();
+  return keyring;
 }
 
 /** A layout can waive the coordinator's proof of the cluster key only for its own keys (invariant S33). */
@@ -54,7 +57,7 @@ async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<T
   if (layout?.tls) return hostTlsSettings(layout.member?.externalTls);
   const settings = await readTlsSettings();
   // Any local user can listen on the port of a stopped monitor.
-  return isForeign || layout ? { mode: settings.mode, coordinator: "always" } : settings;
+  return isForeign || layout ? { mode: settings.mode, coordinator: "verified" } : settings;
 }
 
 /** Finds the directory that the key file belongs to. Its layout must be root's or the key owner's. */

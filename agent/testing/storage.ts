@@ -113,7 +113,7 @@ async function lockAndOpen(
   );
   return {
     layout,
-    keyring: await Keyring.open(keyPath(directory), { mode: "auto", coordinator: "always" }),
+    keyring: await Keyring.open(keyPath(directory), { mode: "auto", coordinator: "verified" }),
     monitors: (await Promise.all(configs)).map((config) => ({ config })),
     listen: addressOf(layout, "gateway.1"),
     diskOf: (osd) => directoryDisk(join(directory, osd)),

@@ -3,23 +3,19 @@
  * needs no storage and survives the loss of every monitor (invariant S4). Each holder of the
  * cluster key builds its own copy of the CA certificate; the copies have the same subject and
  * public key and are interchangeable.
+ *
+ * The X.509 library is slow to load, so other modules import this one on demand.
  */
-import {
-  createECDH,
-  createPrivateKey,
-  createPublicKey,
-  generateKeyPairSync,
-  type KeyObject,
-  type X509Certificate,
-} from "node:crypto";
+import "reflect-metadata";
+import { generateKeyPairSync, type KeyObject, webcrypto, X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
+import * as x509 from "@peculiar/x509";
 import type { Principal } from "../base/principal.ts";
 import { BACKDATE_MS, formatPrincipalUri, keyIdOf } from "./certificate.ts";
-import { type Subject, signCertificate } from "./certificate-writer.ts";
-import { deriveSecret } from "./secrets.ts";
+import { deriveAuthorityKeys } from "./derived-keys.ts";
 
 /** P-256 is the one curve that browsers, Java and OpenSSL all accept. */
-const CURVE = "P-256";
-const COORDINATE_SIZE = 32;
+const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const AUTHORITY_VALIDITY = { notBefore: new Date("2020-01-01"), notAfter: new Date("2120-01-01") };
 /** X.509 limits a common name to this length. */
 const MAX_COMMON_NAME_LENGTH = 64;
@@ -42,50 +38,61 @@ export interface Authority {
 }
 
 export function generateKeyPair(): { publicKey: KeyObject; privateKey: KeyObject } {
-  return generateKeyPairSync("ec", { namedCurve: CURVE });
-}
-
-export function deriveKeyPair(secret: Uint8Array): { publicKey: KeyObject; privateKey: KeyObject } {
-  const privateKey = toPrivateKey(secret);
-  return { publicKey: createPublicKey(privateKey), privateKey };
+  return generateKeyPairSync("ec", { namedCurve: ALGORITHM.namedCurve });
 }
 
 export async function openAuthority(clusterKey: Uint8Array): Promise<Authority> {
-  const keys = deriveKeyPair(deriveSecret(clusterKey, "certificateAuthority"));
-  const issuer = { ...keys, commonName: `Kelp cluster CA ${keyIdOf(keys.publicKey)}` };
+  const { publicKey: authorityKey, privateKey } = deriveAuthorityKeys(clusterKey);
+  const encoded = privateKey.export({ type: "pkcs8", format: "der" });
+  const signingKey = await webcrypto.subtle.importKey("pkcs8", encoded, ALGORITHM, false, ["sign"]);
+  const issuer = `O=Kelp, CN=Kelp cluster CA ${keyIdOf(authorityKey)}`;
+  const sign = async (
+    publicKey: KeyObject,
+    fields: { subject: string; notBefore: Date; notAfter: Date; extensions: x509.Extension[] },
+  ): Promise<X509Certificate> => {
+    const signed = await x509.X509CertificateGenerator.create({
+      ...fields,
+      issuer,
+      publicKey: new x509.PublicKey(publicKey.export({ type: "spki", format: "der" })),
+      signingKey,
+      signingAlgorithm: ALGORITHM,
+      extensions: [
+        ...fields.extensions,
+        new x509.SubjectKeyIdentifierExtension(keyIdOf(publicKey)),
+        new x509.AuthorityKeyIdentifierExtension(keyIdOf(authorityKey)),
+      ],
+    });
+    return new X509Certificate(signed.toString("pem"));
+  };
+  const extensions = [
+    new x509.BasicConstraintsExtension(true, 0, true),
+    new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
+  ];
   return {
-    certificate: signCertificate(issuer, { ...issuer, ...AUTHORITY_VALIDITY, usage: "authority" }),
-    issue: async (request) => signCertificate(issuer, describeLeaf(request, request)),
-    issueForEndpoint: async (request) => signCertificate(issuer, describeLeaf(request)),
+    certificate: await sign(authorityKey, { subject: issuer, ...AUTHORITY_VALIDITY, extensions }),
+    issue: (request) => sign(request.publicKey, leafFields(request, request)),
+    issueForEndpoint: (request) => sign(request.publicKey, leafFields(request)),
   };
 }
 
-function describeLeaf(request: ServerRequest, principal?: Omit<Principal, "keyId">): Subject {
-  const { publicKey, hosts, issuedAtMs, lifetimeMs } = request;
+function leafFields(request: ServerRequest, principal?: Omit<Principal, "keyId">) {
+  const { hosts, issuedAtMs, lifetimeMs } = request;
   const { role = "endpoint", name = hosts[0] } = principal ?? {};
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
+  // The space prevents clients from matching the common name against a host name.
+  const commonName = `${role} ${name}`.slice(0, MAX_COMMON_NAME_LENGTH);
   return {
-    publicKey,
-    // The space prevents clients from matching the common name against a host name.
-    commonName: `${role} ${name}`.slice(0, MAX_COMMON_NAME_LENGTH),
+    subject: `O=Kelp, CN=${commonName}`,
     notBefore: new Date(issuedAtMs - BACKDATE_MS),
     notAfter: new Date(issuedAtMs + lifetimeMs),
-    usage: principal ? "peer" : "server",
-    uri: principal && formatPrincipalUri(principal),
-    hosts,
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+      new x509.ExtendedKeyUsageExtension(principal ? [serverAuth, clientAuth] : [serverAuth]),
+      new x509.SubjectAlternativeNameExtension([
+        ...(principal ? [{ type: "url", value: formatPrincipalUri(principal) } as const] : []),
+        ...hosts.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
+      ]),
+    ],
   };
-}
-
-/** Uses the secret as the private scalar. One secret in 2^32 is out of range, and throws. */
-function toPrivateKey(secret: Uint8Array): KeyObject {
-  const curve = createECDH("prime256v1");
-  curve.setPrivateKey(secret);
-  const point = curve.getPublicKey();
-  const key = {
-    kty: "EC",
-    crv: CURVE,
-    d: Buffer.from(secret).toString("base64url"),
-    x: point.subarray(1, 1 + COORDINATE_SIZE).toString("base64url"),
-    y: point.subarray(1 + COORDINATE_SIZE).toString("base64url"),
-  };
-  return createPrivateKey({ key, format: "jwk" });
 }

@@ -13,7 +13,7 @@ import { assert } from "../base/assert.ts";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import { describePrincipal, type Role } from "../base/principal.ts";
-import { type Authority, generateKeyPair, openAuthority } from "./authority.ts";
+import type { Authority } from "./authority.ts";
 import { renewalTimeOf } from "./certificate.ts";
 import { type Credential, formatCredential } from "./credential.ts";
 import {
@@ -48,8 +48,11 @@ export interface TlsSettings {
    * with a credential ignores the mode and uses TLS. Incoming TLS is accepted in every mode.
    */
   readonly mode: (typeof TLS_MODES)[number];
-  /** Overrides the mode for the coordinator. `ca` holds the PEM CAs of an external coordinator. */
-  readonly coordinator?: "always" | "off" | { readonly ca: string } | undefined;
+  /**
+   * Overrides the mode for the coordinator. `ca` holds the PEM CAs of an external coordinator.
+   * `verified` replaces plaintext with TLS in which only the server has a certificate.
+   */
+  readonly coordinator?: "always" | "verified" | "off" | { readonly ca: string } | undefined;
   /** Host names for a self-issued certificate, in addition to this host's name and addresses. */
   readonly hosts?: readonly string[] | undefined;
 }
@@ -215,7 +218,7 @@ export class Keyring {
   /** Throws FORBIDDEN unless `hasClusterKey`. */
   authority(): Promise<Authority> {
     const { clusterKey } = this;
-    this.#authority ??= openAuthority(clusterKey);
+    this.#authority ??= import("./authority.ts").then((module) => module.openAuthority(clusterKey));
     return this.#authority;
   }
 
@@ -283,7 +286,7 @@ export class Keyring {
 
   async #issueOwnCertificate(): Promise<OwnCertificate> {
     const authority = await this.authority();
-    const { publicKey, privateKey } = generateKeyPair();
+    const { publicKey, privateKey } = (await import("./authority.ts")).generateKeyPair();
     const name = hostname().replaceAll(/[^\w.-]/g, "-");
     const addresses = Object.values(networkInterfaces())
       .flatMap((each) => each ?? [])

@@ -1,5 +1,5 @@
 /** Which connections use TLS, and which certificates a process accepts (invariants S1 and S3). */
-import type { X509Certificate } from "node:crypto";
+import type { KeyObject, X509Certificate } from "node:crypto";
 import { ClusterError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";
 import { describePrincipal, type Principal } from "../base/principal.ts";
@@ -8,6 +8,7 @@ import { isLoopbackHost } from "../net/tcp.ts";
 import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../net/tls.ts";
 import { expiryOf, keyIdOf, readPrincipal } from "./certificate.ts";
 import { formatPrivateKey } from "./credential.ts";
+import { deriveAuthorityKeys } from "./derived-keys.ts";
 import type { Keyring, OwnCertificate } from "./keyring.ts";
 import { checkRevocation } from "./revocations.ts";
 
@@ -120,6 +121,8 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
   readonly checksHostName: boolean;
   readonly #isOff: boolean;
   readonly #isRequired: boolean;
+  /** Verifies the server of a connection that the mode would allow in plaintext. */
+  readonly #serverOnly: { readonly key: KeyObject; readonly identity: TlsIdentity } | undefined;
 
   constructor(keyring: Keyring) {
     const { coordinator } = keyring.tls;
@@ -127,7 +130,19 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
     this.checksHostName = typeof coordinator === "object";
     this.hint = this.checksHostName ? TRUST_HINT : COORDINATOR_HINT;
     this.#isOff = coordinator === "off";
-    this.#isRequired = this.checksHostName || coordinator === "always";
+    this.#isRequired =
+      this.checksHostName || coordinator === "always" || coordinator === "verified";
+    if (coordinator === "verified" && keyring.credential === undefined) {
+      const key = deriveAuthorityKeys(keyring.clusterKey).publicKey;
+      const identity = { key: undefined, cert: undefined, ca: [], serverName: serverNameOf(key) };
+      this.#serverOnly = { key, identity };
+    }
+  }
+
+  /** Issuing a client certificate would make every process of `kelp up` load the X.509 library. */
+  override async identity(host = ""): Promise<TlsIdentity> {
+    if (this.#serverOnly && super.allowsPlaintext(host)) return this.#serverOnly.identity;
+    return await super.identity();
   }
 
   override allowsPlaintext(host: string): boolean {
@@ -140,6 +155,8 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
 
   override admit(peer: TlsPeer): TlsSession | string {
     const { certificate, error } = peer;
+    if (this.#serverOnly && super.allowsPlaintext(peer.host ?? ""))
+      return admitMonitor(certificate, this.#serverOnly.key);
     if (this.checksHostName && certificate !== undefined && !this.isFromCluster(certificate)) {
       if (error === undefined) return { certificate, principal: undefined };
       return `the certificate ${describeVerifyError(error)}; check KELP_COORDINATOR_TLS`;
@@ -159,12 +176,30 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
   }
 }
 
+/** The handshake has proved that the server holds the certificate's key. */
+function admitMonitor(
+  certificate: X509Certificate | undefined,
+  authorityKey: KeyObject,
+): TlsSession | string {
+  const principal = certificate?.verify(authorityKey) ? readPrincipal(certificate) : undefined;
+  if (certificate === undefined || principal === undefined)
+    return "the certificate was not issued by this cluster's CA";
+  if (!principal.isSelfIssued)
+    return `the server has ${describePrincipal(principal)} and is not a monitor`;
+  if (expiryOf(certificate) < Date.now()) return describeExpiry(certificate);
+  return { certificate, principal };
+}
+
+function serverNameOf(authorityKey: KeyObject): string {
+  return `${keyIdOf(authorityKey)}.cluster.kelp.invalid`;
+}
+
 function toIdentity({ privateKey, certificate, authority }: OwnCertificate): TlsIdentity {
   return {
     key: formatPrivateKey(privateKey),
     cert: certificate.toString(),
     ca: [authority.toString()],
-    serverName: `${keyIdOf(authority.publicKey)}.cluster.kelp.invalid`,
+    serverName: serverNameOf(authority.publicKey),
   };
 }
 

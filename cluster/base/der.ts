@@ -33,14 +33,6 @@ export function splitElements(bytes: Buffer): Element[] {
   return elements;
 }
 
-export function encodeElement(tag: number, ...parts: readonly Uint8Array[]): Buffer {
-  const contents = Buffer.concat(parts);
-  const digits: number[] = [];
-  for (let rest = contents.length; rest > 0; rest >>>= 8) digits.unshift(rest & 0xff);
-  const length = contents.length < 0x80 ? [contents.length] : [0x80 + digits.length, ...digits];
-  return Buffer.concat([Uint8Array.of(tag, ...length), contents]);
-}
-
 export function formatPem(label: string, bytes: Uint8Array): string {
   const text = Buffer.from(bytes).toString("base64");
   return `-----BEGIN ${label}-----\n${text.replaceAll(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;

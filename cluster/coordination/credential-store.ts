@@ -3,9 +3,9 @@
  * `/kelp/auth` is the revocation list. One transaction changes both. Records hold no private keys.
  */
 import { createHmac, createPublicKey, type X509Certificate } from "node:crypto";
-import { deriveKeyPair, generateKeyPair } from "../auth/authority.ts";
 import { expiryOf, keyIdOf } from "../auth/certificate.ts";
 import { formatCredential } from "../auth/credential.ts";
+import { deriveKeyPair } from "../auth/derived-keys.ts";
 import { listRecipients, RECIPIENTS_ENTRY } from "../auth/disk-keys.ts";
 import { formatKeyFile } from "../auth/key-file.ts";
 import type { Keyring } from "../auth/keyring.ts";
@@ -230,6 +230,7 @@ export class CredentialStore {
 
   /** Returns the shared key that was created at `sharedKeyMs`, or else a random one. */
   async #keyPair(name: string, sharedKeyMs: number | undefined, { clusterKey }: Keyring) {
+    const { generateKeyPair } = await import("../auth/authority.ts");
     if (sharedKeyMs === undefined) return generateKeyPair();
     return deriveKeyPair(deriveSharedKey(clusterKey, name, sharedKeyMs));
   }

@@ -1,6 +1,5 @@
 /** Issues, checks, encrypts and renews the certificates in the endpoint record (invariant S12). */
 import { randomBytes, X509Certificate } from "node:crypto";
-import { generateKeyPair } from "../auth/authority.ts";
 import { coversHost, expiryOf, renewalTimeOf } from "../auth/certificate.ts";
 import {
   type CertificatePaths,
@@ -56,7 +55,7 @@ export async function issueClusterCertificate(
   keyring: Keyring,
   endpoint: Pick<Endpoint, "name" | "address" | "extraAddresses">,
 ): Promise<SealedCertificate> {
-  const { publicKey, privateKey } = generateKeyPair();
+  const { publicKey, privateKey } = (await import("../auth/authority.ts")).generateKeyPair();
   const certificate = await (await keyring.oldest.authority()).issueForEndpoint({
     publicKey,
     hosts: [endpoint.name, `*.${endpoint.name}`, ...addressesOf(endpoint).map(ipOf)],

@@ -72,7 +72,7 @@ async function dialTls(
   policy: TlsPolicy,
   protocols?: string[],
 ): Promise<TcpStream> {
-  const identity = await policy.identity().catch((cause: unknown) => {
+  const identity = await policy.identity(parseAddress(address).host).catch((cause: unknown) => {
     throw isClusterError(cause) ? connectError(address, cause.message, cause) : cause;
   });
   const reader = new SocketReader();

@@ -38,8 +38,9 @@ function preferCipher(name: string): string {
 
 /** PEM-encoded keys and certificates. Contexts are cached per object, so never modify one. */
 export interface TlsIdentity {
-  readonly key: string;
-  readonly cert: string;
+  /** Undefined, like `cert`, for a client that presents no certificate. */
+  readonly key: string | undefined;
+  readonly cert: string | undefined;
   /** The CAs that may sign the peer's certificate. If empty, a server requests no certificate. */
   readonly ca: readonly string[];
   /** The SNI name with which Kelp's processes ask for a certificate from this identity's CA. */
@@ -70,8 +71,8 @@ export interface TlsPolicy {
   allowsPlaintext(host: string): boolean;
   /** Whether to dial with TLS even where `allowsPlaintext` is true. */
   prefersTls?(): boolean;
-  /** Called for each handshake. Rejects with a ClusterError. */
-  identity(): Promise<TlsIdentity>;
+  /** Called for each handshake, by a client with the host that it dials. Rejects with a ClusterError. */
+  identity(host?: string): Promise<TlsIdentity>;
   /** Whether a server's certificate must name the host that was dialed. */
   readonly checksHostName?: boolean;
   /** The ALPN protocols, in order of preference. */

@@ -461,11 +461,14 @@ export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Key
   if (secureClient !== undefined && secureClient.host !== ANY_HOST) hosts.push(secureClient.host);
   // The embedded controller must not send its password to a process that has taken the port of a
   // stopped member (invariant S33). A clientPort accepts TLS in every mode.
-  const coordinator = secureClient || cfg.tls !== "off" ? "always" : undefined;
+  const coordinator = secureClient ? "always" : "verified";
   const keyring = await Keyring.open(path, { mode: cfg.tls, hosts, coordinator });
-  if (keyring.hasClusterKey) return keyring;
-  const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;
-  throw configError(problem);
+  if (!keyring.hasClusterKey) {
+    const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;
+    throw configError(problem);
+  }
+  await keyring.certificate(); // Loads the X.509 library before any connection can time out.
+  return keyring;
 }
 
 function createPeers(

@@ -190,6 +190,7 @@ async function runStage(keyring: Keyring, flags: Flags, bothKeys?: Keyring) {
     const path = local && fingerprintPath(local.directory);
     return path && existsSync(path) ? readConfinedFile(path).toString().trim() : "";
   };
+  await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   return await withSession(location, (client) =>
     withContextOn({ ...location, client }, rest, (context) => {
       context.caller.progress.printLine(STAGE_TITLES[stageOf(keyring)]);

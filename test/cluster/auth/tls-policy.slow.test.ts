@@ -209,6 +209,22 @@ describe("a client refuses", () => {
   });
 });
 
+test("a client without a certificate accepts only a coordinator with its cluster key (S33)", async () => {
+  const { before, switched } = rotationStages(
+    newClusterKeyring({ mode: "auto", coordinator: "verified" }),
+  );
+  const policy = new CoordinatorTlsPolicy(switched);
+  expect(policy.allowsPlaintext("127.0.0.1")).toBe(false);
+  expect((await policy.identity("127.0.0.1")).cert).toBeUndefined();
+  expect((await policy.identity("192.0.2.1")).cert).toBeDefined();
+  const isAdmitted = async (server: Keyring) => {
+    const { certificate } = await server.certificate();
+    return typeof policy.admit({ host: "127.0.0.1", certificate, error: undefined }) !== "string";
+  };
+  const servers = [switched, before, newClusterKeyring(), await issueKeyring(switched, "osd", "a")];
+  expect(await Promise.all(servers.map(isAdmitted))).toEqual([true, false, false, false]);
+});
+
 describe("during a rotation of the cluster key", () => {
   test.each(["always", "off"] as const)(
     "a server must have the client's current key (TLS %s)",

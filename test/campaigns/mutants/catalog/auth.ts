@@ -139,7 +139,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     name: "auth/password-to-impostor",
     invariant: "An address from a layout gets a password only after it has proved the cluster key.",
     file: "agent/layout/keyring.ts",
-    find: 'return isForeign || layout ? { mode: settings.mode, coordinator: "always" } : settings;',
+    find: 'return isForeign || layout ? { mode: settings.mode, coordinator: "verified" } : settings;',
     replace: "return settings;",
     killedBy: {
       test: "test/cli/connect/impostor.slow.test.ts",
@@ -161,8 +161,8 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     name: "auth/controller-trusts-loopback",
     invariant: "An embedded controller verifies the other monitors, even on loopback.",
     file: "monitor/daemon/monitor-process.ts",
-    find: 'secureClient || cfg.tls !== "off" ? "always"',
-    replace: 'secureClient ? "always"',
+    find: 'secureClient ? "always" : "verified"',
+    replace: 'secureClient ? "always" : undefined',
     killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "from the other daemons" },
   },
   {
@@ -266,5 +266,13 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     find: "local.write(token);",
     replace: "local.write(token);\n        isMoved = true;",
     killedBy: { test: "test/cluster/net/local-socket.test.ts", title: "has taken the name" },
+  },
+  {
+    name: "auth/unverified-local-coordinator",
+    invariant: "S33: a coordinator on loopback must prove the cluster key.",
+    file: "cluster/auth/tls-policy.ts",
+    find: "certificate?.verify(authorityKey) ?",
+    replace: "certificate && authorityKey ?",
+    killedBy: { test: "test/cluster/auth/tls-policy.slow.test.ts", title: "without a certificate" },
   },
 ];

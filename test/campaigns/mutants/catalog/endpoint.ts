@@ -23,9 +23,8 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     name: "endpoint/certificate-with-principal",
     invariant: "S12: the endpoint's certificate is not a credential.",
     file: "cluster/auth/authority.ts",
-    find: "describeLeaf(request))",
-    replace:
-      'describeLeaf(request, { role: "monitor", name: "a", pools: [], isSelfIssued: true }))',
+    find: "leafFields(request))",
+    replace: 'leafFields(request, { role: "monitor", name: "a", pools: [], isSelfIssued: true }))',
     killedBy: { test, title: "no daemon accepts" },
   },
   {
