@@ -25,6 +25,7 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { OperationContext } from "../core/context.ts";
 import { SignIns } from "../s3/sign-ins.ts";
 import { quorumIncident } from "../view/incidents.ts";
+import { CallerWatch } from "./caller-watch.ts";
 import { MissingMonitors } from "./missing-monitors.ts";
 import { VolumeService } from "./volume-service.ts";
 
@@ -56,6 +57,7 @@ export class AdminContext extends OperationContext {
   readonly options: ContextOptions;
   readonly zookeeper: ZooKeeperClient;
   readonly users: UserDirectory;
+  readonly callers: CallerWatch;
   readonly signIns: SignIns;
   readonly issuers: Issuers;
   readonly gateways: RegistrationWatch;
@@ -87,7 +89,10 @@ export class AdminContext extends OperationContext {
     const seal = new UserSeal(keyring);
     this.options = options;
     this.zookeeper = client;
-    this.users = new UserDirectory({ client, seal, log, onFailure: fail });
+    const onUpdate = () => this.callers.checkAll();
+    this.users = new UserDirectory({ client, seal, log, onUpdate, onFailure: fail });
+    const listProviders = () => this.issuers.listProviders();
+    this.callers = new CallerWatch({ clock: client.clock, users: this.users, listProviders });
     this.signIns = new SignIns(client, keyring);
     this.issuers = openIssuers(client, log);
     this.gateways = this.#watch("gateway");

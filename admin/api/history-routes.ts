@@ -4,6 +4,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { listKeptBackups } from "../backup/kept-backups.ts";
 import { runOperation } from "../core/operation.ts";
+import { type RunningRestore, withRunningRestore } from "../core/running-restores.ts";
+import { cancelRestore, listRestores } from "../restore/cancellation.ts";
 import {
   browseHistory,
   getTimeline,
@@ -12,9 +14,9 @@ import {
   setHistory,
   sumHistoryUsage,
 } from "../restore/operations.ts";
-import { type RestoreView, restoreView } from "../view/history.ts";
-import { json, text } from "../view/json-schema.ts";
-import { identify } from "./access.ts";
+import { formatTarget, parseTarget, type RestoreView, restoreView } from "../view/history.ts";
+import { json, type Shape, text } from "../view/json-schema.ts";
+import { type Caller, identify } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 import { defineRoute, describeOperation, limitOperations, serve, serveEmpty } from "./routing.ts";
 
@@ -40,7 +42,9 @@ interface RestoreJob {
 
 export function createHistoryRoutes({ volumes }: AdminContext) {
   const respond = limitOperations();
-  const limitRestore = limitOperations(MAX_RESTORES);
+  // Rate limits can make the restores of users last for days, which must not block an admin.
+  const limitUsers = limitOperations(MAX_RESTORES);
+  const limitAdmins = limitOperations(MAX_RESTORES);
   const jobs = new Map<string, RestoreJob>();
   const finished: string[] = [];
   const poll = async (id: string, starter: string) => {
@@ -62,16 +66,22 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
       ...serve(getTimeline, { respond: limitOperations(MAX_TIMELINE_SCANS), isCancellable: true }),
       config,
     }),
+    "GET /restores": serve(listRestores, { respond }),
     "POST /restores": defineRoute({
       ...describeOperation(restore),
       output,
       status: 202,
       async handle(input, { request, access, contextOf }) {
         const id = randomUUID();
-        const job = { starter: identify(access.callerOf(request)), fraction: 0 };
-        const context = contextOf(request).withProgress(job);
-        const run = () => volumes.admit(() => runOperation(context, restore, input));
-        const done = limitRestore(run, job.starter).finally(() => {
+        const caller = access.callerOf(request);
+        const job = { starter: identify(caller), fraction: 0 };
+        const running = describeRestore(id, caller, input);
+        const run = () =>
+          withRunningRestore(contextOf(request).withProgress(job), running, (context) =>
+            volumes.admit(() => runOperation(context, restore, input)),
+          );
+        const limit = running.isPrivileged ? limitAdmins : limitUsers;
+        const done = limit(run, job.starter).finally(() => {
           if (finished.push(id) > MAX_FINISHED_RESTORES) jobs.delete(finished.shift() ?? id);
         });
         jobs.set(id, Object.assign(job, { done }));
@@ -85,5 +95,26 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
       output,
       handle: ({ id }, { access, request }) => poll(id, identify(access.callerOf(request))),
     }),
+    "DELETE /restores/:id": serveEmpty(cancelRestore),
+  };
+}
+
+function describeRestore(
+  id: string,
+  { user, role, method, source }: Caller,
+  { target, to = target, deletesNewer = false, isDryRun = false }: Shape<typeof restore.input>,
+): RunningRestore {
+  const omitPath = (text: string) => formatTarget({ ...parseTarget(text), path: "" });
+  return {
+    id,
+    userId: user.id,
+    method,
+    source,
+    isPrivileged: role === "admin",
+    target: omitPath(target),
+    destination: omitPath(to),
+    deletesNewer,
+    isDryRun,
+    startedMs: Date.now(),
   };
 }

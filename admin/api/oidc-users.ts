@@ -12,7 +12,7 @@ import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { Provider } from "../../gateway/oidc/provider.ts";
 import { formatIdentity, isGroupName, newUser, type User } from "../../gateway/users/user.ts";
 import type { OperationContext } from "../core/context.ts";
-import { openSignIns, openUsers } from "../s3/users.ts";
+import { endSignIns, openUsers } from "../s3/users.ts";
 
 /** A sign-in creates no user once the cluster has this many. */
 const MAX_USERS = 10_000;
@@ -48,7 +48,7 @@ export async function admitPerson(
   }
   if (known !== undefined) {
     await updateRights(context, known, { role: "user", groups: [] });
-    await openSignIns(context).removeAll(({ userId }) => userId === known.id);
+    await endSignIns(context.session, ({ userId }) => userId === known.id);
   }
   const message = `The claim "${groupsClaim}" from ${name} lists no group that may use Kelp. Ask an admin for access.`;
   throw new OperationError("DENIED", message);

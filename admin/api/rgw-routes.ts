@@ -46,7 +46,8 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
       throw accessDenied("Sign the request with a valid RGW admin key.");
     const caller = toCaller(request, { user: manager, method: "apiKey", source: accessKey });
     const author = USER_AUTHOR_PREFIX + caller.author;
-    return new OperationContext(context.session, { role: "rgwAdmin", userId: manager.id, author });
+    const [userId, account] = [manager.id, context.callers.accountOf(caller)];
+    return new OperationContext(context.session, { role: "rgwAdmin", userId, account, author });
   };
   const limit = limitOperations();
   const add = (
@@ -86,13 +87,11 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
     if (quota === undefined) throw usageError("Only a bucket's quota can be changed.");
     return runOperation(caller, rgw.setManagedQuota, { bucket, ...parseQuota(`${request.body}`) });
   });
-  add("DELETE /admin/bucket", (caller, query, { request, identity }) => {
+  add("DELETE /admin/bucket", (caller, query, { identity }) => {
     const { bucket = "", "purge-objects": purge } = allowOnly(query, "bucket", "purge-objects");
     const input = { bucket, purgesObjects: purge === "true", signedAtMs: identity.signedAtMs ?? 0 };
     const url = new URL(selectGatewayUrl(context));
-    return runOperation(caller, rgw.removeManagedBucket, input, url, () =>
-      authorize(request, identity),
-    );
+    return runOperation(caller, rgw.removeManagedBucket, input, url);
   });
 };
 

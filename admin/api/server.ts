@@ -70,12 +70,14 @@ export async function createAdminApp(context: AdminContext): Promise<FastifyInst
     context,
     access,
     contextOf(request, signal) {
-      const { user, role, method, source, author: name } = access.callerOf(request);
+      const signIn = access.callerOf(request);
+      const { user, role, method, source, author: name } = signIn;
       const author = role === "admin" ? name : USER_AUTHOR_PREFIX + name;
       const onAudit = (text: string) => log.info(text, { author });
       const accessKey = method === "s3Key" || method === "apiKey" ? source : undefined;
       const caller = { role: API_ROLES[role], userId: user.id, accessKey, author, onAudit, signal };
-      return new OperationContext(context.session, caller);
+      const account = context.callers.accountOf(signIn);
+      return new OperationContext(context.session, { account, ...caller });
     },
   };
   serializePipelinedRequests(routes);

@@ -1,12 +1,10 @@
 /** The routes for the account of space. A scan lasts as long as its response, and keeps no state. */
 import { PromiseCache } from "../../cluster/base/cache.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { runOperation } from "../core/operation.ts";
 import { getSpace, type SpaceAccount } from "../space/account.ts";
 import { scanSpace } from "../space/scan.ts";
 import { json } from "../view/json-schema.ts";
-import { identify } from "./access.ts";
 import { toErrorResponse } from "./errors.ts";
 import { formatEvent, startEventStream } from "./live-feed.ts";
 import { abortOnClose, defineRoute, describeOperation, limitOperations, serve } from "./routing.ts";
@@ -29,8 +27,7 @@ export function createSpaceRoutes() {
       config: { audience: "user", allowsReadOnly: false },
       options: { exposeHeadRoute: false },
       output: json.raw<void>({ content: { "text/event-stream": { schema: json.string() } } }),
-      async handle(input, { access, request, reply, contextOf }) {
-        const starter = identify(access.callerOf(request));
+      async handle(input, { request, reply, contextOf }) {
         const state = { fraction: 0 };
         const context = contextOf(request, abortOnClose(reply)).withProgress(state);
         // The stream starts with its first event, so that an early error has its HTTP status.
@@ -41,10 +38,6 @@ export function createSpaceRoutes() {
         try {
           const scan = () => runOperation(context, scanSpace, input);
           const result = await limitScan(scan, context.caller.userId ?? "");
-          // The caller may have lost its key, its session or its role during a long scan.
-          await access.authorize(request);
-          if (identify(access.callerOf(request)) !== starter)
-            throw new OperationError("DENIED", "your role has changed during the scan");
           send("result", result);
         } catch (error) {
           if (!reply.sent) throw error;

@@ -30,6 +30,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import type { User } from "../../gateway/users/user.ts";
 import { suggestNames } from "../view/did-you-mean.ts";
 
 /** Long enough for a controller failover, which takes one session timeout plus about a second. */
@@ -72,12 +73,30 @@ export const API_ROLES = {
 
 export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES] | "rgwAdmin";
 
+/** The user for whom the admin API runs an operation. */
+export interface CallerAccount {
+  /** Returns the current record. */
+  readUser(): User | undefined;
+  /** Calls `onRevoked` as soon as the caller lacks access. Returns a function that ends the watch. */
+  watch(onRevoked: (error: OperationError) => void): () => void;
+  /** Waits until the amount is within the user's rate limit. An admin never waits. */
+  charge(
+    limit: keyof NonNullable<User["rateLimit"]>,
+    amount: number,
+    signal: AbortSignal,
+  ): Promise<void>;
+}
+
 export interface OperationCaller {
   readonly role: CallerRole;
   /** The ID of the user who called the admin API. Undefined in the CLI. */
   readonly userId?: string;
   /** The key that authenticated the request or its session, if any. */
   readonly accessKey?: string | undefined;
+  /** Undefined in the CLI. */
+  readonly account?: CallerAccount;
+  /** Aborts when `account` loses its access, as does `signal`. Only `runOperation` sets it. */
+  readonly revocation?: AbortSignal;
   /** How the caller appears in the security log and the map history. */
   readonly author: string;
   /** Stops a long operation at the next point from which it can be repeated. */
@@ -146,16 +165,25 @@ export class OperationContext<
   S extends Session = Session,
   C extends OperationCaller = OperationCaller,
 > {
-  readonly session: S;
   readonly caller: C;
+  readonly #session: S;
 
   constructor(session: S, caller: C) {
-    this.session = session;
+    this.#session = session;
     this.caller = caller;
   }
 
+  /**
+   * Throws once the caller has lost its access. Every connection is reached through the session, so
+   * an operation that never checks its signal still stops at its next step (invariant A18).
+   */
+  get session(): S {
+    this.caller.revocation?.throwIfAborted();
+    return this.#session;
+  }
+
   get clock(): Clock {
-    return this.session.client.clock;
+    return this.#session.client.clock;
   }
 
   map(): Promise<OsdMap> {
@@ -173,9 +201,11 @@ export class OperationContext<
   async request<Type extends ControllerMessage["type"]>(
     request: ControllerMessage,
     type: Type,
-    timeoutMs = this.session.timeoutMs ?? CONTROLLER_TIMEOUT_MS,
+    timeoutMs = this.#session.timeoutMs ?? CONTROLLER_TIMEOUT_MS,
   ): Promise<ControllerMessageOf<Type>> {
-    const controller = await openController(this);
+    // The changes of a revoked caller must still be recorded.
+    const session = request.type === "audit" ? this.#session : this.session;
+    const controller = await openController({ session });
     const response = await controller.request(request, { timeoutMs }).catch((error: unknown) => {
       if (!isClusterError(error, "TIMEOUT")) throw error;
       const more = request.type === "command" ? `\n  ${UNKNOWN_OUTCOME_ADVICE}` : "";
@@ -218,7 +248,7 @@ export class OperationContext<
    * and a cluster without a controller must remain repairable.
    */
   async audit(text: string): Promise<void> {
-    const { client, log } = this.session;
+    const { client, log } = this.#session;
     const { author, onAudit } = this.caller;
     onAudit?.(text);
     try {
@@ -235,8 +265,8 @@ export class OperationContext<
   /** Tells the alert destinations about a change and its author (invariant A14). */
   async announce(topic: Topic, text: string): Promise<void> {
     // A daemon's credential cannot store an announcement.
-    if (!this.session.keyring.hasClusterKey) return;
-    await announce(this.session.client, topic, `${this.caller.author} ${text}`);
+    if (!this.#session.keyring.hasClusterKey) return;
+    await announce(this.#session.client, topic, `${this.caller.author} ${text}`);
   }
 
   /** Polls like `waitUntil`, with the caller's progress display and signal. */

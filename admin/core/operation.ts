@@ -2,7 +2,7 @@
  * Management operations. Each is declared once, and both the CLI and the admin API call it through
  * `runOperation` (invariant A2). CONTRIBUTING.md shows how to add one.
  */
-import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, isOperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
 import type { Topic } from "../../cluster/coordination/announcements.ts";
 import {
@@ -14,7 +14,7 @@ import {
   type Shape,
   type View,
 } from "../view/json-schema.ts";
-import type { CallerRole, OperationContext } from "./context.ts";
+import { type CallerRole, OperationContext } from "./context.ts";
 
 /** `Io` holds the arguments that are not data, such as a stream or a callback. */
 export interface Operation<
@@ -64,12 +64,45 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
   ...io: NoInfer<Io>
 ): Promise<Output> {
   admit(context, operation, input);
-  const output = await operation.run(context, input, ...io);
-  const change = typeof operation.audit === "string" ? undefined : operation.audit(input, output);
-  if (change === undefined) return output;
-  const topic = operation.announce?.(input, output);
-  await Promise.all([context.audit(change), topic && context.announce(topic, change)]);
-  return output;
+  const { name, audit } = operation;
+  return await whileAuthorized(context, async (watched) => {
+    const { revocation } = watched.caller;
+    let output: Output;
+    try {
+      output = await operation.run(watched, input, ...io);
+    } catch (error) {
+      const reason = revocation?.reason;
+      if (audit !== "read-only" && isOperationError(reason, "DENIED"))
+        await context.audit(`stopped ${name}: ${reason.message}`);
+      throw error;
+    }
+    const change = typeof audit === "string" ? undefined : audit(input, output);
+    // A revoked caller learns that its change was made, but gets nothing that was only read.
+    if (change === undefined && audit !== "controller") revocation?.throwIfAborted();
+    if (change === undefined) return output;
+    const topic = operation.announce?.(input, output);
+    await Promise.all([context.audit(change), topic && context.announce(topic, change)]);
+    return output;
+  });
+}
+
+/** Runs `body` with a context that stops working when its user loses access (invariant A18). */
+async function whileAuthorized<T>(
+  context: OperationContext,
+  body: (watched: OperationContext) => Promise<T>,
+): Promise<T> {
+  const { session, caller } = context;
+  if (caller.account === undefined) return await body(context);
+  const revoked = new AbortController();
+  const revocation = revoked.signal;
+  const signal = caller.signal ? AbortSignal.any([caller.signal, revocation]) : revocation;
+  const stopWatching = caller.account.watch((error) => revoked.abort(error));
+  try {
+    revocation.throwIfAborted();
+    return await body(new OperationContext(session, { ...caller, revocation, signal }));
+  } finally {
+    stopWatching();
+  }
 }
 
 export async function previewOperation<F extends Fields, Output, Preview>(
@@ -78,8 +111,9 @@ export async function previewOperation<F extends Fields, Output, Preview>(
   input: NoInfer<Shape<F>>,
 ): Promise<Preview> {
   admit(context, operation, input);
-  if (operation.dryRun === undefined) throw usageError(`${operation.name} has no dry run`);
-  return await operation.dryRun(context, input);
+  const { name, dryRun } = operation;
+  if (dryRun === undefined) throw usageError(`${name} has no dry run`);
+  return await whileAuthorized(context, (watched) => dryRun(watched, input));
 }
 
 function admit(

@@ -138,7 +138,7 @@ export const readSnapshotFile = defineOperation({
       const view = open(snapshot);
       const inode = await resolvePath(view, unescapePath(path), "file");
       await context.audit(`read inode ${inode.ino} of file system snapshot ${name}@${snapshot}`);
-      await consume(readFile(view, inode), inode.size);
+      await consume(readFile(view, inode, context.caller.signal), inode.size);
     }),
   // The record precedes the transfer. It has no path, because the role read-only sees the log.
   audit: () => undefined,

@@ -16,7 +16,7 @@ import { type HistoryStore, isDeleted, reviveBucket } from "../../gateway/histor
 import { privateAcl } from "../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
-import { conflict } from "../../gateway/store/bucket-errors.ts";
+import { conflict, ignoreMissingBucket } from "../../gateway/store/bucket-errors.ts";
 import { readHistory, readIndexTime, withHistory } from "../../gateway/store/bucket-history.ts";
 import { getBucketQuota, isUnlimited } from "../../gateway/store/bucket-quota.ts";
 import type { NewBucket } from "../../gateway/store/bucket-record.ts";
@@ -53,7 +53,7 @@ export async function restoreBucket(
     create(): Promise<Bucket | undefined>;
   },
 ) {
-  const { author, signal, progress } = context.caller;
+  const { author, signal, progress, account, userId } = context.caller;
   const past = backup ?? (await findSource(visible, input));
   const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
   let target = await findDestination(visible, past.source, input);
@@ -61,11 +61,15 @@ export async function restoreBucket(
   // The admin API's session is long-lived, so its own copy of the users is stale.
   const owner = await findUser(context, (target ?? past.source).owner);
   await confirmExposure(context, input, { ...past, target });
-  const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
+  // The quota of a user can change during its restore.
+  const byId = (id: string) => (id === userId && account?.readUser()) || owner;
+  const gateway = { ...(await openObjects(context)).storage, users: { byId } };
   const toFraction = (keys: number, bytes: number): number =>
     (keys * KEY_COST_BYTES + bytes) / (total * KEY_COST_BYTES + surveyed.surveyedBytes);
   const { counts, items, onKey, onData } = createTally(context, input.isDryRun, toFraction);
-  const request = { ...input, ...past, targetPath: destination.path, signal, onKey, onData };
+  const admission = createAdmission(context, visible, backup ? [target] : [past.source, target]);
+  const hooks = { ...admission, signal, onKey, onData };
+  const request = { ...input, ...past, ...hooks, targetPath: destination.path };
   const surveyed = new BucketRestore(gateway, { ...request, target });
   const total = await surveyed.survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
@@ -89,6 +93,7 @@ export async function restoreBucket(
   else await beginRestore(context, restore, { usedMs: past.atMs, expiresMs });
   let undoMs: number | undefined;
   if (!input.isDryRun) {
+    signal?.throwIfAborted();
     const { bucketsMax = Infinity } = owner ?? {};
     const fields = { ...parseBucketName(destination.name), author, bucketsMax };
     const created = await backup?.create();
@@ -105,6 +110,27 @@ export async function restoreBucket(
   });
   if (counts.restored + counts.deleted === 0) undoMs = undefined;
   return { ...counts, usedMs: past.atMs, undoMs, destination, items, notes };
+}
+
+/** Charges a restore to its user's rate limits, and ends it if a bucket gets another owner. */
+function createAdmission(
+  { caller: { account, signal } }: OperationContext,
+  { store }: VisibleBuckets,
+  used: readonly (Bucket | undefined)[],
+): Pick<RestoreRequest, "admitRequest" | "admitBytes"> {
+  if (account === undefined || signal === undefined) return {};
+  const live = used.filter((bucket) => bucket !== undefined).filter((each) => !isDeleted(each));
+  return {
+    async admitRequest() {
+      await account.charge("requestsPerSecond", 1, signal);
+      for (const bucket of live) {
+        const current = await store.buckets.refresh(bucket).catch(ignoreMissingBucket);
+        if (current !== undefined && current.owner !== bucket.owner)
+          throw new OperationError("DENIED", `bucket ${bucket.name} now belongs to another user`);
+      }
+    },
+    admitBytes: (bytes) => account.charge("bytesPerSecond", bytes, signal),
+  };
 }
 
 /** Adds up the copies of a dry run. With `prefix`, the keys below it can be offered as parts. */

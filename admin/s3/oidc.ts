@@ -12,7 +12,7 @@ import {
   updateProviders,
 } from "../../gateway/oidc/provider.ts";
 import { arnOf } from "../../gateway/s3/access/condition-keys.ts";
-import type { OperationContext } from "../core/context.ts";
+import type { OperationContext, Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
 import { json, text } from "../view/json-schema.ts";
@@ -23,7 +23,7 @@ import {
   providerView,
 } from "../view/oidc-schemas.ts";
 import { userView } from "../view/schemas.ts";
-import { editUser, getUser, openSignIns } from "./users.ts";
+import { editUser, endSignIns, getUser } from "./users.ts";
 
 export const listProviders = defineOperation({
   name: "oidc.list",
@@ -45,7 +45,8 @@ export const putProvider = defineOperation({
   input: providerFields,
   output: providerView,
   async run(context, { clientSecret, replace, ...input }) {
-    const { client, keyring } = context.session;
+    const { session } = context;
+    const { client, keyring } = session;
     const { name, issuer } = input;
     if (!replace && (await readProviders(client)).some((each) => each.name === name)) {
       const hint = "To replace all of its settings, add --replace (admin API: replace).";
@@ -73,7 +74,7 @@ export const putProvider = defineOperation({
         `OIDC provider ${rival.name} already has the issuer ${issuer}`,
       );
     });
-    await endSessions(context, name);
+    await endSessions(session, name);
     return await toView(context, provider);
   },
   // Even without admin groups, the provider's keys can sign in as any admin bound to its issuer.
@@ -91,10 +92,9 @@ export const removeProvider = defineOperation({
   async run(context, { name }) {
     await readProvider(context, name);
     context.caller.confirm?.(`removing ${name} locks out the people and workloads that use it`);
-    await updateProviders(context.session.client, (all) =>
-      all.filter((each) => each.name !== name),
-    );
-    await endSessions(context, name);
+    const { session } = context;
+    await updateProviders(session.client, (all) => all.filter((each) => each.name !== name));
+    await endSessions(session, name);
     return { name, removed: true };
   },
   audit: ({ name }) => `removed OIDC provider ${name}`,
@@ -132,10 +132,8 @@ async function readProvider({ session }: OperationContext, name: string): Promis
   throw unknownNameError("provider", name, names);
 }
 
-function endSessions(context: OperationContext, name: string): Promise<void> {
-  return openSignIns(context).removeAll(
-    ({ method, source }) => method === "oidc" && source === name,
-  );
+function endSessions(session: Session, name: string): Promise<void> {
+  return endSignIns(session, ({ method, source }) => method === "oidc" && source === name);
 }
 
 /** Contacts the provider, so that a mistake shows now instead of at the first sign-in. */

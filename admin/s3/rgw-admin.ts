@@ -144,22 +144,14 @@ export const setManagedQuota = defineOperation({
   audit: ({ bucket, ...quota }) => `changed bucket ${bucket}: ${JSON.stringify({ quota })}`,
 });
 
-/**
- * Acts as the owner through S3, so that history, locks and policies apply as to any deletion.
- * `reauthorize` runs before each step of a purge, and throws if the manager has lost its access.
- */
+/** Acts as the owner through S3, so that history, locks and policies apply as to any deletion. */
 export const removeManagedBucket = defineOperation({
   name: "rgw.bucket.remove",
   summary: "Delete a managed user's bucket, and optionally its objects",
   allow,
   input: { bucket, purgesObjects: json.boolean(), signedAtMs: count },
   output: "internal",
-  async run(
-    context,
-    { bucket: name, purgesObjects, signedAtMs },
-    gatewayUrl: URL,
-    reauthorize: () => void,
-  ) {
+  async run(context, { bucket: name, purgesObjects, signedAtMs }, gatewayUrl: URL) {
     const { bucket, owner } = await openManagedBucket(context, name);
     // A replayed or delayed call was meant for an earlier bucket with this name.
     if (bucket.createdMs >= signedAtMs + DATE_RESOLUTION_MS)
@@ -183,7 +175,11 @@ export const removeManagedBucket = defineOperation({
     );
     // During the purge, the bucket may change its owner, or a new bucket may take its name.
     const headers = { "x-amz-expected-bucket-owner": owner.id, [BUCKET_ID_HEADER]: bucket.id };
-    const remove = () => client.send({ method: "DELETE", bucket: name, headers });
+    const check = () => context.caller.signal?.throwIfAborted();
+    const remove = async () => {
+      check();
+      await client.send({ method: "DELETE", bucket: name, headers });
+    };
     // Trying the deletion first saves the objects of a bucket that its owner may not delete.
     const removal = remove().catch(async (error: unknown) => {
       const hasObjects = error instanceof S3ClientError && error.s3Code === "BucketNotEmpty";
@@ -191,8 +187,7 @@ export const removeManagedBucket = defineOperation({
       const mayPurge = purgesObjects && !bucket.settings.has("objectLock");
       if (!hasObjects || !mayPurge) throw error;
       await context.audit(`began to purge bucket ${name}`);
-      await emptyBucket(client, name, { headers, check: reauthorize, onDeleted: () => {} });
-      reauthorize();
+      await emptyBucket(client, name, { headers, check, onDeleted: () => {} });
       await remove();
     });
     // An earlier request that has timed out may finish first.

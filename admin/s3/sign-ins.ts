@@ -83,6 +83,20 @@ export function findRefusal({ user, method, source }: SignIn): string | undefine
   return "The dashboard and the admin API do not accept a key that reads all buckets, or a key or user that has a policy.";
 }
 
+/** Returns why work that `signIn` has started must stop, given its user's current record. */
+export function findRevocation(signIn: SignIn, user: User | undefined): string | undefined {
+  const { name, createdMs } = signIn.user;
+  if (user?.createdMs !== createdMs) return `User ${name} has been removed.`;
+  const current = { ...signIn, user };
+  if (credentialOf(current) !== credentialOf(signIn))
+    return signIn.method === "oidc"
+      ? `User ${name} has lost its OIDC identity.`
+      : `Key ${signIn.source} has been revoked.`;
+  if (roleOf(current) !== roleOf(signIn) && roleOf(current) !== "admin")
+    return `User ${name} has lost the role ${roleOf(signIn)}.`;
+  return findRefusal(current);
+}
+
 export function randomToken(): string {
   return randomBytes(TOKEN_SIZE).toString("base64url");
 }
@@ -193,14 +207,18 @@ export class SignIns {
 }
 
 /** The digest changes when the user, or the key or identity that signed in, is replaced. */
-function digestCredential(token: string, { user, method, source }: SignIn): string {
+function digestCredential(token: string, signIn: SignIn): string {
+  const text = JSON.stringify([signIn.user.createdMs, credentialOf(signIn)]);
+  return createHmac("sha256", token).update(text).digest("base64url");
+}
+
+/** Returns undefined if the user lacks the key or the identity. */
+function credentialOf({ user, method, source }: SignIn): string | undefined {
   const isSource = ({ accessKey }: { accessKey: string }) => accessKey === source;
-  const credential = {
+  return {
     link: "",
     oidc: user.oidc && formatIdentity(user.oidc),
     apiKey: user.apiKeys.find(isSource)?.secretHash,
     s3Key: user.keys.find(isSource)?.secretKey.reveal(),
   }[method];
-  const text = JSON.stringify([user.createdMs, credential]);
-  return createHmac("sha256", token).update(text).digest("base64url");
 }

@@ -37,8 +37,9 @@ import {
 import { readUserNames } from "../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
-import type { OperationContext } from "../core/context.ts";
+import type { OperationContext, Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { type RunningRestore, readRunningRestores, stopRestore } from "../core/running-restores.ts";
 import { guardUser, requireCli } from "../core/safeguards.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
@@ -127,14 +128,15 @@ export const updateUser = defineOperation({
   input: { user, ...editableUserFields },
   output: userView,
   async run(context, { user, ...changes }) {
+    // An admin that suspends its own user loses the session of its context.
+    const { session } = context;
     const updated = await editUser(context, user, (current) => ({
       ...current,
       ...Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined)),
       ...mergeLimits(current, changes),
     }));
-    // Otherwise, resuming the user would revive its sessions.
-    if (changes.isSuspended)
-      await openSignIns(context).removeAll(({ userId }) => userId === updated.id);
+    // Otherwise, resuming the user would revive its sessions, and could spare its restores.
+    if (changes.isSuspended) await endSignIns(session, ({ userId }) => userId === updated.id);
     return updated;
   },
   audit: ({ user: _, displayName, email, groups, ...access }, { name }) =>
@@ -338,6 +340,16 @@ export const removePolicy = defineOperation({
 
 export function openSignIns({ session: { client, keyring } }: OperationContext): SignIns {
   return new SignIns(client, keyring);
+}
+
+/** Ends the matching sessions, links and restores. */
+export async function endSignIns(
+  { client, keyring }: Session,
+  matches: (signIn: Pick<RunningRestore, "userId" | "method" | "source">) => boolean,
+): Promise<void> {
+  await new SignIns(client, keyring).removeAll(matches);
+  for (const { id } of (await readRunningRestores(client)).filter(matches))
+    await stopRestore(client, id);
 }
 
 export function openUsers({ session }: Pick<OperationContext, "session">): UserStore {

@@ -13,6 +13,7 @@ import { listValidKeys } from "../../gateway/swift/temp-url-keys.ts";
 import { formatIdentity, type User } from "../../gateway/users/user.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { type RunningRestore, readRunningRestores } from "../core/running-restores.ts";
 import { openAccounts, openIndex } from "../s3/gateway.ts";
 import { editUser, findUser, getUser, openUsers, readUser, throwNoSuchKey } from "../s3/users.ts";
 import { formatBucketName } from "../view/buckets.ts";
@@ -23,9 +24,11 @@ import { json, text } from "../view/json-schema.ts";
 /** The search for shared objects must end before a request to the admin API times out. */
 const SEARCH_MS = 25_000;
 const OBJECT_NOTE = "new objects, locks and expiry times, which are not listed";
+const OWN_KEY_NOTE = "not checked: this request used the revoked key; repeat it with another";
+const RESTORES_NOTE = "running restores, which are not listed until the upgrade is finished";
 const API_KEY_NOTES = [
   "share links: replace each user's oldest access key, which signs them",
-  "the dashboard's URL, before you open a sign-in link: kelp endpoint info",
+  "the certificate, and the dashboard's URL before you open a sign-in link: kelp endpoint info",
   "OIDC providers and NFS clients: kelp user oidc ls, kelp fs info NAME",
   "alert destinations: kelp alert ls",
   "backups and all other changes: kelp backup status, kelp log --security",
@@ -38,16 +41,25 @@ export const revokeCompromisedKey = defineOperation({
   input: { ...getUser.input, accessKey: json.string({ maxLength: 128 }) },
   output: json.object({ review: json.array(text), isComplete: json.boolean() }),
   async run(context, { user: name, accessKey }) {
-    if (!(await context.map()).features.has("safe-recovery")) {
+    const { features } = await context.map();
+    if (!features.has("safe-recovery")) {
       const hint = `Run kelp user suspend ${name} until then; see kelp versions.`;
       throw errorWithHint("REJECTED", "nothing was revoked: this needs a finished upgrade", hint);
     }
+    // The revocation stops the key's own restores, which the review must still list.
+    const restores = await readRunningRestores(context.session.client);
     await editUser(context, name, (user) => revoke(context, user, accessKey));
     // The review waits for OSDs, and may be interrupted.
     await context.audit(`revoked stolen key ${accessKey} and the temporary URL keys of ${name}`);
+    if (accessKey === context.caller.accessKey)
+      return { review: [OWN_KEY_NOTE], isComplete: false };
     const user = await readUser(context, name);
     const { isApiKey } = user.compromisedKey ?? {};
     const report = { review: [] as string[], isComplete: true };
+    if (!features.has("release-0-4")) report.review.push(RESTORES_NOTE);
+    for (const restore of restores)
+      if (!restore.isDryRun && (isApiKey || restore.userId === user.id))
+        report.review.push(describeRestore(restore, accessKey));
     const deadlineMs = context.clock.nowMs() + SEARCH_MS;
     const onFailure = (error: unknown) => {
       if (isOperationError(error, "NO_GATEWAY")) return;
@@ -88,6 +100,16 @@ function describeCredentials({ name, role, keys, apiKeys, oidc }: User): string[
     ...apiKeys.map((key) => `API key ${key.accessKey}, created ${formatInstant(key.createdMs)}`),
     ...(oidc ? [`OIDC identity ${formatIdentity(oidc)}`] : []),
   ].map((credential) => `${role} ${name}: ${credential}`);
+}
+
+function describeRestore(restore: RunningRestore, revokedKey: string): string {
+  const { target, destination, deletesNewer, startedMs, userId, method, source } = restore;
+  const action = `restore of ${target} to ${destination}${deletesNewer ? " with --delete" : ""}`;
+  const start = `${action}, started ${formatInstant(startedMs)}`;
+  const hasKey = method.endsWith("Key");
+  if (hasKey && source === revokedKey) return `${start} with this key: stopping, but not undone`;
+  const starter = hasKey ? `with key ${source}` : "in the dashboard";
+  return `${start} ${starter}: still running; to stop it, run kelp user suspend ${userId}`;
 }
 
 /** `kelp health` shows a mute only while its check is raised. */

@@ -99,3 +99,15 @@ export const restoreView = json.object({
   warnings: json.array(text, { description: "If there are any, the restore needs `confirm`." }),
 });
 export type RestoreView = View<typeof restoreView>;
+
+export const runningRestoreView = json.object({
+  id: text,
+  userId: text,
+  accessKey: json.optional(json.string({ description: "The key that has started it, if any." })),
+  target: json.string({ description: "Without its path, as is `destination`." }),
+  destination: text,
+  deletesNewer: json.boolean(),
+  isDryRun: json.boolean(),
+  startedMs: timeMs,
+});
+export type RunningRestoreView = View<typeof runningRestoreView>;

@@ -50,6 +50,7 @@
  *   /kelp/off-site-results/<id>    the newest off-site backup of each subject and of the state
  *   /kelp/off-site-lock/...   lock of a backup run
  *   /kelp/restore-lock/...    locks of the file systems in which restores stage their files
+ *   /kelp/running-restore/<id>    the restores that the admin API is running
  *   /kelp/unfinished-restores    the restores from history that were refused or have not finished
  *   /kelp/history-idle/<kind>/<id>    how long a volume or file system equalled each snapshot
  *   /kelp/history-size/<kind>/<id>    the size and budget of its history
@@ -129,6 +130,7 @@ export const BACKUP_PLAN_PATH = `${KELP}/off-site`;
 export const BACKUP_RESULTS_PATH = `${KELP}/off-site-results`;
 export const BACKUP_LOCK_PATH = `${KELP}/off-site-lock`;
 export const RESTORE_LOCKS_PATH = `${KELP}/restore-lock`;
+export const RUNNING_RESTORES_PATH = `${KELP}/running-restore`;
 export const UNFINISHED_RESTORES_PATH = `${KELP}/unfinished-restores`;
 export const CHECK_PATH = `${KELP}/check`;
 export const LOSSES_PATH = `${KELP}/losses`;

@@ -70,9 +70,11 @@ export async function resolvePath(files: FileReader, path: ByteString, type: Ino
   throw new OperationError("REJECTED", `${shown} is a ${inode.type}, not a ${type}`);
 }
 
-export async function* readFile(files: FileReader, { ino, size }: Inode) {
-  for (let offset = 0; offset < size; offset += OBJECT_SIZE)
+export async function* readFile(files: FileReader, { ino, size }: Inode, signal?: AbortSignal) {
+  for (let offset = 0; offset < size; offset += OBJECT_SIZE) {
+    signal?.throwIfAborted();
     yield* (await files.read(SUPERUSER, ino, { offset, length: OBJECT_SIZE })).parts;
+  }
 }
 
 /** Returns a path for a message. It starts at an inode number if a hint is outdated or lost. */

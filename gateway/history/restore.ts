@@ -44,6 +44,8 @@ import { type HistoryStore, HOLD_MS, holdHistory, releaseHistory } from "./reten
 import { type ReadSegment, type StoredVersion, VersionWriter } from "./version-writer.ts";
 
 const CONCURRENCY = 8;
+/** A survey of this many keys counts as one request, like a page of ListObjects. */
+const KEYS_PER_LISTING = 1_000;
 /** These errors concern one key. Any other ends the restore. */
 const KEY_ERRORS: readonly ServiceErrorCode[] = [
   "COPY_REJECTED",
@@ -74,6 +76,10 @@ export interface RestoreRequest {
   /** Data may be lost, so even the keys without changes are checked (invariant H17). */
   readonly checksData?: boolean;
   readonly signal?: AbortSignal | undefined;
+  /** Called before each key and each listed page. It can delay or end the restore. */
+  admitRequest?(): Promise<void>;
+  /** Called before data is copied. It can delay or end the restore. */
+  admitBytes?(bytes: number): Promise<void>;
   onKey(result: KeyResult): void;
   /** Reports the start of each read of a key's data. */
   onData?(key: string, bytes: number): void;
@@ -137,6 +143,7 @@ export class BucketRestore {
     let count = 0;
     for await (const past of this.#listVersions()) {
       this.#request.signal?.throwIfAborted();
+      if (count % KEYS_PER_LISTING === 0) await this.#request.admitRequest?.();
       checkKey(this.#toTargetKey(past.key));
       this.surveyedBytes += "open" in past ? past.size : past.version.summary.size;
       count += 1;
@@ -211,6 +218,7 @@ export class BucketRestore {
   #forEach<T>(items: AsyncIterable<T>, apply: (item: T) => Promise<void>): Promise<void> {
     const slots = new Semaphore(this.#request.listExternal ? MAX_REMOTE_KEYS : CONCURRENCY);
     return forEachConcurrently(items, slots, async (item) => {
+      await this.#request.admitRequest?.();
       await this.#proceed();
       await apply(item);
     });
@@ -245,6 +253,7 @@ export class BucketRestore {
     await this.#report(key, current.summary.size, async () => {
       if (this.#request.isDryRun) return this.#plan(key, undefined, current);
       const bucket = await buckets.refresh(assertDefined(this.#request.target, "the target"));
+      this.#request.signal?.throwIfAborted();
       await buckets.mutate(bucket, indexClass.remove, key, {
         selector: { type: "current" },
         owner: bucket.owner,
@@ -329,10 +338,13 @@ export class BucketRestore {
         const quota = this.#takeRoom(replaced ? 0 : 1, Math.max(0, growth));
         const allowance = this.#isInPlace && content.holder !== undefined;
         await reserve(Math.max(0, growth), { quota, allowance });
+        if (content.data.type === "inline") await this.#request.admitBytes?.(version.summary.size);
+        this.#request.signal?.throwIfAborted();
         const writer = new VersionWriter(this.#gateway, target, key, version);
         if (this.#isInPlace && content.holder !== undefined)
           return await writer.revive(content.holder);
         const read: ReadSegment = async (segment, range) => {
+          await this.#request.admitBytes?.(range.length);
           await this.#proceed();
           this.#request.onData?.(key, range.length);
           if (content.readSegment) return await content.readSegment(segment, range);

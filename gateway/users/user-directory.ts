@@ -31,6 +31,8 @@ export interface UserDirectoryOptions extends UserSource {
   readonly log: Log;
   /** How long the cache stays usable after a disconnection has been detected. */
   readonly maxStaleMs?: number;
+  /** Called after each update of the cache. */
+  readonly onUpdate?: () => void;
   /** Called when updates have stopped permanently: the session ended or a request was rejected. */
   readonly onFailure: (error: unknown) => void;
 }
@@ -142,6 +144,7 @@ export class UserDirectory {
     this.#revision = journal.revision;
     if (client.status === "connected") this.#staleSinceMs = undefined;
     this.#loadedResolvers?.resolve();
+    this.#options.onUpdate?.();
   }
 }
 

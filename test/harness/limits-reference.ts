@@ -104,7 +104,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Import | ${count("admin/s3/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
 | Scans of space through the admin API per monitor | ${count("admin/api/space-routes.ts", "MAX_SCANS")}, and half of that for one user |
 | Buckets, volumes and file systems in \`kelp df\` | Without \`--scan\`, as many as it can measure in 8 seconds. It lists the ${count("admin/space/tally.ts", "MAX_LISTED_ENTRIES")} largest. |
-| Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")}, and half of that for one user |
+| Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")} for users, as many for admins, and half of that for each one |
 | A timeline in the dashboard | The newest ${count("admin/restore/operations.ts", "MAX_POINTS")} times. For a bucket, these are among the first ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_CHANGES")} changes of a folder in key order, or ${count("admin/history/bucket-timeline.ts", "MAX_SCANNED_PAGES")} index shards |
 | Dashboard transfers per user and monitor | ${count("admin/api/s3-relay.ts", "MAX_RELAYS_PER_USER")} |
 | Connections per gateway process | ${count("gateway/http/admission.ts", "CONNECTIONS.capacity")} |

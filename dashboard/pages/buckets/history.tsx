@@ -9,7 +9,7 @@ import { useApi } from "../../client/use-query.ts";
 import { Button, ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { KeyName, printable } from "../../ui/key-name.tsx";
 import { Badge, type Column, Loaded, Meter, Notice, Table, Time } from "../../ui/layout.tsx";
-import { Dialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
+import { Dialog, openDialog, showError, useSubmit } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { folderOf } from "./names.tsx";
 import { Timeline } from "./timeline.tsx";
@@ -100,7 +100,7 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   const to = useInput();
   const [path, setPath] = useState(start);
   const [deletesNewer, setDeletesNewer] = useState(false);
-  const [fraction, setFraction] = useState(0);
+  const [progress, setProgress] = useState<{ id: string; fraction: number }>();
   const [last, setLast] = useState<{ of: string; isDryRun: boolean; report: views.RestoreView }>();
   const [target, atMs] = [views.formatTarget({ kind, name, path }), time.atMs ?? Number.NaN];
   const timeline = useApi("GET /history/timeline", { target }, last?.report.undoMs);
@@ -115,15 +115,15 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   const isDryRun = !result?.isDryRun;
   const confirm = (!isDryRun && result.report.warnings.length > 0) || undefined;
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
-    setFraction(0);
+    setProgress(undefined);
     // A failed restore needs a new preview, which may have other warnings.
     setLast(undefined);
     let job = await request("POST /restores", { ...input, isDryRun, confirm });
-    for (; !job.report; job = await request("GET /restores/:id", { id: job.id }))
-      setFraction(job.fraction);
+    for (; !job.report; job = await request("GET /restores/:id", { id: job.id })) setProgress(job);
     setLast({ of: JSON.stringify(input), isDryRun, report: job.report });
     refreshListings();
   });
+  const stop = (id: string) => void request("DELETE /restores/:id", { id }).catch(showError);
   const folder = { target: `${subject.target}/${folderOf(path)}`, atMs: `${atMs}` };
   const unknownStart = subject.problem ? "an unknown time" : "its first snapshot";
   const since = subject.sinceMs ? formatLocal(sinceMs) : unknownStart;
@@ -155,7 +155,9 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
       {kind !== "volume" && (
         <Checkbox label="Delete newer items" checked={deletesNewer} onChange={setDeletesNewer} />
       )}
-      {isBusy ? <Meter label="Progress" fraction={fraction} /> : result && <Report {...result} />}
+      {isBusy && <Meter label="Progress" fraction={progress?.fraction ?? 0} />}
+      {isBusy && progress && <Button onClick={() => stop(progress.id)}>Stop</Button>}
+      {!isBusy && result && <Report {...result} />}
       {errorNotice}
       <Button type="submit" kind="primary" isBusy={isBusy}>
         {isDryRun ? "Preview" : confirm ? "Restore anyway" : "Restore"}

@@ -5,6 +5,7 @@ import { useApi } from "../../client/use-query.ts";
 import { Copyable } from "../../ui/controls.tsx";
 import { Card, Facts, Loaded, Page } from "../../ui/layout.tsx";
 import { describeQuota } from "../../ui/quota.tsx";
+import { RestoresCard } from "./restores.tsx";
 import { KeysCard } from "./user.tsx";
 import "./users.css";
 
@@ -34,6 +35,7 @@ export function AccountPage() {
                 ]}
               />
             </Card>
+            <RestoresCard user={user} />
             <KeysCard user={user} onChange={query.reload} />
           </>
         )}

@@ -21,6 +21,7 @@ import {
 import { openDialog, showError, showToast, useSubmit } from "../../ui/overlays.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
 import { ApiKeysCard } from "./api-keys.tsx";
+import { RestoresCard } from "./restores.tsx";
 import {
   changeUser,
   createKey,
@@ -64,6 +65,7 @@ export function UserPage({ name }: { name: string }) {
               <ProfileCard user={loaded} onChange={onChange} />
               <UsageCard user={loaded} onChange={onChange} />
             </div>
+            <RestoresCard user={loaded} />
             <KeysCard user={loaded} onChange={onChange} />
             {(loaded.role !== "user" || loaded.apiKeys.length > 0) && !loaded.oidc && (
               <ApiKeysCard user={loaded} onChange={onChange} />

@@ -2,17 +2,22 @@
 import { randomUUID } from "node:crypto";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { OperationContext } from "../../../admin/core/context.ts";
+import { type CallerAccount, OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { createManagedUser, removeManagedBucket } from "../../../admin/s3/rgw-admin.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { FaultyProxy } from "../../cli/commands/s3/faulty-proxy.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 
 const cluster = useLocalCluster("--single");
 
-function asManager<T>(body: (context: OperationContext) => Promise<T>): Promise<T> {
-  const caller = { role: "rgwAdmin", userId: "cloud", author: "cloud" } as const;
+function asManager<T>(
+  body: (context: OperationContext) => Promise<T>,
+  watch: CallerAccount["watch"] = () => () => {},
+): Promise<T> {
+  const account = { watch, readUser: () => undefined, charge: async () => {} };
+  const caller = { role: "rgwAdmin", userId: "cloud", author: "cloud", account } as const;
   return withContext({ dir: cluster.directory }, ({ session }) =>
     body(new OperationContext(session, caller)),
   );
@@ -21,9 +26,7 @@ function asManager<T>(body: (context: OperationContext) => Promise<T>): Promise<
 const PURGES = {
   "RGW's admin API": (bucket: string, url: string) => {
     const input = { bucket, purgesObjects: true, signedAtMs: Date.now() };
-    return asManager((context) =>
-      runOperation(context, removeManagedBucket, input, new URL(url), () => {}),
-    );
+    return asManager((context) => runOperation(context, removeManagedBucket, input, new URL(url)));
   },
   "kelp bucket rm": (bucket: string, url: string) =>
     cluster.kelp("bucket", "rm", bucket, "--force", "--yes", "--endpoint", url),
@@ -44,12 +47,20 @@ test.each([0, 1])("a purge stops when its manager loses access, with %i uploads"
   await s3.putObject({ Bucket, Key: "a", Body: "data" });
   if (count > 0) await s3.createMultipartUpload({ Bucket, Key: "b" });
   const input = { bucket: Bucket, purgesObjects: true, signedAtMs: Date.now() };
-  const purge = asManager((context) =>
-    runOperation(context, removeManagedBucket, input, new URL(endpoint), () => {
-      throw new Error("revoked");
-    }),
+  const proxy = new FaultyProxy();
+  onTestFinished(() => proxy.close());
+  const url = new URL(await proxy.listen(new URL(endpoint).host));
+  const purge = asManager(
+    (context) => runOperation(context, removeManagedBucket, input, url),
+    (onRevoked) => {
+      proxy.inject(/^GET .*uploads/, ({ forward }) => {
+        onRevoked(new OperationError("DENIED", "revoked"));
+        return forward();
+      });
+      return () => {};
+    },
   );
-  await expect(purge).rejects.toThrow("revoked");
+  await expect(purge).rejects.toMatchObject({ code: "DENIED" });
   await s3.headObject({ Bucket, Key: "a" });
   expect((await s3.listMultipartUploads({ Bucket })).Uploads ?? []).toHaveLength(count);
 });

@@ -239,7 +239,9 @@ function restoreRequests(name: string, atMs = Date.now()): Record<string, Draft>
       atMs,
       isDryRun: true,
     }),
+    AdminListRestores: createDraft("GET /v1/restores"),
     AdminGetRestore: createDraft("GET /v1/restores/none"),
+    AdminCancelRestore: createDraft("DELETE /v1/restores/none"),
   };
 }
 

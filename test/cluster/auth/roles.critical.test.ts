@@ -139,6 +139,7 @@ describe("znodes", () => {
     replace: [OWNERS, OWNERS],
     restart: [OWNERS, OWNERS],
     "restore-lock": [OWNERS, OWNERS],
+    "running-restore": [OWNERS, OWNERS],
     "saved-key": [OWNERS, OWNERS],
     security: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],

@@ -1,0 +1,98 @@
+/**
+ * Follows the users for whom operations are running (invariant A18), and applies their rate limits.
+ *
+ * It follows the user and the key, and not the session, so signing out stops nothing.
+ */
+import type { Clock } from "../../cluster/base/clock.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { pause } from "../../cluster/base/waiters.ts";
+import { RateLimiter } from "../../cluster/net/rate-limiter.ts";
+import type { UserDirectory } from "../../gateway/users/user-directory.ts";
+import type { CallerAccount } from "../core/context.ts";
+import { findRevocation, roleOf, type SignIn } from "../s3/sign-ins.ts";
+
+/** How long operations continue while a revocation could be missed. It outlasts an election. */
+export const MAX_UNVERIFIED_MS = 10_000;
+const POLL_MS = 1_000;
+
+export interface CallerWatchOptions {
+  readonly clock: Clock;
+  readonly users: Pick<UserDirectory, "byId" | "staleSinceMs">;
+  readonly listProviders: () => Promise<readonly { readonly name: string }[]>;
+}
+
+export class CallerWatch {
+  readonly #options: CallerWatchOptions;
+  readonly #rates: RateLimiter;
+  /** One check for each running operation. */
+  readonly #checks = new Set<() => void>();
+
+  constructor(options: CallerWatchOptions) {
+    this.#options = options;
+    this.#rates = new RateLimiter(options.clock);
+  }
+
+  /** Call it after each update of the users, so that no brief suspension is missed. */
+  checkAll(): void {
+    for (const check of this.#checks) check();
+  }
+
+  accountOf(signIn: SignIn): CallerAccount {
+    const { id } = signIn.user;
+    const isLimited = roleOf(signIn) === "user";
+    return {
+      readUser: () => this.#options.users.byId(id),
+      watch: (onRevoked) => this.#watch(signIn, onRevoked),
+      charge: async (limit, amount, signal) => {
+        if (isLimited) await this.#charge(id, limit, amount, signal);
+      },
+    };
+  }
+
+  #watch(signIn: SignIn, onRevoked: (error: OperationError) => void): () => void {
+    const { clock, users, listProviders } = this.#options;
+    const deny = (reason: string) => onRevoked(new OperationError("DENIED", reason));
+    const check = (): void => {
+      const reason = findRevocation(signIn, users.byId(signIn.user.id));
+      if (reason !== undefined) deny(reason);
+      else if (clock.nowMs() - (users.staleSinceMs ?? Infinity) >= MAX_UNVERIFIED_MS) {
+        const problem = "Stopped, because the monitors cannot confirm your access. Try again.";
+        onRevoked(new OperationError("FAILED", problem, { reason: "NoQuorum" }));
+      }
+    };
+    const checkProvider = async (): Promise<void> => {
+      // If the monitors are unreachable, `check` stops the operation.
+      const providers = await listProviders().catch(() => undefined);
+      if (providers?.every(({ name }) => name !== signIn.source))
+        deny(`OIDC provider ${signIn.source} has been removed.`);
+    };
+    const poll = (): void => {
+      timer = clock.after(POLL_MS, poll);
+      check();
+      if (signIn.method === "oidc") void checkProvider();
+    };
+    let timer = clock.after(POLL_MS, poll);
+    this.#checks.add(check);
+    check();
+    return () => {
+      timer.cancel();
+      this.#checks.delete(check);
+    };
+  }
+
+  async #charge(userId: string, ...[limit, amount, signal]: Parameters<CallerAccount["charge"]>) {
+    const { clock, users } = this.#options;
+    const readRate = () => users.byId(userId)?.rateLimit?.[limit];
+    const rate = readRate();
+    if (!rate) return;
+    // The name includes the rate, so that a debt does not outlive a change of the limit.
+    const bucket = `${rate} ${limit} ${userId}`;
+    const dueMs = clock.nowMs() + this.#rates.spend(bucket, amount, rate);
+    while (clock.nowMs() < dueMs && readRate() === rate) {
+      await pause(clock, Math.min(POLL_MS, dueMs - clock.nowMs()), signal);
+      // A stopped operation does not use what it has waited for.
+      if (signal.aborted) this.#rates.spend(bucket, -amount, rate);
+      signal.throwIfAborted();
+    }
+  }
+}
