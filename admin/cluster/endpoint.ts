@@ -1,6 +1,7 @@
 /** Operations on the cluster's endpoint. Every check precedes the one write of its record. */
 import { X509Certificate } from "node:crypto";
 import { isIP, SocketAddress } from "node:net";
+import { isDeepStrictEqual } from "node:util";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
@@ -31,6 +32,7 @@ import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.t
 import { formatPublicUrl, parsePublicUrl } from "../../gateway/s3/protocol/request.ts";
 import type { OperationContext, Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { requireCli } from "../core/safeguards.ts";
 import { type EndpointView, endpointStatus } from "../view/endpoint-schemas.ts";
 import { json, type Shape } from "../view/json-schema.ts";
 import { checkFloatingAddress, readCandidates } from "./floating-address.ts";
@@ -45,7 +47,10 @@ const changes = json.partial({
   addresses: json.array(json.string({ maxLength: 64 }), { maxItems: MAX_ADDRESSES }),
   port: json.integer({ minimum: 1, maximum: 65_535, description: "The port in the S3 URL." }),
   dashboardUrl: removable("The origin at which browsers open the dashboard."),
-  proxies: json.array(json.string({ maxLength: 64 }), { maxItems: MAX_PROXIES }),
+  proxies: json.array(json.string({ maxLength: 64 }), {
+    maxItems: MAX_PROXIES,
+    description: "Only the CLI can change these.",
+  }),
   cert: removable("A PEM certificate chain.", MAX_PEM_LENGTH),
   key: json.string({ maxLength: MAX_PEM_LENGTH, description: "The PEM private key of cert." }),
 });
@@ -80,6 +85,7 @@ export const setEndpoint = defineOperation({
   async run(context, input, origin?: CertificateOrigin) {
     const { session } = context;
     const endpoint = await updateEndpoint(session.client, async (old) => {
+      if (input.proxies !== undefined) guardProxies(context, old?.proxies ?? [], input.proxies);
       const name = parseName(input.name ?? old?.name);
       const certificate = planCertificate(session, { ...input, name }, old, origin);
       const urls = await planUrls(session, { ...input, name }, old);
@@ -90,7 +96,10 @@ export const setEndpoint = defineOperation({
     return { endpoint: describeEndpoint(session, endpoint) };
   },
   // `kelp dashboard` puts an admin's sign-in token in a link to the dashboard's URL.
-  announce: ({ name, dashboardUrl }) => Boolean(name || dashboardUrl) && "access",
+  // The holder of a certificate's key, a proxy and an address can each intercept clients.
+  announce: ({ name, dashboardUrl, cert, proxies, address, addresses }) =>
+    Boolean(name || dashboardUrl || cert || proxies?.length || address || addresses?.length) &&
+    "access",
   audit: ({ cert }, { endpoint: { s3Url, addresses, dashboardUrl, proxies } }) =>
     [
       `set the endpoint to ${s3Url}`,
@@ -109,8 +118,13 @@ export const removeEndpoint = defineOperation({
   allow: ["apiAdmin"],
   input: {},
   output: "internal",
-  async run({ session: { client }, caller }) {
+  async run(context) {
+    const { session, caller } = context;
+    const { client } = session;
     if (!(await withRetries(client, () => client.exists(ENDPOINT_PATH)))) return { removed: false };
+    // The CLI must be able to remove an unreadable record.
+    if (caller.role === "apiAdmin")
+      guardProxies(context, (await readEndpoint(client))?.proxies ?? [], []);
     caller.confirm?.("removing the endpoint cuts off the clients that use its name or address");
     // The write to the configuration makes a snapshot due, so a recovery does not undo the removal.
     const remove = () =>
@@ -120,6 +134,15 @@ export const removeEndpoint = defineOperation({
   },
   audit: (_, { removed }) => (removed ? "removed the endpoint" : undefined),
 });
+
+/**
+ * A proxy can claim any client address, like one in `trusted-proxies` (invariant A5). A removal
+ * also counts, because a policy would then see the proxy's own address.
+ */
+function guardProxies(context: OperationContext, old: readonly string[], next: readonly string[]) {
+  if (!isDeepStrictEqual(new Set(old), new Set(next)))
+    requireCli(context, "change or remove the endpoint's proxies");
+}
 
 function parseName(text: string | undefined): string {
   if (text === undefined) throw usageError("no endpoint is set yet; specify its name with --name");

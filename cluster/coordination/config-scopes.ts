@@ -66,7 +66,6 @@ export const API_SETTINGS = [
   "balancer-interval",
   "lease-time",
   "max-misplaced-ratio",
-  "pgs-per-osd-max",
   "recoveries-max",
   "slow-operation",
   "swift",

@@ -96,11 +96,6 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
     "Optional, such as 10.0.0.100/24. With one for each host, all hosts serve S3.",
     endpoint?.addresses.join(", "),
   );
-  const proxies = useTextField(
-    "Proxies",
-    "Optional CIDR ranges that may use plain HTTP.",
-    endpoint?.proxies.join(", "),
-  );
   const port = useTextField("S3 port", "Optional, such as 443.", endpoint?.port.toString());
   const url = useTextField("Dashboard URL", "Needed only behind a proxy.", endpoint?.dashboardUrl);
   const [hasOwn, setHasOwn] = useState(endpoint?.certificate !== undefined);
@@ -109,7 +104,6 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
     name: name.edited,
     addresses: address.edited?.split(/[\s,]/).filter(Boolean),
     port: port.edited ? Number(port.edited) : undefined,
-    proxies: proxies.edited?.split(/[\s,]/).filter(Boolean),
     dashboardUrl: url.edited,
     ...(hasOwn && pem.value !== "" && { cert: pem.value, key: pem.value }),
     ...(!hasOwn && endpoint?.certificate && { cert: "" }),
@@ -117,7 +111,10 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
   const save = () => change("Saved the endpoint.", "PATCH /endpoint", body);
   return (
     <FormDialog title="Set endpoint" submitLabel="Save" onSubmit={save} onClose={onClose}>
-      {[name, port, address, proxies, url].map(({ field }) => field)}
+      {[name, port, address, url].map(({ field }) => field)}
+      <p class="muted">
+        To change the trusted proxies, run <code>kelp endpoint set --proxy</code>.
+      </p>
       <Checkbox label="Use my own certificate" checked={hasOwn} onChange={setHasOwn} />
       {hasOwn && (
         <Field label="New chain and private key" hint="Paste both in PEM format.">

@@ -3,6 +3,7 @@ import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { createAlert, removeAlert } from "../../../admin/alerts/operations.ts";
 import { toErrorResponse } from "../../../admin/api/errors.ts";
 import { changeMap } from "../../../admin/cluster/cluster.ts";
+import { removeEndpoint, setEndpoint } from "../../../admin/cluster/endpoint.ts";
 import { drainHost, enterMaintenance } from "../../../admin/cluster/hosts.ts";
 import { removeOsd } from "../../../admin/cluster/osds.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
@@ -13,6 +14,7 @@ import type { Fields, Shape } from "../../../admin/view/json-schema.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
+import { readEndpoint } from "../../../cluster/coordination/endpoint.ts";
 import { readSecurityLog } from "../../../cluster/coordination/security-log.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
@@ -40,6 +42,28 @@ test("the admin API cannot allow pool deletion", async () => {
   );
   await expect(callApi(removeSetting, { who: "controller", name })).rejects.toMatchObject(DENIED);
   expect(await cluster.out("config", "get", "controller", name)).toBe("false\n");
+});
+
+test("the admin API cannot raise the limit of PGs", async () => {
+  const name = "pgs-per-osd-max";
+  const raised = callApi(setSetting, { who: "controller", name, text: "100000" });
+  await expect(raised).rejects.toMatchObject(DENIED);
+  expect(await cluster.out("config", "get", "controller", name)).toBe("250\n");
+});
+
+test("the admin API cannot change the trusted proxies through the endpoint", async () => {
+  const endpoint = { name: "s3.test", port: 443 };
+  const everyone = { ...endpoint, proxies: ["0.0.0.0/0"] };
+  await expect(callApi(setEndpoint, everyone)).rejects.toMatchObject(DENIED);
+  await callApi(setEndpoint, { ...endpoint, proxies: [] });
+  await cluster.out("endpoint", "set", "--proxy", "192.0.2.1");
+  onTestFinished(async () => void (await cluster.out("endpoint", "rm", "--yes")));
+  expect(JSON.stringify(await readAnnouncements(cluster.client))).toContain("192.0.2.1");
+  for (const proxies of [[], ["192.0.2.1", "192.0.2.2"]])
+    await expect(callApi(setEndpoint, { proxies, port: 443 })).rejects.toMatchObject(DENIED);
+  await expect(callApi(removeEndpoint, {})).rejects.toMatchObject(DENIED);
+  await callApi(setEndpoint, { port: 8443, proxies: ["192.0.2.1"] });
+  expect(await readEndpoint(cluster.client)).toMatchObject({ port: 8443, proxies: ["192.0.2.1"] });
 });
 
 test("the admin API checks no map change while another is in flight", async () => {

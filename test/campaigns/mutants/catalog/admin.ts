@@ -47,6 +47,17 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "admin/api-trusts-proxies",
+    invariant: "A5: the admin API cannot change the trusted proxies.",
+    file: "admin/cluster/endpoint.ts",
+    find: "!isDeepStrictEqual(new Set(old), new Set(next))",
+    replace: "old.length > 0 && !isDeepStrictEqual(old, next)",
+    killedBy: {
+      test: "test/admin/core/safeguards.slow.test.ts",
+      title: "cannot change the trusted proxies",
+    },
+  },
+  {
     name: "admin/no-audit",
     invariant: "A2: every change is recorded in the cluster log.",
     file: "admin/core/operation.ts",
