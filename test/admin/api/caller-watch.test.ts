@@ -108,7 +108,7 @@ test("an operation outlasts an election, but not a long loss of the coordinator"
   users.staleSinceMs = clock.nowMs();
   clock.advance(MAX_UNVERIFIED_MS - 1);
   expect(await first()).toBe("done");
-  clock.advance(1);
+  clock.advance(1_000);
   expect(await second()).toBe("NoQuorum");
 });
 

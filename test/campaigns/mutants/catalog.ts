@@ -66,6 +66,7 @@ import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { REPLICATOR_MUTANTS } from "./catalog/replicator.ts";
 import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { RETRY_MUTANTS } from "./catalog/retries.ts";
+import { REVOCATION_MUTANTS } from "./catalog/revocation.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { S3_IMPORT_MUTANTS } from "./catalog/s3-import.ts";
 import { SCRUB_MUTANTS } from "./catalog/scrub.ts";
@@ -110,6 +111,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COPY_MUTANTS,
   ...RESERVATION_MUTANTS,
   ...RETRY_MUTANTS,
+  ...REVOCATION_MUTANTS,
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,
   ...OMAP_COPY_MUTANTS,
