@@ -32,6 +32,7 @@ import { describeAccountKeys } from "../security/compromised-key.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { describeExposure } from "../view/exposure.ts";
 import { formatInstant, PATH_HINT } from "../view/history.ts";
+import { describeHandover } from "./handover.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./provider.ts";
 import { beginRestore } from "./unfinished-restores.ts";
 import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
@@ -49,6 +50,8 @@ export async function restoreBucket(
   visible: VisibleBuckets,
   input: RestoreInput,
   backup?: Pick<RestoreRequest, "source" | "atMs" | "listExternal"> & {
+    /** The source's owner in the backup, which may no longer exist. */
+    readonly savedOwner: string;
     /** Creates the source bucket, if it is missing and is the destination. */
     create(): Promise<Bucket | undefined>;
   },
@@ -60,7 +63,13 @@ export async function restoreBucket(
   const notes = target && isDeleted(target) ? [REVIVAL_NOTE] : [];
   // The admin API's session is long-lived, so its own copy of the users is stale.
   const owner = await findUser(context, (target ?? past.source).owner);
-  await confirmExposure(context, input, { ...past, target });
+  // Every write is bound to the ID of `target`, or of the bucket that this restore creates.
+  const handover = describeHandover(
+    { target: `s3://${input.name}`, owner: past.source.owner || `${backup?.savedOwner} (removed)` },
+    { target: `s3://${destination.name}`, owner: target?.owner },
+  );
+  const confirm = (...exposure: string[]) => input.confirm?.(...handover, ...exposure);
+  await confirmExposure(context, { ...input, confirm }, { ...past, target });
   // The quota of a user can change during its restore.
   const byId = (id: string) => (id === userId && account?.readUser()) || owner;
   const gateway = { ...(await openObjects(context)).storage, users: { byId } };

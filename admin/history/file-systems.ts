@@ -26,6 +26,7 @@ import {
   nameSnapshot,
   openTimeline,
 } from "./file-timeline.ts";
+import { describeHandover } from "./handover.ts";
 import {
   type HistoryEntry,
   type HistoryProvider,
@@ -286,7 +287,7 @@ export class FileHistory implements HistoryProvider {
       checkComplete(existing);
       if (!input.to && existing.id !== record.id)
         throw refusalError(`another file system now has the name ${name}`, "Restore with --to.");
-      return checkUndoable(existing);
+      return confirmDestination(input, record, existing);
     }
     notes.push(`${name} starts without clients. Run kelp fs set ${name} --clients LIST.`);
     if (removedAtMs && name === input.name) {
@@ -299,10 +300,20 @@ export class FileHistory implements HistoryProvider {
   }
 }
 
-export function checkUndoable(record: FileSystemRecord): FileSystemRecord {
-  if (record.historyMs) return record;
-  const hint = `Run kelp fs set ${record.name} --history 7d.`;
-  throw refusalError(`a restore to ${record.name} could not be undone without history`, hint);
+/** Returns the existing destination, if a restore to it can be undone and has been confirmed. */
+export function confirmDestination(
+  input: RestoreInput,
+  source: Pick<FileSystemRecord, "provisioner">,
+  destination: FileSystemRecord,
+): FileSystemRecord {
+  const { name, historyMs, provisioner } = destination;
+  if (!historyMs) {
+    const hint = `Run kelp fs set ${name} --history 7d.`;
+    throw refusalError(`a restore to ${name} could not be undone without history`, hint);
+  }
+  const giver = { target: `fs:${input.name}`, owner: source.provisioner };
+  input.confirm?.(...describeHandover(giver, { target: `fs:${name}`, owner: provisioner }));
+  return destination;
 }
 
 export function parsePath(text: string): string {

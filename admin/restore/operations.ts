@@ -15,6 +15,7 @@ import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import { restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { isUnseenHandover } from "../history/handover.ts";
 import type { HistoryEntry, HistoryProvider, PurgedRange } from "../history/provider.ts";
 import { listAllSubjects, openProvider } from "../history/providers.ts";
 import { endRestores, listUnfinishedRestores } from "../history/unfinished-restores.ts";
@@ -197,6 +198,12 @@ export const restore = defineOperation({
     deletesNewer: optionalFlag,
     isDryRun: optionalFlag,
     confirm: json.optional(json.boolean({ description: "Accepts the warnings of the dry run." })),
+    shownWarnings: json.optional(
+      json.string({
+        maxLength: 32_768,
+        description: "The warnings that were accepted. `confirm` then covers no other new owner.",
+      }),
+    ),
     fromBackup: json.optional(json.boolean({ description: "Only in the CLI." })),
   },
   output: views.restoreView,
@@ -213,8 +220,10 @@ export const restore = defineOperation({
     const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
     const warnings: string[] = [];
     const confirm = (...added: string[]) => {
-      warnings.push(...added);
-      if (warnings.length > 0 && !isDryRun && !input.confirm)
+      warnings.push(...added.filter((each) => !warnings.includes(each)));
+      const isConfirmed =
+        input.confirm && !warnings.some((each) => isUnseenHandover(each, input.shownWarnings));
+      if (warnings.length > 0 && !isDryRun && !isConfirmed)
         throw new OperationError("UNCONFIRMED", warnings.join("\n  "));
     };
     const checksData = await mayHaveLostData(context, kind);

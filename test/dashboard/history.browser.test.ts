@@ -66,6 +66,65 @@ describeInBrowser("history", () => {
     for (const path of paths) expect((await ann.get(path)).text).toBe(path);
   });
 
+  test("a user stops its restore, in the dialog and on its page", async () => {
+    await createUser(cluster, "cat");
+    const cat = signingClient(cluster.info.s3.endpoint, "cat");
+    await cat.put("/slow");
+    await kelp("bucket set slow --history 7d");
+    await cat.put("/slow/a", "x".repeat(10_000));
+    await delay(5);
+    await cat.delete("/slow/a");
+    await kelp("user set cat --bandwidth 1");
+    const page = await open("#/buckets/slow", { user: "cat", expectedErrors: /restores/ });
+    const start = async () => {
+      await click(page, "Preview");
+      await click(page, "Restore");
+      await page.getByRole("button", { name: "Stop" }).waitFor();
+    };
+    await click(page, "History");
+    await page.getByRole("radio", { checked: true }).waitFor();
+    await page.getByLabel("Destination").fill("s3://slow-old");
+    await start();
+    await expectPresentable(page, "restore-running");
+    await click(page, "Stop");
+    await page.getByRole("dialog").getByRole("alert").waitFor();
+    await start();
+    await click(page, "Close");
+    await page.getByRole("link", { name: "My keys" }).click();
+    const row = page.getByRole("row", { name: /slow-old/ });
+    await row.waitFor();
+    await expectPresentable(page, "running-restores");
+    await click(page, "Stop");
+    await row.waitFor({ state: "hidden" });
+    expect((await cat.get("/slow-old/a")).status).toBe(404);
+  });
+
+  test("an admin's answer covers only the owner that the preview has named", async () => {
+    const s3 = (user: string) => signingClient(cluster.info.s3.endpoint, user);
+    const createBucket = async (user: string, name: string) => {
+      await s3(user).put(`/${name}`);
+      await kelp(`bucket set ${name} --history 7d`);
+    };
+    for (const user of ["dan", "eve", "fay"]) await createUser(cluster, user);
+    await createBucket("dan", "payroll");
+    await createBucket("eve", "payroll-old");
+    await s3("dan").put("/payroll/a", "secret");
+    await delay(5);
+    await s3("dan").delete("/payroll/a");
+    const page = await open("#/buckets/payroll?user=dan", { expectedErrors: /restores/ });
+    await click(page, "History");
+    await page.getByRole("radio", { checked: true }).waitFor();
+    await page.getByLabel("Destination").fill("s3://payroll-old");
+    await click(page, "Preview");
+    await page.getByText(/user dan .* user eve/).waitFor();
+    await expectPresentable(page, "restore-handover");
+    await s3("eve").delete("/payroll-old");
+    await createBucket("fay", "payroll-old");
+    await click(page, "Restore anyway");
+    await page.getByText(/user dan .* user fay/).waitFor();
+    expect((await s3("fay").get("/payroll-old/a")).status).toBe(404);
+  });
+
   test("an admin turns history on, and restores a file and a removed volume", async () => {
     await kelp("fs create shared");
     const client = await NfsClient.mount(cluster.info.nfs ?? "", "/shared");

@@ -11,6 +11,7 @@ import { BUCKET_OWNER_ACL, storedAcl } from "../../../gateway/s3/handlers/stored
 import { MAX_DEFAULT_RETENTION } from "../../../gateway/s3/protocol/object-lock.ts";
 import { lockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { STANDARD } from "../../../gateway/service/storage-classes.ts";
+import { conflict } from "../../../gateway/store/bucket-errors.ts";
 import { KEPT_SETTINGS, readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { Demand, requirePathSpace } from "../../cluster/restore-space.ts";
@@ -88,9 +89,10 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
         if (live !== undefined || (to ?? input).name !== name || isDryRun) return undefined;
         await buckets.create({ ...bucket, author, bucketsMax: Infinity }, record);
         bucket = await buckets.get(bucket);
+        if (bucket.owner !== owner) throw conflict("The bucket");
         return bucket;
       };
-      const backup = { source: bucket, atMs, listExternal, create };
+      const backup = { source: bucket, savedOwner: record.owner, atMs, listExternal, create };
       if (!rebuild) return await restoreBucket(context, visible, input, backup);
       // A bucket with another ID got its settings from the restore of the cluster's state.
       if (live?.id === record.id)

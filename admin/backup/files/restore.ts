@@ -18,7 +18,7 @@ import { Demand, requirePathSpace, type Selection } from "../../cluster/restore-
 import type { OperationContext } from "../../core/context.ts";
 import { ProgressEstimate } from "../../core/progress-estimate.ts";
 import { openFileSystems } from "../../files/file-systems.ts";
-import { checkUndoable, FileHistory, parsePath } from "../../history/file-systems.ts";
+import { confirmDestination, FileHistory, parsePath } from "../../history/file-systems.ts";
 import { openTimeline } from "../../history/file-timeline.ts";
 import type { RestoreReport } from "../../history/provider.ts";
 import type { Manifest, Series } from "../../repository/series.ts";
@@ -58,7 +58,7 @@ export async function restoreFiles(
     throw errorWithHint("EXISTS", `another file system has the name ${to.name}`, hint);
   }
   if (rebuild) return { ...NOTHING, usedMs, notes: ["it exists, and was left as it is"] };
-  if (existing) checkUndoable(existing);
+  if (existing) confirmDestination(input, saved, existing);
   const path = parsePath(input.path);
   // A dry run's staging file system is never resumed, because it lacks data.
   const key = input.isDryRun ? restore.newId() : `${origin.id} ${origin.name} ${to.name}${path}`;
@@ -155,7 +155,8 @@ async function stageAndCopy(
     const stagedPath = splitPath(parsePath(input.path));
     await restore.fill(staging, { stagedPath, isDryRun, readLocal });
     const timeline = await openTimeline(context.session.client, fileSystems, staging);
-    const source = { ...timeline, periodMs: saved.historyMs ?? 0 };
+    const record = { ...timeline.record, provisioner: saved.provisioner };
+    const source = { ...timeline, record, periodMs: saved.historyMs ?? 0 };
     const history = new FileHistory(context, fileSystems);
     return await history.copy(source, timeline.all[0] as Snapshot, usedMs, { ...input, to });
   } finally {

@@ -141,8 +141,8 @@ export interface RestoreOptions extends TransferOptions {
   readonly restoresGrants?: boolean | undefined;
   /** A new volume becomes a clone of this one, and stores only what differs (invariant B34). */
   readonly cloneOf?: VolumeRecord | undefined;
-  /** Overwrites the existing volume, after taking a snapshot of it. */
-  readonly replaces?: boolean;
+  /** Overwrites the existing volume with this ID, after taking a snapshot of it. */
+  readonly replacedId?: string | undefined;
   /** If given, damaged ranges are reported and left as zeros. */
   readonly onDamage?: ((problem: string) => void) | undefined;
 }
@@ -183,7 +183,8 @@ export async function restoreVolume(
       : addSnapshot(volume, `before-restore-${volume.layer}`, atMs);
     return { ...saved, transfer: layout.transfer };
   };
-  const replaced = options.replaces ? await volumes.changeDated({ name, signal }, mark) : undefined;
+  const ref = options.replacedId && { name, id: options.replacedId, signal };
+  const replaced = ref ? await volumes.changeDated(ref, mark) : undefined;
   const creator = owner === undefined ? volumes : volumes.restrictTo(owner);
   const restored = { transfer: layout.transfer, owner, origin: undefined };
   const create = () =>

@@ -9,12 +9,13 @@ import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { Demand, fitsBound, requireSpace } from "../../cluster/restore-space.ts";
 import type { OperationContext } from "../../core/context.ts";
+import { describeHandover } from "../../history/handover.ts";
 import { recordRestore } from "../../history/unfinished-restores.ts";
 import { needsBackup } from "../../repository/plan.ts";
 import type { Repository } from "../../repository/repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_CHUNKS, type Series } from "../../repository/series.ts";
 import { openVolumes } from "../../volumes/volumes.ts";
-import type { BackupProvider } from "./provider.ts";
+import type { BackupProvider, BackupRestoreInput } from "./provider.ts";
 import { canBeParent, findClonedSnapshots } from "./volume-clones.ts";
 import {
   findResumableId,
@@ -76,13 +77,13 @@ export async function openVolumeBackups(
 
     estimate,
 
-    async restore(series, manifest, { rebuild, onDamage, ...input }) {
+    async restore(series, manifest, input) {
+      const { rebuild, onDamage } = input;
       const [{ name }, { size, createdMs }] = [input.to ?? input, manifest.backup];
       const current = await volumes.catalog.read(name);
       const isCopy = name !== manifest.name;
-      const replaces = current?.isRemoving === false && current.transfer === undefined;
-      if (replaces && (isCopy || rebuild))
-        throw new OperationError("EXISTS", `volume ${name} already exists; restore to a new name`);
+      const replaced = current?.isRemoving === false && !current.transfer ? current : undefined;
+      if (replaced) confirmReplacement(replaced, manifest, input);
       const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: size };
       const report = { ...counts, usedMs: createdMs, items: [], notes: [] };
       const relative = input.parent && (await volumes.catalog.read(input.parent.manifest.name));
@@ -96,9 +97,9 @@ export async function openVolumeBackups(
       if (input.isDryRun) return report;
       // Until the download ends, only the history has a complete state of the volume. A restore to
       // any time completes it again.
-      if (replaces) await recordRestore(context.session.client, `volume:${name}`, "", Infinity);
+      if (replaced) await recordRestore(context.session.client, `volume:${name}`, "", Infinity);
       const undo = await restoreVolume(volumes, series, manifest, {
-        ...{ name, owner, signal, replaces, onDamage, cloneOf },
+        ...{ name, owner, signal, replacedId: replaced?.id, onDamage, cloneOf },
         restoresGrants: rebuild && !isCopy,
         historyMs: features.has("history") ? manifest.historyMs : undefined,
         rateLimit: features.has("insight") ? manifest.rateLimit : undefined,
@@ -111,6 +112,19 @@ export async function openVolumeBackups(
       return { ...report, notes: [`The replaced data is in the snapshot ${name}@${undo.name}.`] };
     },
   };
+}
+
+/** Throws unless the backup may overwrite the volume. */
+function confirmReplacement(
+  { name, owner }: VolumeRecord,
+  manifest: Manifest,
+  { rebuild, confirm }: BackupRestoreInput,
+): void {
+  if (rebuild || name !== manifest.name)
+    throw new OperationError("EXISTS", `volume ${name} already exists; restore to a new name`);
+  const target = `volume:${name}`;
+  const source = { target: `a backup of ${target}`, owner: manifest.owner };
+  confirm?.(...describeHandover(source, { target, owner }));
 }
 
 /** Returns the volumes that need backups, each with the cloned snapshots in its lineage. */

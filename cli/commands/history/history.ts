@@ -12,7 +12,13 @@ import {
   OperationError,
 } from "../../../cluster/base/operation-error.ts";
 import { parseDuration, parseSize, parseTime } from "../../args/parsers.ts";
-import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
+import {
+  addConfirmOption,
+  type ConfirmFlags,
+  type FlagsOf,
+  optionGroup,
+  subcommand,
+} from "../../args/subcommand.ts";
 import {
   addOsdOptions,
   type ControllerFlags,
@@ -135,13 +141,14 @@ function declareRestore(program: Command) {
     .option("--dry-run", "show what would change, without changing anything");
 }
 
-type RestoreFlags = FlagsOf<typeof declareRestore>;
+type RestoreFlags = FlagsOf<typeof declareRestore> & ConfirmFlags;
 
 async function restore(target: string, flags: RestoreFlags): Promise<void> {
   const { at: atMs, versionId, to, dryRun: isDryRun, fromBackup, ...rest } = flags;
   const input = { target, atMs, versionId, to, deletesNewer: flags.delete, isDryRun, fromBackup };
+  const confirmation = { confirm: flags.yes, shownWarnings: flags.confirmed };
   const report = await withInterrupt(flags, (context) =>
-    runOperation(context, operations.restore, { ...input, confirm: flags.yes }),
+    runOperation(context, operations.restore, { ...input, ...confirmation }),
   ).catch((error: unknown) => {
     if (error instanceof NoSpaceError && error.part) {
       const { target, to } = error.part;

@@ -114,11 +114,12 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   const result = last?.of === JSON.stringify(input) ? last : undefined;
   const isDryRun = !result?.isDryRun;
   const confirm = (!isDryRun && result.report.warnings.length > 0) || undefined;
+  const shownWarnings = confirm && result?.report.warnings.join("\n");
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
     setProgress(undefined);
     // A failed restore needs a new preview, which may have other warnings.
     setLast(undefined);
-    let job = await request("POST /restores", { ...input, isDryRun, confirm });
+    let job = await request("POST /restores", { ...input, isDryRun, confirm, shownWarnings });
     for (; !job.report; job = await request("GET /restores/:id", { id: job.id })) setProgress(job);
     setLast({ of: JSON.stringify(input), isDryRun, report: job.report });
     refreshListings();

@@ -347,7 +347,7 @@ test("a restore gives the saved rate limit only to a volume that it creates", ()
     for (const options of [
       { name: "a" },
       { name: "b", cloneOf },
-      { name: "template", replaces: true },
+      { name: "template", replacedId: cloneOf.id },
     ]) {
       await site.restore(site, "template", { rateLimit, ...options });
       rates.push((await volumes.catalog.read(options.name))?.rateLimit?.requestsPerSecond);

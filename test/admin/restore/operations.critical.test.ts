@@ -7,7 +7,9 @@ import type { HistoryEntry } from "../../../admin/history/provider.ts";
 import { purgeHistory, restore, setHistory } from "../../../admin/restore/operations.ts";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
+import { runProgram } from "../../../cli/program.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { BucketRestore } from "../../../gateway/history/restore.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import type { S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
@@ -281,6 +283,53 @@ describe("authorization", () => {
     await restoreAs(api("ann"), { target, atMs, to: "s3://rescued" });
     await expectText("/rescued/a", "old");
   });
+
+  test("a restore into another owner's bucket needs a confirmation that names both", async () => {
+    const [target, to, atMs] = ["s3://payroll", "s3://payroll-old", await fill("payroll")];
+    const input = { target, to, atMs };
+    await createUser(cluster, "eve");
+    await fill("payroll-old", [], "bob");
+    const { exitCode, err } = await run(`restore ${target} --at ${iso(atMs)} --to ${to}`);
+    expect([exitCode, err]).toEqual([EXIT_CODE.rejected, expect.stringMatching(/ann .* bob/)]);
+    expect(await restoreAs(api("root"), input)).toMatchObject({ code: "UNCONFIRMED" });
+
+    // The destination changes hands while the question is open.
+    const questions: string[] = [];
+    const line = `restore ${target} --at ${iso(atMs)} --to ${to} --dir ${cluster.info.dir}`;
+    const answered = runProgram("0", line.split(" "), async (question) => {
+      if (questions.push(question) > 1) return false;
+      await destroy("payroll-old", "bob");
+      await fill("payroll-old", [], "eve");
+      return true;
+    });
+    await expect(answered).rejects.toMatchObject({ code: "REJECTED" });
+    expect(questions[1]).toMatch(/ann .* eve/);
+    const confirm = (shownWarnings?: string) =>
+      restoreAs(api("root"), { ...input, confirm: true, shownWarnings });
+    expect(await confirm(questions[0])).toMatchObject({ code: "UNCONFIRMED" });
+    expect((await s3("eve").get("/payroll-old/a")).status).toBe(404);
+    expect(await confirm(questions[1])).toMatchObject({ report: { restored: 1 } });
+  });
+
+  test.each(["created", "replaced"])(
+    "a destination that is %s after the check receives nothing",
+    async (change) => {
+      const [name, atMs] = [`race-${change}`, await fill(`source-${change}`)];
+      if (change === "replaced") await fill(name, []);
+      const { survey } = BucketRestore.prototype;
+      const spy = vi.spyOn(BucketRestore.prototype, "survey");
+      onTestFinished(() => spy.mockRestore());
+      spy.mockImplementationOnce(async function (this: BucketRestore) {
+        if (change === "replaced") await destroy(name);
+        await fill(name, [], "bob");
+        return await survey.call(this);
+      });
+      const line = `restore s3://source-${change} --at ${iso(atMs)} --to s3://${name} --yes`;
+      expect((await run(line)).exitCode).not.toBe(EXIT_CODE.ok);
+      expect(spy).toHaveBeenCalledOnce();
+      expect((await s3("bob").get(`/${name}/a`)).status).toBe(404);
+    },
+  );
 
   test("a timeline has only the newest 100 times", async () => {
     const atMs = await fill("busy");

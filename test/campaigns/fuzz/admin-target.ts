@@ -232,6 +232,7 @@ function restoreRequests(name: string, atMs = Date.now()): Record<string, Draft>
       to: `s3://${name}/old/`,
       deletesNewer: true,
       confirm: true,
+      shownWarnings: "none",
     }),
     AdminRestoreVersion: json("POST /v1/restores", { target: `s3://${name}/a`, versionId: "null" }),
     AdminRestoreVolume: json("POST /v1/restores", {
@@ -265,7 +266,7 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminSetEndpoint: json("PATCH /v1/endpoint", {
       name: "s3.fuzz.test",
       address: "",
-      proxies: ["192.0.2.0/24"],
+      proxies: [],
       dashboardUrl: "https://fuzz.test",
       cert: "",
       key: "",

@@ -70,6 +70,14 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "neither sees nor receives" },
   },
   {
+    name: "history-access/answer-covers-next-owner",
+    invariant: "H22: a confirmation covers only the owner that was shown.",
+    file: "admin/history/handover.ts",
+    find: "shownWarnings?.includes(warning) === false",
+    replace: 'shownWarnings === ""',
+    killedBy: { test, title: "names both" },
+  },
+  {
     name: "history-access/api-shortens",
     invariant: "H13: the admin API cannot shorten history.",
     file: OPERATIONS,
