@@ -48,7 +48,8 @@ export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) =
     handlerTimeout: MAX_UPLOAD_MS,
     async handler(request, reply) {
       const { raw: body, socket } = request;
-      const { session, user } = access.callerOf(request);
+      const caller = access.callerOf(request);
+      const { session, user } = caller;
       if (session === undefined) throw accessDenied("Only the dashboard can use this URL.");
       // Node would forward such a GET body without framing, and so as another request.
       if (body.headers["transfer-encoding"]) throw usageError("The body needs a Content-Length.");
@@ -57,7 +58,13 @@ export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) =
       const signal = abortOnClose(reply);
       signal.throwIfAborted();
       usersBySocket.set(socket, user.id);
+      // The gateway checks only the key that signs, which can be another user's (invariant A18).
+      // Like any S3 request, a transfer continues while the monitors are unreachable.
+      const stopWatching = context.callers.accountOf(caller).watch(({ code }) => {
+        if (code === "DENIED") socket.destroy();
+      });
       signal.addEventListener("abort", () => {
+        stopWatching();
         usersBySocket.delete(socket);
         // A browser reads an early error response only after it has sent the whole body.
         body.unpipe().resume();

@@ -2495,6 +2495,7 @@ paths:
                     type: string
                     maxLength: 64
                   maxItems: 32
+                  description: Only the CLI can change these.
                 cert:
                   type: string
                   maxLength: 24576
@@ -6076,6 +6077,53 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
   /v1/restores:
+    get:
+      summary: List your running restores, or as an admin those of all users
+      x-operation: history.restore.list
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - id
+                    - userId
+                    - target
+                    - destination
+                    - deletesNewer
+                    - isDryRun
+                    - startedMs
+                  properties:
+                    id:
+                      type: string
+                    userId:
+                      type: string
+                    accessKey:
+                      type: string
+                      description: The key that has started it, if any.
+                    target:
+                      type: string
+                      description: Without its path, as is `destination`.
+                    destination:
+                      type: string
+                    deletesNewer:
+                      type: boolean
+                    isDryRun:
+                      type: boolean
+                    startedMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
     post:
       summary: Start or preview a restore
       requestBody:
@@ -6111,6 +6159,11 @@ paths:
                 confirm:
                   type: boolean
                   description: Accepts the warnings of the dry run.
+                shownWarnings:
+                  type: string
+                  maxLength: 32768
+                  description: The warnings that were accepted. `confirm` then covers no other new
+                    owner.
                 fromBackup:
                   type: boolean
                   description: Only in the CLI.
@@ -6312,6 +6365,26 @@ paths:
                         items:
                           type: string
                         description: If there are any, the restore needs `confirm`.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Stop a running restore, without undoing its changes
+      parameters:
+        - schema:
+            type: string
+            maxLength: 64
+          in: path
+          name: id
+          required: true
+      x-operation: history.restore.cancel
+      x-audience: user
+      responses:
+        "204":
+          description: Done.
         default:
           description: Default Response
           content:

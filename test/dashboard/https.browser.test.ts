@@ -66,6 +66,7 @@ describeInBrowser("the dashboard over HTTPS", () => {
     const ca = await createThirdPartyCa("Operator CA");
     await page.getByRole("button", { name: "Set endpoint" }).click();
     await page.getByLabel("DNS name").fill(name);
+    await expectPresentable(page, "endpoint-dialog");
     await page.getByLabel("Use my own certificate").check();
     await page.getByLabel("New chain").fill(await ca.issue("CN=a", { names: [name] }));
     await page.getByRole("button", { name: "Save" }).click();

@@ -165,6 +165,22 @@ test("an upload outlasts the timeout of other requests", { timeout: 120_000 }, a
   expect((await upload.response).resume().statusCode).toBe(200);
 });
 
+test("an admin's upload as another user ends when the admin is suspended", async () => {
+  await createUser(cluster, "root", "--admin");
+  const root = new CookieClient(cluster.info.dashboard);
+  await root.signIn(apiKeyOf("root"));
+  const path = await pathOf("PUT", { key: "late", user: "bob" }, root);
+  const upload = root.open("PUT", path, { "content-length": "2" });
+  const ended = upload.response.then((response) => response.resume(), String);
+  upload.request.on("error", () => {}).write("a");
+  await cluster.kelp("user", "suspend", "root");
+  const signInStatus = async () => (await root.signIn(apiKeyOf("root"))).status;
+  await expect.poll(signInStatus, { ...POLL, interval: 2_000 }).toBe(403);
+  upload.request.end("b");
+  await ended;
+  expect(await statusOf("GET", await pathOf("GET", { key: "late" }))).toBe(404);
+});
+
 test("skips a gateway that is not upgraded yet", () =>
   withCluster({ dir: cluster.directory }, async ({ client }) => {
     const [current] = (await readRegistrations(client, "gateway")).values();

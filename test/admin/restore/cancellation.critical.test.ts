@@ -73,8 +73,8 @@ test("revoking a stolen key stops its restore, and the review lists the user's r
   expect(await waitForEnd(api("ann"), id)).toMatchObject({ code: "AccessDenied" });
   expect(await countKeys("ann")).toBeGreaterThan(1);
   expect(await waitForEnd(api("ann"), other.id)).toMatchObject({ report: { restored: 1 } });
-  const log = await api("root").get("/v1/log");
-  expect(log.text).toContain("history.restore");
+  const readLog = async () => (await api("root").get("/v1/log/security")).text;
+  await expect.poll(readLog, POLL).toContain("history.restore");
 });
 
 test("a suspension stops a restore, even if the admin API sees only the resumed user", async () => {

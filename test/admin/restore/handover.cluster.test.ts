@@ -1,5 +1,5 @@
 /** Restores of file systems and from backups into a destination of another owner (invariant H22). */
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test, vi } from "vitest";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
@@ -31,7 +31,7 @@ beforeAll(async () => {
       `user provisioner csi-${name} --access-key csi-${name} --secret-key ${"s".repeat(32)}`,
     );
     const s3 = signingClient(cluster.info.s3.endpoint, name);
-    await expect.poll(async () => (await s3.put(`/${name}`)).status, POLL).toBe(200);
+    await vi.waitUntil(async () => (await s3.put(`/${name}`)).status === 200, POLL);
     await kelp(`bucket set ${name} --history 7d`);
     await s3.put(`/${name}/${name}`, "secret");
     await kelp(`fs create ${name}`);
