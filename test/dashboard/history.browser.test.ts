@@ -71,10 +71,10 @@ describeInBrowser("history", () => {
     const cat = signingClient(cluster.info.s3.endpoint, "cat");
     await cat.put("/slow");
     await kelp("bucket set slow --history 7d");
-    await cat.put("/slow/a", "x".repeat(10_000));
+    await cat.put("/slow/a", "x".repeat(4 << 20));
     await delay(5);
     await cat.delete("/slow/a");
-    await kelp("user set cat --bandwidth 1");
+    await kelp("user set cat --bandwidth 16K");
     const page = await open("#/buckets/slow", { user: "cat", expectedErrors: /restores/ });
     const start = async () => {
       await click(page, "Preview");
