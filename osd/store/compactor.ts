@@ -20,13 +20,16 @@ export class Compactor {
   readonly cleaner: Cleaner;
   readonly #target: CompactionTarget;
   readonly #meta: MetaCompactor;
+  /** Free space that a copy must leave. It is lower only on a platform with small partitions. */
+  readonly #marginBytes: number;
   #wasUrgent = false;
   #isPostponed = false;
 
   constructor(target: CompactionTarget) {
     const { extents, freeBytes } = target;
     const hasSpaceFor = this.#hasSpaceFor.bind(this);
-    const spareBytes = async () => Math.max(0, (await freeBytes(0)) - SPARE_BYTES);
+    const spareBytes = async () => Math.max(0, (await freeBytes(0)) - this.#marginBytes);
+    this.#marginBytes = Math.min(SPARE_BYTES, target.maxPartitionBytes);
     this.#target = target;
     this.#meta = new MetaCompactor(target);
     this.cleaner = new Cleaner(extents, { hasSpaceFor, spareBytes }, target.maxPartitionBytes);
@@ -47,7 +50,7 @@ export class Compactor {
 
   /** A compaction that runs out of space makes the store refuse all further writes. */
   async #hasSpaceFor(outputBytes: number, { log }: ReclaimOptions): Promise<boolean> {
-    const neededBytes = outputBytes + SPARE_BYTES;
+    const neededBytes = outputBytes + this.#marginBytes;
     const fits = (await this.#target.freeBytes(neededBytes)) >= neededBytes;
     if (!fits && !this.#isPostponed) {
       log.warn(`compaction postponed until ${neededBytes} bytes are free on the disk`);

@@ -57,8 +57,8 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/compacts-without-space",
     invariant: "A compaction starts only if its output fits on the disk.",
     file: "osd/store/compactor.ts",
-    find: "outputBytes + SPARE_BYTES",
-    replace: "Math.min(outputBytes, SPARE_BYTES)",
+    find: "outputBytes + this.#marginBytes",
+    replace: "Math.min(outputBytes, this.#marginBytes)",
     killedBy: { test: "test/osd/store/compactor.long.test.ts", title: "postpones a compaction" },
   },
   {
