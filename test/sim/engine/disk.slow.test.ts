@@ -210,7 +210,8 @@ describe("a full disk", () => {
   });
 
   test("enforces its capacity and reclaims space on delete", async () => {
-    const { fixture, store } = await openFixture({ capacityBytes: 1_000 });
+    const { fixture, store } = await openFixture();
+    fixture.disk.capacityBytes = 1_000;
     const large = put("large", "x".repeat(800));
     expect(await fixture.outcome(store.batch([large], DURABLE))).toBe("done");
     expect(await fixture.outcome(store.batch([put("more", "x".repeat(300))], DURABLE))).toBe(

@@ -46,8 +46,6 @@ export interface DiskFaults {
   readonly bitFlipChance: number;
   /** Persistent corruption: a read finds that a bit of the stored value has flipped. */
   readonly bitRotChance: number;
-  /** Puts that exceed the capacity fail with STORE_FULL. Delete-only batches always fit. */
-  readonly capacityBytes: number;
 }
 
 /** A healthy SSD. */
@@ -64,7 +62,6 @@ export const NO_DISK_FAULTS: DiskFaults = {
   syncErrorChance: 0,
   bitFlipChance: 0,
   bitRotChance: 0,
-  capacityBytes: Number.POSITIVE_INFINITY,
 };
 
 /** Maximum bytes in flight. Further batches are rejected with OVERLOADED, as in the real store. */
@@ -92,7 +89,7 @@ interface PendingBatch {
 class SimStore implements KvStore {
   readonly #disk: SimDisk;
   readonly #contents: OrderedMap<Uint8Array>;
-  /** Computed lazily, and only if the disk has a finite capacity. */
+  /** Computed on first use, because most disks have no capacity. */
   #contentBytes: number | undefined;
   /** In-flight batches, in submission order. */
   readonly #pendingBatches: PendingBatch[] = [];
@@ -111,6 +108,12 @@ class SimStore implements KvStore {
 
   get hasFailed(): boolean {
     return this.#hasFailed;
+  }
+
+  /** The size of all keys and values, including those in flight. */
+  get usedBytes(): number {
+    this.#contentBytes ??= totalSize(this.#contents.entries({}));
+    return this.#contentBytes + this.#pendingBytes;
   }
 
   get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -259,7 +262,7 @@ class SimStore implements KvStore {
     if (this.#hasFailed) {
       return new ClusterError("STORE_FAILED", "an earlier write failed; reopen the store");
     }
-    if (isFull || this.#exceeds(faults.capacityBytes, writes)) {
+    if (isFull || this.#exceedsCapacity(writes)) {
       return this.#fault("STORE_FULL", "no space left");
     }
     if (this.#drawChance(faults.writeErrorChance))
@@ -270,12 +273,11 @@ class SimStore implements KvStore {
     return undefined;
   }
 
-  #exceeds(capacityBytes: number, writes: readonly Write[]): boolean {
-    if (capacityBytes === Number.POSITIVE_INFINITY) return false;
+  /** A batch that only deletes always fits. */
+  #exceedsCapacity(writes: readonly Write[]): boolean {
     let putBytes = 0;
     for (const write of writes) if (write.type === "put") putBytes += writeSize(write);
-    this.#contentBytes ??= totalSize(this.#contents.entries({}));
-    return putBytes > 0 && this.#contentBytes + this.#pendingBytes + putBytes > capacityBytes;
+    return putBytes > this.#disk.freeBytes;
   }
 
   #drawCompletionTime(isDurable: boolean): number {
@@ -380,6 +382,8 @@ export class SimDisk {
   readonly scheduler: Scheduler;
   readonly prng: Prng;
   readonly image = new DiskImage();
+  /** Shared by the KvStore and the files. Beyond it, they fail with STORE_FULL and ENOSPC. */
+  capacityBytes = Number.POSITIVE_INFINITY;
   readonly #name: string;
   readonly #trace: TraceSink;
   #faults: DiskFaults;
@@ -424,6 +428,13 @@ export class SimDisk {
 
   get isFull(): boolean {
     return this.#isFull;
+  }
+
+  /** The KvStore's records count only while it is open. */
+  get freeBytes(): number {
+    if (this.capacityBytes === Number.POSITIVE_INFINITY) return this.capacityBytes;
+    const usedBytes = (this.#store?.usedBytes ?? 0) + (this.#files?.usedBytes ?? 0);
+    return Math.max(0, this.capacityBytes - usedBytes);
   }
 
   get stalledUntilMs(): number {

@@ -54,6 +54,8 @@ interface Device {
   readonly prng: Prng;
   readonly faults: Readonly<Record<Latency | FaultChance, number>>;
   readonly isFull: boolean;
+  readonly capacityBytes: number;
+  readonly freeBytes: number;
   readonly stalledUntilMs: number;
   record(kind: string, detail: string): void;
 }
@@ -81,6 +83,11 @@ export class SimFileSystem {
     this.device = device;
     this.prng = forkPrng(device.prng);
     this.hasDirectIo = randomChance(this.prng, 0.5);
+  }
+
+  /** The size of all files that have a name. */
+  get usedBytes(): number {
+    return this.#root.size;
   }
 
   /** Returns a process's view of the files. After the next crash, its calls never settle. */
@@ -244,8 +251,11 @@ class Mount implements Vfs {
     return this.#call("lstat", path, () => statsOf(this.#require(path)));
   }
 
-  /** Always reports an empty disk, so ENOSPC comes without warning. */
+  /** A disk without a capacity always looks empty, so an injected ENOSPC comes without warning. */
   async statfs() {
+    const { capacityBytes, freeBytes } = this.#files.device;
+    if (Number.isFinite(capacityBytes))
+      return { bsize: 1, blocks: capacityBytes, bfree: freeBytes, bavail: freeBytes };
     const blocks = CAPACITY_PAGES;
     return { bsize: PAGE_BYTES, blocks, bfree: blocks, bavail: blocks };
   }
@@ -294,9 +304,11 @@ class Mount implements Vfs {
   /** A full disk first causes short writes, and then ENOSPC. */
   #write(path: string, file: FileInode, bytes: Uint8Array, position: number): Promise<number> {
     return this.#call("write", path, () => {
-      const { isFull } = this.#files.device;
+      const { device } = this.#files;
+      const isFull = device.isFull || position + bytes.byteLength - file.size > device.freeBytes;
       const half = Math.floor(bytes.byteLength / 2 / SECTOR_BYTES) * SECTOR_BYTES;
-      if (isFull && half === 0) throw this.#fault("ENOSPC", path);
+      if (isFull && (half === 0 || position + half - file.size > device.freeBytes))
+        throw this.#fault("ENOSPC", path);
       const length = isFull ? half : bytes.byteLength;
       file.write(bytes.subarray(0, length), position);
       this.#files.countTransfer("bytesWritten", file, position, length);

@@ -15,6 +15,10 @@ export class FileInode {
   #durable: Buffer = Buffer.alloc(0);
   readonly #dirtySectors = new Set<number>();
 
+  get size(): number {
+    return this.#size;
+  }
+
   get cached(): Buffer {
     return this.#cached.subarray(0, this.#size);
   }
@@ -104,6 +108,13 @@ export class DirectoryInode {
   cached = new Map<string, Inode>();
   durable = new Map<string, Inode>();
   #unsynced: EntryChange[][] = [];
+
+  /** The total size of the files below this directory. */
+  get size(): number {
+    let bytes = 0;
+    for (const inode of this.cached.values()) bytes += inode.size;
+    return bytes;
+  }
 
   /** The changes of one call survive a power loss together or not at all. */
   change(...changes: EntryChange[]): void {
