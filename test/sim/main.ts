@@ -10,6 +10,7 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../harness/run-options.ts";
 import { backup } from "./backup/backup.ts";
+import { capacity } from "./capacity/capacity.ts";
 import { cluster, clusterOnFiles } from "./cluster/cluster.ts";
 import { grayFailure } from "./cluster/gray-failure.ts";
 import { controllers } from "./controller/controllers.ts";
@@ -52,6 +53,7 @@ const SCENARIOS: readonly Scenario[] = [
   erasureInMemory(),
   listings(),
   grayFailure(),
+  capacity(),
   gateway(),
   gatewayInMemory(),
   gatewayWithConversions(),

@@ -168,7 +168,7 @@ function whyNotUp(osdNodes: readonly OsdNode[]): string | undefined {
   return undefined;
 }
 
-function whyNotClean(osdNodes: readonly OsdNode[]): string | undefined {
+export function whyNotClean(osdNodes: readonly OsdNode[]): string | undefined {
   const notUp = whyNotUp(osdNodes);
   if (notUp !== undefined) return notUp;
   const map = osdNodes[0]?.running?.osd.map;
@@ -222,15 +222,16 @@ function describeReplica({ osd, running }: OsdNode, pg: PgId): string | undefine
 }
 
 /** Describes the first difference between the replicas of any PG, if there is one. */
-async function findReplicaDifference(
+export async function findReplicaDifference(
   map: OsdMap,
   osdNodes: readonly OsdNode[],
 ): Promise<string | undefined> {
   const storeOf = (osd: OsdId) => osdNodes.find((each) => each.osd === osd)?.running?.store;
-  if (map.erasureProfiles.size > 0) return await findWrongFragment(map, storeOf);
+  const wrongFragment = await findWrongFragment(map, storeOf);
+  if (wrongFragment !== undefined) return wrongFragment;
   for (const pg of pgsOf(map)) {
     const mapping = pgMappingOf(map, pg);
-    if (mapping === undefined) continue;
+    if (mapping === undefined || mapping.erasure !== undefined) continue;
     let first: { readonly osd: number; readonly objects: ReadonlyMap<string, string> } | undefined;
     for (const osd of membersOf(mapping.acting)) {
       const store = storeOf(osd);

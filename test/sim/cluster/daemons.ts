@@ -75,6 +75,8 @@ export interface OsdNodeOptions {
   readonly onCorruptStore: (osdNode: OsdNode, error: Error) => void;
   /** Replaces the store on the simulated disk. */
   readonly openStore?: typeof openStore;
+  /** Replaces the size from which the OSD gets its CRUSH weight. All tiny disks would weigh the same. */
+  readonly weightBytes?: number;
 }
 
 export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
@@ -112,8 +114,11 @@ export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promi
       },
     },
     network: env.streams,
-    attachHeartbeats: (handler: TransportHandler<ControllerMessage>) =>
-      listenOn(createControllerMessenger(env, handler), heartbeatAddress),
+    attachHeartbeats: (handler: TransportHandler<ControllerMessage>) => {
+      const messenger = listenOn(createControllerMessenger(env, handler), heartbeatAddress);
+      const { weightBytes } = options;
+      return weightBytes === undefined ? messenger : replaceBootBytes(messenger, weightBytes);
+    },
     attach: (handler) => {
       const wrapped = options.wrapHandler(osdNode, handler);
       const messenger = createMessenger(env, { registry: osdRegistry, handler: wrapped });
@@ -148,6 +153,23 @@ function observeSends(
     },
     keepConnected: (peer) => transport.keepConnected(peer),
     canConnect: (...parameters) => transport.canConnect(...parameters),
+    close: (graceMs) => transport.close(graceMs),
+  };
+}
+
+function replaceBootBytes(
+  transport: Transport<ControllerMessage>,
+  bytes: number,
+): Transport<ControllerMessage> {
+  return {
+    self: transport.self,
+    route: (peer, address) => transport.route(peer, address),
+    send: (peer, outgoing) => transport.send(peer, outgoing),
+    request(peer, outgoing, options) {
+      const { message } = outgoing;
+      const sent = message.type === "boot" ? { message: { ...message, bytes } } : outgoing;
+      return transport.request(peer, sent, options);
+    },
     close: (graceMs) => transport.close(graceMs),
   };
 }
@@ -250,7 +272,7 @@ export const CONTROLLER_SETTINGS: ControllerSettings = {
   balancerInterval: 5_000,
 };
 
-const OSD_SETTINGS: OsdSettings = {
+export const OSD_SETTINGS: OsdSettings = {
   ...loadConfig(osdConfig, {}).values,
   heartbeatGrace: 2_000,
   // A short PG log, so that restarted OSDs often need backfill.

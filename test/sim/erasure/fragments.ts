@@ -27,6 +27,7 @@ export async function findWrongFragment(
 ): Promise<string | undefined> {
   for (const pg of pgsOf(map)) {
     const { acting, pgNum, erasure } = assertDefined(pgMappingOf(map, pg), "a mapping");
+    if (erasure === undefined) continue;
     const range = { pool: pg.pool, ...positionsOfPg(pg, pgNum), limit: MAX_OBJECTS };
     const objects = new Map<string, StoredFragment[]>();
     for (const osd of membersOf(acting)) {
@@ -40,7 +41,7 @@ export async function findWrongFragment(
       }
     }
     for (const [name, fragments] of objects) {
-      if (isEncoding(assertDefined(erasure, "a profile"), name, fragments)) continue;
+      if (isEncoding(erasure, name, fragments)) continue;
       const positions = fragments.map(({ header }) => header.position);
       return `${name} has wrong fragments on [${acting.osds}], with positions [${positions}]`;
     }

@@ -1,0 +1,122 @@
+/**
+ * Checks that Kelp releases a complete copy of a PG only after its replacement is complete.
+ *
+ * When a copy is discarded, the copies that are at least as new must still cover as many hosts, up
+ * to the pool's size. In an erasure-coded pool, they must cover as many fragment positions. A copy
+ * that is outdated because the scenario has stopped its OSD may be discarded.
+ */
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
+import type { Pg } from "../../../osd/pg/pg.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import type { Disk } from "./hardware.ts";
+
+const POLL_MS = 20;
+/** A release can have been decided this long before a replacement's OSD was stopped. */
+const DECISION_MS = 1_000;
+
+/** A copy that needed neither backfill nor recovery when it was last seen. */
+interface Copy {
+  readonly pg: string;
+  readonly disk: Disk;
+  readonly process: Disk["running"];
+  /** The host, or the fragment position. */
+  readonly place: string | number | undefined;
+  readonly size: number;
+  readonly lastUpdate: ObjectVersion;
+  readonly logTail: ObjectVersion;
+  /** Whether this process has served the copy as a member of the PG. */
+  readonly wasMember: boolean;
+  readonly seenAtMs: number;
+}
+
+export class CopyChecker {
+  releaseCount = 0;
+  readonly #simulation: Simulation;
+  readonly #disks: readonly Disk[];
+  readonly #copies = new Map<Disk, Map<string, Copy>>();
+
+  constructor(simulation: Simulation, disks: readonly Disk[]) {
+    this.#simulation = simulation;
+    this.#disks = disks;
+    this.#poll();
+  }
+
+  /** Returns the ways in which the copies of a stopped disk will have to catch up. */
+  listCatchUps(disk: Disk): Set<"log" | "backfill"> {
+    const ways = new Set<"log" | "backfill">();
+    for (const { pg, lastUpdate } of this.#copies.get(disk)?.values() ?? []) {
+      const newer = this.#copiesOf(pg).find((each) => isAfter(each.lastUpdate, lastUpdate));
+      if (newer !== undefined) ways.add(isAfter(newer.logTail, lastUpdate) ? "backfill" : "log");
+    }
+    return ways;
+  }
+
+  #poll(): void {
+    const released = this.#disks.flatMap((disk) => this.#observe(disk));
+    for (const copy of released) this.#checkRelease(copy);
+    this.#simulation.scheduler.after(POLL_MS, () => this.#poll());
+  }
+
+  /** Records the disk's complete copies, and returns those that its OSD has discarded. */
+  #observe(disk: Disk): Copy[] {
+    const { running } = disk;
+    if (running === undefined) return [];
+    const before = this.#copies.get(disk) ?? new Map<string, Copy>();
+    const served = (pg: string) => {
+      const copy = before.get(pg);
+      return copy?.process === running && copy.wasMember;
+    };
+    const copies = new Map<string, Copy>();
+    const kept = new Set<string>();
+    for (const pg of running.osd.pgs) {
+      const { name, info, missing } = pg.local;
+      if (info.lastBackfill !== undefined) continue;
+      kept.add(name);
+      if (missing.size > 0 || pg.mapping === undefined) continue;
+      copies.set(name, {
+        pg: name,
+        disk,
+        process: running,
+        place: pg.mapping.erasure ? info.fragmentPosition : disk.host,
+        size: pg.mapping.size,
+        lastUpdate: info.lastUpdate,
+        logTail: info.logTail,
+        wasMember: served(name) || isActiveMember(pg, disk.osd),
+        seenAtMs: this.#simulation.scheduler.nowMs,
+      });
+    }
+    this.#copies.set(disk, copies);
+    return [...before.values()].filter(({ pg }) => served(pg) && !kept.has(pg));
+  }
+
+  #checkRelease(released: Copy): void {
+    const { pg, disk, lastUpdate, place, size } = released;
+    // A copy without any write is also what a new member has before its backfill starts.
+    if (lastUpdate.number === 0) return;
+    this.releaseCount += 1;
+    const sinceMs = this.#simulation.scheduler.nowMs - DECISION_MS;
+    const remaining = this.#copiesOf(pg).filter(
+      (each) => each.seenAtMs >= sinceMs && !isAfter(lastUpdate, each.lastUpdate),
+    );
+    const places = new Set(remaining.map((each) => each.place));
+    if (places.has(place) || places.size >= size) return;
+    const osds = remaining.map((each) => `osd.${each.disk.osd} (${each.place})`).join(", ");
+    this.#simulation.reportViolation(
+      `osd.${disk.osd} (${place}) released its copy of PG ${pg}, which leaves only [${osds}]`,
+    );
+  }
+
+  #copiesOf(pg: string): Copy[] {
+    return [...this.#copies.values()].flatMap((copies) => copies.get(pg) ?? []);
+  }
+}
+
+function isActiveMember({ primary, replica, mapping }: Pg, osd: OsdId): boolean {
+  if (primary !== undefined) return primary.phase === "active" || primary.phase === "peered";
+  return replica?.hasReceivedActivate === true && mapping?.acting.osds.includes(osd) === true;
+}
+
+function isAfter(left: ObjectVersion, right: ObjectVersion): boolean {
+  return compareVersions(left, right) > 0;
+}
