@@ -37,6 +37,7 @@ import {
   waitForMap,
 } from "./peering/peering.ts";
 import {
+  createPlaceCheck,
   dropSurplusCopies,
   isShortOfSpace,
   isSurplus,
@@ -585,7 +586,8 @@ export class Primary {
     const { host, local, writer, interval } = this.#context;
     const { acting, size } = interval.mapping;
     // Every member of the up set is now complete, so it can become the acting set.
-    const pgTemp = chooseFinalActing(interval.mapping, this.fragmentPositions);
+    const hasPlace = createPlaceCheck(this.#placement);
+    const pgTemp = chooseFinalActing(interval.mapping, this.fragmentPositions, hasPlace);
     if (pgTemp !== undefined) {
       host.requestPgTemp(local.pg, pgTemp);
       return;

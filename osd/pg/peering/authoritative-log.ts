@@ -80,6 +80,19 @@ export interface ActingChoice {
   readonly backfillTargets: readonly OsdId[];
 }
 
+/** Whether the pool's rule has a place for a copy on `osd` beside those on `others`. */
+export type PlaceCheck = (osd: OsdId, others: readonly OsdId[]) => boolean;
+
+/**
+ * Orders the OSDs that could stand in for absent members. Those in a failure domain that `chosen`
+ * lacks come first, because the others leave the PG and lose their copies (invariant O26).
+ */
+function rankStandIns(osds: readonly OsdId[], chosen: readonly OsdId[], hasPlace: PlaceCheck) {
+  const spread: OsdId[] = [];
+  for (const osd of osds) if (hasPlace(osd, [...chosen, ...spread])) spread.push(osd);
+  return [...new Set([...spread, ...osds])];
+}
+
 /**
  * Chooses up to `size` OSDs that can recover from the log, preferring the up set, then the current
  * acting set, then strays. Other members of the up set become backfill targets. The primary is the
@@ -93,6 +106,7 @@ export function chooseActing(
   authoritativeOsd: OsdId,
   { up, acting, size }: PgMapping,
   isDropped: (stray: OsdId, chosen: readonly OsdId[]) => boolean = () => false,
+  hasPlace: PlaceCheck = () => true,
 ): ActingChoice {
   const authoritativeInfo = infos.get(authoritativeOsd) as PgInfo;
   const isRecoverable = (osd: OsdId, log: PgInfo): boolean => {
@@ -117,8 +131,9 @@ export function chooseActing(
     // displaces joins when pg_temp is cleared.
     else if (chosen.size < size) chosen.add(osd);
   }
-  for (const osd of membersOf(acting)) {
-    if (chosen.size < size && isUsable(osd)) chosen.add(osd);
+  const standIns = membersOf(acting).filter((osd) => !chosen.has(osd) && isUsable(osd));
+  for (const osd of rankStandIns(standIns, [...chosen], hasPlace)) {
+    if (chosen.size < size) chosen.add(osd);
   }
   for (const osd of infos.keys()) {
     if (chosen.size < size && isUsable(osd) && !isDropped(osd, [...chosen])) chosen.add(osd);
@@ -137,14 +152,14 @@ export function chooseActing(
 export function chooseFinalActing(
   { up, acting, size }: PgMapping,
   positions?: ReadonlyMap<OsdId, number>,
+  hasPlace: PlaceCheck = () => true,
 ): readonly OsdId[] | undefined {
   const [upOsds, current] = [membersOf(up), membersOf(acting)];
   // Padding must add a fragment position that the up set lacks. Any further replica is useful.
   const contentOf = (osd: OsdId): number => positions?.get(osd) ?? osd;
   const covered = upOsds.map(contentOf);
-  const padding = current
-    .filter((osd) => !covered.includes(contentOf(osd)))
-    .slice(0, size - upOsds.length);
+  const standIns = current.filter((osd) => !covered.includes(contentOf(osd)));
+  const padding = rankStandIns(standIns, upOsds, hasPlace).slice(0, size - upOsds.length);
   if (upOsds.length >= size || padding.length === 0) {
     const isUpSet = current.every((osd, index) => osd === upOsds[index]);
     const isCurrent = isUpSet && current.length === upOsds.length && up.primary === acting.primary;

@@ -43,7 +43,7 @@ import {
   type PgInfos,
 } from "./authoritative-log.ts";
 import { assignPositions, type PositionAssignment } from "./fragment-positions.ts";
-import { isShortOfSpace, isSurplus } from "./surplus-copies.ts";
+import { createPlaceCheck, isShortOfSpace, isSurplus } from "./surplus-copies.ts";
 import { withoutUnrelatedLogs } from "./unrelated-logs.ts";
 
 /** How often blocked peering is retried when no new map arrives. */
@@ -114,6 +114,7 @@ export async function runPeering(
       authoritativeOsd,
       interval.mapping,
       (stray, chosen) => isShortOfSpace(host.map, stray) && isSurplus(placement, stray, chosen),
+      createPlaceCheck(placement),
     );
     const blocker = findFragmentShortage(context, choice);
     onBlocked(blocker);

@@ -11,6 +11,7 @@ import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 import type { RuleLevel } from "../../../cluster/map/rule-constraints.ts";
 import { NONE } from "../../../crush/map/types.ts";
+import type { PlaceCheck } from "./authoritative-log.ts";
 
 export interface PgPlacement {
   readonly map: OsdMap;
@@ -38,6 +39,13 @@ export function isSurplus(
     if (isUnderRule && hasPlace(block.levels, other, placed)) placed.push(other);
   }
   return placed.length >= mapping.size || !hasPlace(block.levels, osd, placed);
+}
+
+/** Returns a check that always passes if the pool's rule has several `take` steps. */
+export function createPlaceCheck({ map, pool }: PgPlacement): PlaceCheck {
+  const [block, ...furtherBlocks] = placementOf(map).constraintsOf(pool)?.blocks ?? [];
+  if (block === undefined || furtherBlocks.length > 0) return () => true;
+  return (osd, others) => hasPlace(block.levels, osd, others);
 }
 
 /** Whether each failure domain of `osd` may hold another copy beside those on `placed`. */

@@ -127,6 +127,14 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: SURPLUS_TEST, title: "while a loss is unchecked" },
   },
   {
+    name: "space/stand-in-ignores-hosts",
+    invariant: "O26: the old members that stay are those in a failure domain without another copy.",
+    file: "osd/pg/peering/authoritative-log.ts",
+    find: "[...spread, ...osds]",
+    replace: "[...osds, ...spread]",
+    killedBy: { test: SURPLUS_TEST, title: "gets a stand-in" },
+  },
+  {
     name: "space/rebuild-passes-nearfull",
     invariant: "O27: a rebuild that cannot finish stops at the nearfull ratio.",
     file: "osd/daemon/backfill-space.ts",

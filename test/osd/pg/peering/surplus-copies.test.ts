@@ -71,6 +71,26 @@ test("a copy is released although another target of the PG is too full", async (
   expect(cluster.acting.toSorted()).toEqual([NEW, PEER, DEAD]);
 });
 
+test("a host that is down gets a stand-in on a host without another copy", async () => {
+  const cluster = await PgCluster.start({ osds: 8, osdsPerHost: 2, upmap: toIds(0, 2, 4) });
+  await cluster.put("a", "data");
+  cluster.stop(osdId(6));
+  cluster.remap(toIds(1, 2, 6));
+  await cluster.advance(20_000);
+  expect(cluster.acting.toSorted()).toEqual([1, 2, 4]);
+});
+
+test("a finished backfill target replaces the copy on its own host", async () => {
+  const cluster = await PgCluster.start({ osds: 8, osdsPerHost: 2, upmap: toIds(0, 2, 4) });
+  await cluster.put("a", "data");
+  for (const osd of toIds(3, 5, 7)) cluster.setFullness(osd, "backfillfull");
+  cluster.remap(toIds(1, 3, 5));
+  await cluster.advance(20_000);
+  cluster.remap(toIds(1, 3, 7));
+  await cluster.advance(20_000);
+  expect(cluster.acting.toSorted()).toEqual([1, 2, 4]);
+});
+
 test("a partial copy is released while the PG waits for space", async () => {
   const cluster = await PgCluster.start({ osds: 8, osdsPerHost: 2, upmap: toIds(2, 4, 6) });
   await cluster.put("a", "data");
