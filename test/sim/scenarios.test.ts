@@ -3,6 +3,7 @@
  * cluster. The *.long.test.ts files and .ci/run try whole seeds, and services on a full cluster.
  */
 import { test } from "vitest";
+import { capacity } from "./capacity/capacity.ts";
 import { cluster } from "./cluster/cluster.ts";
 import { runSeeds } from "./engine/seeds.ts";
 import { erasureInMemory } from "./erasure/erasure.ts";
@@ -21,6 +22,7 @@ test.each([
   { scenario: cluster({ hasSplits: true }), seed: 3, faultMs: 3_000 },
   { scenario: erasureInMemory(), seed: 1, faultMs: 12_000 },
   { scenario: listings(), seed: 1, faultMs: 5_000 },
+  { scenario: capacity(), seed: 5, faultMs: 0 },
   { scenario: gatewayInMemory(), seed: 1, faultMs: 4_000 },
   { scenario: history(), seed: 1, faultMs: 30_000 },
   { scenario: sites(), seed: 1, faultMs: 20_000 },

@@ -20,6 +20,7 @@ const OBJECT_OVERHEAD_BYTES = 2 << 10;
  */
 const AMPLIFICATION: Readonly<Record<Kind, number>> = {
   plain: 1.03,
+  sparse: 1.03,
   erasure: 1.03,
   omap: 1.12,
   forked: 1.15,

@@ -11,7 +11,7 @@ import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { FORK_BLOCK_SIZE } from "../../../cluster/message/fork-index.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 
-export const KINDS = ["plain", "omap", "forked", "erasure"] as const;
+export const KINDS = ["plain", "sparse", "omap", "forked", "erasure"] as const;
 export type Kind = (typeof KINDS)[number];
 
 /** An omap value of one block is stored inline, and a longer one in an extent. */
@@ -20,6 +20,7 @@ const MAX_OMAP_KEYS = 48;
 const MIN_BLOCKS = 8;
 const MAX_BLOCKS = 24;
 const MAX_FORK_BLOCKS = 16;
+const MAX_HOLE_BLOCKS = 32;
 const HOLE = 0;
 
 /** The blocks of each fork or omap key, by its number. Empty if the object does not exist. */
@@ -109,6 +110,7 @@ export class ChangeGenerator {
   grow(object: ModelObject): Change {
     if (object.kind === "omap") return this.#setOmapKeys(object, 16);
     if (object.kind === "forked" && object.content.size > 0) return this.#writeFork(object, true);
+    if (object.kind === "sparse") return this.#writeSparse();
     const maxBlocks = object.kind === "forked" ? MAX_FORK_BLOCKS : MAX_BLOCKS;
     return this.writeWhole(randomBetween(this.#prng, MIN_BLOCKS, maxBlocks));
   }
@@ -117,6 +119,7 @@ export class ChangeGenerator {
   overwrite(object: ModelObject): Change {
     if (object.kind === "omap") return this.#setOmapKeys(object, 1);
     if (object.kind === "forked") return this.#writeFork(object, false);
+    if (object.kind === "sparse") return this.#writeSparse();
     return this.writeWhole(randomBetween(this.#prng, 1, object.content.get(0)?.length ?? 1));
   }
 
@@ -124,6 +127,17 @@ export class ChangeGenerator {
     const blocks = this.#newBlocks(blockCount);
     const steps = [{ type: "writeFull", length: blockCount * FORK_BLOCK_SIZE } as const];
     return { steps, blocks, result: new Map([[0, blocks]]) };
+  }
+
+  /** Replaces the object with one that starts with a hole. */
+  #writeSparse(): Change {
+    const hole = Array<number>(randomBetween(this.#prng, 1, MAX_HOLE_BLOCKS)).fill(HOLE);
+    const blocks = this.#newBlocks(MIN_BLOCKS);
+    const steps: ObjectStep[] = [
+      { type: "writeFull", length: 0 },
+      { type: "write", offset: hole.length * FORK_BLOCK_SIZE, length: MIN_BLOCKS * FORK_BLOCK_SIZE },
+    ];
+    return { steps, blocks, result: new Map([[0, [...hole, ...blocks]]]) };
   }
 
   #setOmapKeys({ content }: ModelObject, count: number): Change {

@@ -16,6 +16,7 @@ import type { ModelClient } from "./client.ts";
 import type { CopyChecker } from "./copies.ts";
 import { estimateAsPlaced, estimateByWeight, isFitting, type Layout } from "./fit.ts";
 import type { Disk, Hardware } from "./hardware.ts";
+import type { Kind } from "./model.ts";
 import type { Workload } from "./workload.ts";
 
 const POLL_MS = 250;
@@ -65,7 +66,7 @@ export class Owner {
   }
 
   /** Writes until an OSD stays full, although it has had the time to reclaim its garbage. */
-  async fill(): Promise<void> {
+  async fill(mix?: readonly Kind[]): Promise<void> {
     const { env, workload, hardware } = this.#options;
     const endMs = env.clock.nowMs() + MAX_FILL_MS;
     let hadRoomAtMs = env.clock.nowMs();
@@ -74,7 +75,7 @@ export class Owner {
       const nowMs = env.clock.nowMs();
       if (!hardware.running.some((disk) => this.#isFull(disk))) hadRoomAtMs = nowMs;
       return nowMs > endMs || nowMs > hadRoomAtMs + RECLAIM_MS;
-    });
+    }, mix);
   }
 
   /** Writes until the data would take this share of the fullest disk. */

@@ -17,7 +17,7 @@ type Story = (cast: Cast) => Promise<unknown>;
 const FAILOVER_MS = 2_500;
 
 export const STORIES: readonly Story[] = [
-  returnFull,
+  returnFullAfterPurge,
   returnFull,
   returnFull,
   addDisksWhileDegraded,
@@ -58,6 +58,17 @@ async function returnFull(cast: Cast): Promise<void> {
     await sleep(env, FAILOVER_MS);
     await workload.overwrite(0.7);
   }
+  await startAll(cast);
+}
+
+/** A purge removes no object, so the returning disk frees nothing by merging the log. */
+async function returnFullAfterPurge(cast: Cast): Promise<void> {
+  const { env, owner, workload } = cast;
+  await owner.fillTo(0.2);
+  await owner.fill(["forked"]);
+  await owner.stop("host", "fullest");
+  await sleep(env, FAILOVER_MS);
+  await workload.purge();
   await startAll(cast);
 }
 

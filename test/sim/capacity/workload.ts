@@ -44,10 +44,10 @@ export class Workload {
   }
 
   /** Adds data until `isDone` returns true. */
-  fill(isDone: () => boolean): Promise<void> {
+  fill(isDone: () => boolean, mix = this.#options.mix): Promise<void> {
     return this.#runWorkers(async () => {
       while (!isDone()) {
-        const object = this.#chooseObjectToGrow();
+        const object = this.#chooseObjectToGrow(mix);
         await this.#apply(object, this.changes.grow(object));
       }
     });
@@ -100,8 +100,8 @@ export class Workload {
     }
   }
 
-  #chooseObjectToGrow(): ModelObject {
-    const { env, client, mix } = this.#options;
+  #chooseObjectToGrow(mix: readonly Kind[]): ModelObject {
+    const { env, client } = this.#options;
     const kind = randomPick(env.prng, mix);
     const growable = client.settled.filter(
       (each) => each.kind === "forked" && each.content.size < MAX_FORKS,
