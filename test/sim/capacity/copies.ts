@@ -4,6 +4,9 @@
  * When a copy is discarded, the copies that are at least as new must still cover as many hosts, up
  * to the pool's size. In an erasure-coded pool, they must cover as many fragment positions. A copy
  * that is outdated because the scenario has stopped its OSD may be discarded.
+ *
+ * A copy also ends when it no longer receives writes, so the same applies to the complete members of
+ * an active PG.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
@@ -30,11 +33,15 @@ interface Copy {
   readonly seenAtMs: number;
 }
 
+/** An OSD that receives the writes of a PG and needs no backfill. */
+type Member = Pick<Copy, "disk" | "process" | "place">;
+
 export class CopyChecker {
   releaseCount = 0;
   readonly #simulation: Simulation;
   readonly #disks: readonly Disk[];
   readonly #copies = new Map<Disk, Map<string, Copy>>();
+  readonly #members = new Map<string, readonly Member[]>();
 
   constructor(simulation: Simulation, disks: readonly Disk[]) {
     this.#simulation = simulation;
@@ -55,6 +62,8 @@ export class CopyChecker {
   #poll(): void {
     const released = this.#disks.flatMap((disk) => this.#observe(disk));
     for (const copy of released) this.#checkRelease(copy);
+    for (const disk of this.#disks)
+      for (const pg of disk.running?.osd.pgs ?? []) this.#checkMembers(disk, pg);
     this.#simulation.scheduler.after(POLL_MS, () => this.#poll());
   }
 
@@ -91,7 +100,7 @@ export class CopyChecker {
   }
 
   #checkRelease(released: Copy): void {
-    const { pg, disk, lastUpdate, place, size } = released;
+    const { pg, lastUpdate, size } = released;
     // A copy without any write is also what a new member has before its backfill starts.
     if (lastUpdate.number === 0) return;
     this.releaseCount += 1;
@@ -99,11 +108,31 @@ export class CopyChecker {
     const remaining = this.#copiesOf(pg).filter(
       (each) => each.seenAtMs >= sinceMs && !isAfter(lastUpdate, each.lastUpdate),
     );
-    const places = new Set(remaining.map((each) => each.place));
-    if (places.has(place) || places.size >= size) return;
-    const osds = remaining.map((each) => `osd.${each.disk.osd} (${each.place})`).join(", ");
+    if (countPlaces(remaining) >= Math.min(size, countPlaces([released, ...remaining]))) return;
     this.#simulation.reportViolation(
-      `osd.${disk.osd} (${place}) released its copy of PG ${pg}, which leaves only [${osds}]`,
+      `${formatMembers([released])} released PG ${pg}, which leaves ${formatMembers(remaining)}`,
+    );
+  }
+
+  #checkMembers(primaryDisk: Disk, { local, primary }: Pg): void {
+    if (primary?.phase !== "active") return;
+    const { size, erasure } = primary.interval.mapping;
+    const peers = primary.peers.filter(({ isComplete }) => isComplete).map(({ osd }) => osd);
+    const members = this.#disks
+      .filter((disk) => disk === primaryDisk || peers.includes(disk.osd))
+      .map((disk) => {
+        const place = erasure ? primary.fragmentPositions.get(disk.osd) : disk.host;
+        return { disk, process: disk.running, place };
+      });
+    const before = (this.#members.get(local.name) ?? []).filter(
+      ({ disk, process }) => process !== undefined && process === disk.running,
+    );
+    // A primary keeps a restarted OSD as a member until it has the next map.
+    const remaining = members.filter(({ disk }) => disk.running?.osd.isUp);
+    this.#members.set(local.name, remaining);
+    if (countPlaces(members) >= Math.min(size, countPlaces(before))) return;
+    this.#simulation.reportViolation(
+      `PG ${local.name} went from ${formatMembers(before)} to ${formatMembers(members)}`,
     );
   }
 
@@ -115,6 +144,14 @@ export class CopyChecker {
 function isActiveMember({ primary, replica, mapping }: Pg, osd: OsdId): boolean {
   if (primary !== undefined) return primary.phase === "active" || primary.phase === "peered";
   return replica?.hasReceivedActivate === true && mapping?.acting.osds.includes(osd) === true;
+}
+
+function countPlaces(members: readonly Member[]): number {
+  return new Set(members.map(({ place }) => place)).size;
+}
+
+function formatMembers(members: readonly Member[]): string {
+  return members.map(({ disk, place }) => `osd.${disk.osd} (${place})`).join(", ") || "nothing";
 }
 
 function isAfter(left: ObjectVersion, right: ObjectVersion): boolean {
