@@ -135,8 +135,9 @@ export function chooseActing(
   for (const osd of rankStandIns(standIns, [...chosen], hasPlace)) {
     if (chosen.size < size) chosen.add(osd);
   }
-  for (const osd of infos.keys()) {
-    if (chosen.size < size && isUsable(osd) && !isDropped(osd, [...chosen])) chosen.add(osd);
+  const strays = [...infos.keys()].filter((osd) => !chosen.has(osd) && isUsable(osd));
+  for (const osd of rankStandIns(strays, [...chosen], hasPlace)) {
+    if (chosen.size < size && !isDropped(osd, [...chosen])) chosen.add(osd);
   }
   assert(chosen.size <= size, "the acting set must not exceed the pool size");
   return { acting: [...chosen], backfillTargets };

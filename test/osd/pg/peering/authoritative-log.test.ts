@@ -163,6 +163,14 @@ test("chooseActing stays within the pool size when the primary is outside a usab
   expect(choose).toEqual({ acting: [1, 4, 5], backfillTargets: [] });
 });
 
+test("chooseActing prefers a stray on a host without another copy", () => {
+  const hasPlace = (osd: OsdId, others: readonly OsdId[]) =>
+    others.every((other) => other >> 1 !== osd >> 1);
+  const infos = infosOf({ 0: {}, 1: {}, 2: {}, 4: {} });
+  const { acting } = chooseActing(infos, osdId(0), mappingOf([0, 2], [0, 2]), undefined, hasPlace);
+  expect(acting).toEqual([0, 2, 4]);
+});
+
 test.each<readonly [string, PgMapping, readonly number[] | undefined]>([
   ["the up set is already acting", mappingOf([1, 2, 3], [1, 2, 3]), undefined],
   ["the up set has been backfilled", mappingOf([1, 2, 3], [4, 2, 3]), []],
