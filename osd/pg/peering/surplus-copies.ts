@@ -110,7 +110,9 @@ export interface Stray extends Pick<PgCopies, "intact"> {
 export function isRemovableStray(placement: PgPlacement, stray: Stray): boolean {
   const { map, mapping } = placement;
   const { osd, info } = stray;
-  if (!isShortOfSpace(map, osd)) return false;
+  // An OSD below the nearfull ratio can lack the room for a PG too, and so be part of the wait.
+  const mayBlockBackfill = stray.isWaitingForSpace && map.features.has("release-0-4");
+  if (!isShortOfSpace(map, osd) && !mayBlockBackfill) return false;
   // A removed copy claims that it never had a fragment. Only an interval in which every member had
   // every fragment disproves that (invariant E4).
   if (mapping.erasure !== undefined && stray.hasMissing) return false;

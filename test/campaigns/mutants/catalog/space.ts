@@ -159,6 +159,14 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: SURPLUS_TEST, title: "gets a stand-in" },
   },
   {
+    name: "space/stray-waits-for-nearfull",
+    invariant: "O25: a PG that waits for space releases its surplus strays on any OSD.",
+    file: "osd/pg/peering/surplus-copies.ts",
+    find: " && !mayBlockBackfill",
+    replace: " && (!mayBlockBackfill || true)",
+    killedBy: { test: SURPLUS_TEST, title: "below the nearfull ratio while" },
+  },
+  {
     name: "space/rebuild-passes-nearfull",
     invariant: "O27: a rebuild that cannot finish stops at the nearfull ratio.",
     file: "osd/daemon/backfill-space.ts",

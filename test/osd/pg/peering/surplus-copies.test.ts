@@ -131,11 +131,23 @@ test("a partial copy is released while the PG waits for space", async () => {
   cluster.shouldDrop = ({ type }) => type === "backfillProgress";
   cluster.remap(toIds(2, 4, OLD));
   await cluster.advance(3_000);
-  cluster.setFullness(osdId(7), "backfillfull");
   cluster.remap(toIds(2, 4, 7));
   await expectCopy(cluster, { isKept: true });
-  cluster.setFullness(OLD, "nearfull");
+  cluster.setFullness(osdId(7), "backfillfull");
+  cluster.shouldDrop = () => false;
+  cluster.remap(toIds(4, 2, 7));
   await expectCopy(cluster, { isKept: false });
+});
+
+test("a surplus stray is released below the nearfull ratio while the PG waits for space", async () => {
+  const cluster = await PgCluster.start({ osds: 6, osdsPerHost: 2, upmap: toIds(0, 2, 4) });
+  await cluster.put("a", "data");
+  cluster.setFullness(NEW_PEER, "backfillfull");
+  cluster.remap(toIds(1, 3, 4));
+  await cluster.advance(20_000);
+  cluster.remap(toIds(1, 4, 3));
+  await expectCopy(cluster, { isKept: false });
+  expect(cluster.acting.toSorted()).toEqual([1, 2, 4]);
 });
 
 test("a copy is kept until its replacement is complete", async () => {
