@@ -76,7 +76,9 @@ class CapacityRun {
     const controller = { ...CONTROLLER_SETTINGS, downOutInterval, autoscaler: "off" } as const;
     startController(simulation, { streams, coordinator: SINGLE_MONITOR }, controller);
     this.#hasShortLogs = simulation.choose("short logs", 0, 2) === 2;
-    const settings = { ...OSD_SETTINGS, pgLogEntries: this.#hasShortLogs ? 1 : 1_000 };
+    const pgLogEntries = this.#hasShortLogs ? 1 : 1_000;
+    // The pushes in flight must fit into a disk's reserve (invariant R10).
+    const settings = { ...OSD_SETTINGS, pgLogEntries, recoveriesMax: 1 };
     const syncMsMean = simulation.choose("sync ms", 1, 4);
     this.#hardware = new Hardware({ simulation, streams, settings, syncMsMean });
     this.#hostCount = simulation.choose("extra host", 0, 2) === 2 ? 4 : 3;

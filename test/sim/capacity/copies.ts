@@ -63,13 +63,13 @@ export class CopyChecker {
     const released = this.#disks.flatMap((disk) => this.#observe(disk));
     for (const copy of released) this.#checkRelease(copy);
     for (const disk of this.#disks)
-      for (const pg of disk.running?.osd.pgs ?? []) this.#checkMembers(disk, pg);
+      for (const pg of processOf(disk)?.osd.pgs ?? []) this.#checkMembers(disk, pg);
     this.#simulation.scheduler.after(POLL_MS, () => this.#poll());
   }
 
   /** Records the disk's complete copies, and returns those that its OSD has discarded. */
   #observe(disk: Disk): Copy[] {
-    const { running } = disk;
+    const running = processOf(disk);
     if (running === undefined) return [];
     const before = this.#copies.get(disk) ?? new Map<string, Copy>();
     const served = (pg: string) => {
@@ -125,10 +125,10 @@ export class CopyChecker {
         return { disk, process: disk.running, place };
       });
     const before = (this.#members.get(local.name) ?? []).filter(
-      ({ disk, process }) => process !== undefined && process === disk.running,
+      ({ disk, process }) => process === processOf(disk),
     );
     // A primary keeps a restarted OSD as a member until it has the next map.
-    const remaining = members.filter(({ disk }) => disk.running?.osd.isUp);
+    const remaining = members.filter(({ disk }) => processOf(disk)?.osd.isUp);
     this.#members.set(local.name, remaining);
     if (countPlaces(members) >= Math.min(size, countPlaces(before))) return;
     this.#simulation.reportViolation(
@@ -144,6 +144,11 @@ export class CopyChecker {
 function isActiveMember({ primary, replica, mapping }: Pg, osd: OsdId): boolean {
   if (primary !== undefined) return primary.phase === "active" || primary.phase === "peered";
   return replica?.hasReceivedActivate === true && mapping?.acting.osds.includes(osd) === true;
+}
+
+/** An OSD that has exited by itself is still recorded as running. */
+function processOf({ node, running }: Disk): Disk["running"] {
+  return node.isRunning ? running : undefined;
 }
 
 function countPlaces(members: readonly Member[]): number {
