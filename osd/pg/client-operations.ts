@@ -203,6 +203,10 @@ export function checkBlocklist({ blocklist }: OsdMap, client: PeerName): Failure
   return { code: "BLOCKED", step: 0, detail };
 }
 
+function failFull(osd: OsdId): Failure {
+  return { code: "FULL", step: 0, detail: `osd.${osd} is full` };
+}
+
 function totalBytes({ size, omapBytes }: Pick<ObjectHead, "size" | "omapBytes">): number {
   return size + omapBytes;
 }
@@ -256,6 +260,8 @@ class RunningOperation {
     const isMutation = this.#isMutation;
     const { object: name, hash } = this.#object;
     for (;;) {
+      if (this.#wouldRecoverInVain())
+        return { message: { type: "failed", ...failFull(host.self) } };
       const unfound = this.#isRecovered() ? undefined : await this.#waitForRecovery();
       if (unfound !== undefined) {
         const response = await this.#handleUnfound(unfound === "lost");
@@ -285,7 +291,7 @@ class RunningOperation {
         }
         if (plan.type === "change") {
           const unblocked = writeBlocker.untilUnblocked(this.#object);
-          const isReady = unblocked === undefined && !recovery.isDegraded(name);
+          const isReady = unblocked === undefined && recovery.isWritable(name);
           if (isReady) return await this.#write(object, plan, release);
           // Scrub or recovery may replace the object that the plan is based on, so plan again.
           await unblocked;
@@ -425,10 +431,20 @@ class RunningOperation {
     }
   }
 
+  /** Whether the primary has no room for the object, and would refuse the write after pulling it. */
+  #wouldRecoverInVain(): boolean {
+    const { host, local } = this.#context;
+    const { operation, payload } = this.#request;
+    if (!local.missing.has(operation.object) || !host.isFailsafeFull(host.self)) return false;
+    // A class method may be allowed on a full OSD.
+    if (payload.byteLength === 0 || operation.steps.some((step) => "method" in step)) return false;
+    return this.#findRecordedResult() === undefined;
+  }
+
   #isRecovered(): boolean {
     const { backend, recovery } = this.#context;
     const { object } = this.#object;
-    return this.#isMutation ? !recovery.isDegraded(object) : backend.isReadable(object);
+    return this.#isMutation ? recovery.isWritable(object) : backend.isReadable(object);
   }
 
   /** Whether the object is unfound, in which case its committed writes may have no readable copy. */
@@ -560,7 +576,7 @@ class RunningOperation {
     const full = writers.find(
       (osd) => host.isFailsafeFull(osd) || (isGrowing && map.osds.get(osd)?.fullness === "full"),
     );
-    if (full !== undefined) return { code: "FULL", step: 0, detail: `osd.${full} is full` };
+    if (full !== undefined) return failFull(full);
     if (!isGrowing || map.pools.get(local.pg.pool)?.isQuotaFull !== true) return undefined;
     return { code: "FULL", step: 0, detail: "pool quota exceeded" };
   }

@@ -72,6 +72,20 @@ export class Recovery {
     return local.missing.has(object) || peers.some(({ missing }) => missing.has(object));
   }
 
+  /**
+   * Whether a write can proceed without recovering the object first. A replica at its failsafe limit
+   * has no room for the object, and only logs the write if `min_size` others store it (invariant R10).
+   */
+  isWritable(object: string): boolean {
+    if (!this.isDegraded(object)) return true;
+    const { host, peers } = this.#context;
+    if (!this.backend.allowsOverwrites || !this.backend.isReadable(object)) return false;
+    if (this.#running.has(object)) return false;
+    return peers
+      .filter(({ missing }) => missing.has(object))
+      .every(({ osd, missing }) => host.isFailsafeFull(osd) && !isUndecided(missing.get(object)));
+  }
+
   /** Recovers the object on every member. The caller holds its lock. */
   async recover(object: ObjectRef, options?: RecoveryOptions): Promise<RecoveryOutcome> {
     const { object: name } = object;

@@ -1,6 +1,6 @@
 /** A full OSD frees the space of deleted and outdated objects (invariant O25). */
 import { describe, expect, test, vi } from "vitest";
-import { type OsdId } from "../../../../cluster/base/ids.ts";
+import type { OsdId } from "../../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
 import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
 import { VERSION_ZERO } from "../../../../cluster/message/object-version.ts";
@@ -51,6 +51,15 @@ describe.each([
   test("discards old versions at its failsafe limit", async () => {
     const { restart, stored, expectToHeal } = await missWrites(position);
     await restart({ isAtFailsafe: true });
+    expect(await stored()).toEqual(["one", undefined, undefined, undefined]);
+    await expectToHeal();
+  });
+
+  test("does not take an object for a write that is refused", async () => {
+    const { cluster, restart, stored, expectToHeal } = await missWrites(position);
+    await restart({ isAtFailsafe: true });
+    const result = await cluster.execute("new", [{ type: "append", length: 1 }], { data: "3" });
+    expect(result).toMatchObject({ code: "FULL" });
     expect(await stored()).toEqual(["one", undefined, undefined, undefined]);
     await expectToHeal();
   });
@@ -227,5 +236,30 @@ describe("a waiting target costs little", () => {
       await cluster.advance(500);
     }
     expect(list.mock.calls.length).toBeLessThanOrEqual(2);
+  });
+});
+
+describe("a write that frees space", () => {
+  const TRUNCATE = [{ type: "truncate", size: 0 }] as const;
+
+  test("is only logged by a replica at its failsafe limit that lacks the object", async () => {
+    const { cluster, full, restart } = await missWrites(2);
+    await restart({ isAtFailsafe: true });
+    expect(await cluster.execute("new", TRUNCATE)).toMatchObject({ type: "operationResult" });
+    expect(await cluster.execute("changed", REMOVE)).toMatchObject({ type: "operationResult" });
+    expect(await cluster.dataOn(full, "new")).toBeUndefined();
+    cluster.setFullness(full, "ok");
+    for (const osd of cluster.osds.values()) osd.failsafeFullOsds.clear();
+    await cluster.untilClean();
+    expect(await cluster.copiesOf("new")).toEqual(["", "", ""]);
+    expect(await cluster.dataOn(full, "changed")).toBeUndefined();
+  });
+
+  test("reaches that replica if min_size needs it", async () => {
+    const { cluster, full, others, restart } = await missWrites(2);
+    await restart({ isAtFailsafe: true });
+    cluster.stop(others[1] as OsdId);
+    expect(await cluster.execute("new", TRUNCATE)).toMatchObject({ type: "operationResult" });
+    expect(await cluster.dataOn(full, "new")).toBe("");
   });
 });
