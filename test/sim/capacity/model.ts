@@ -135,7 +135,11 @@ export class ChangeGenerator {
     const blocks = this.#newBlocks(MIN_BLOCKS);
     const steps: ObjectStep[] = [
       { type: "writeFull", length: 0 },
-      { type: "write", offset: hole.length * FORK_BLOCK_SIZE, length: MIN_BLOCKS * FORK_BLOCK_SIZE },
+      {
+        type: "write",
+        offset: hole.length * FORK_BLOCK_SIZE,
+        length: MIN_BLOCKS * FORK_BLOCK_SIZE,
+      },
     ];
     return { steps, blocks, result: new Map([[0, [...hole, ...blocks]]]) };
   }

@@ -21,7 +21,7 @@ const MAX_FORKS = 4;
 /** The chance that an existing object gets a fork, instead of a new one being created. */
 const GROW_CHANCE = 0.8;
 /** Room for the journal's contents and one rewritten object. */
-const FORK_REMOVAL_BYTES = 384 << 10;
+const REMOVAL_BYTES = 384 << 10;
 const PACING_MS = 100;
 const MAX_PACING_MS = 1_500;
 
@@ -55,16 +55,17 @@ export class Workload {
 
   /** Deletes about this share of the objects. */
   delete(share: number): Promise<void> {
-    return this.#forEach(this.#sample(share), (object) =>
-      this.#apply(object, removeObject(object)),
-    );
+    return this.#forEach(this.#sample(share), async (object) => {
+      await this.#paceRemoval();
+      await this.#apply(object, removeObject(object));
+    });
   }
 
   /** Removes all but the newest fork of each object, as purging a volume's history does. */
   async purge(): Promise<void> {
     for (const object of this.#sample(1).filter(({ kind }) => kind === "forked")) {
       while (object.content.size > 1 && object.pending === undefined) {
-        await this.#paceForkRemoval();
+        await this.#paceRemoval();
         await this.#apply(object, removeOldestPart(object));
       }
     }
@@ -89,13 +90,13 @@ export class Workload {
   }
 
   /**
-   * Removing a fork writes data even to a full disk, until the cleaner paces the writer (invariant
-   * R10). It does so only after a burst that is larger than these disks, so the client must wait.
+   * A removal can write to a full disk, to pack forks or to recover the object (invariant R10). The
+   * cleaner paces writers only after a burst that is larger than these disks, so the client must wait.
    */
-  async #paceForkRemoval(): Promise<void> {
+  async #paceRemoval(): Promise<void> {
     const { env, hardware } = this.#options;
     for (let waitedMs = 0; waitedMs < MAX_PACING_MS; waitedMs += PACING_MS) {
-      if (hardware.minFreeBytes >= FORK_REMOVAL_BYTES) return;
+      if (hardware.minFreeBytes >= REMOVAL_BYTES) return;
       await sleep(env, PACING_MS);
     }
   }
