@@ -86,14 +86,21 @@ export class Owner {
     await workload.fill(() => env.clock.nowMs() > endMs || this.neededRatio > ratio);
   }
 
-  /** Crashes the fullest disk or its whole host. Only one host has stopped disks at a time. */
-  async stop(what: "host" | "disk", which: "fullest" | "any"): Promise<void> {
+  /**
+   * Crashes a disk, of the preferred kind if there is one, or its whole host. Only one host has
+   * stopped disks at a time.
+   */
+  async stop(what: "host" | "disk", prefer: "full" | "paired" | "any"): Promise<void> {
     const { env, hardware, client } = this.#options;
     const host = hardware.stopped[0]?.host;
     const candidates = hardware.running.filter((disk) => host === undefined || disk.host === host);
     if (candidates.length === 0) return;
-    const full = which === "fullest" ? candidates.filter((disk) => this.#isFull(disk)) : [];
-    const chosen = randomPick(env.prng, full.length > 0 ? full : candidates);
+    const isPreferred = (disk: Disk): boolean =>
+      prefer === "paired"
+        ? candidates.some((other) => other !== disk && other.host === disk.host)
+        : prefer === "full" && this.#isFull(disk);
+    const preferred = candidates.filter(isPreferred);
+    const chosen = randomPick(env.prng, preferred.length > 0 ? preferred : candidates);
     const disks =
       what === "host" ? candidates.filter((each) => each.host === chosen.host) : [chosen];
     this.#log(`stopping ${formatDisks(disks)}`);
@@ -144,7 +151,7 @@ export class Owner {
     if (response.type !== "commandDone") return;
     for (const disk of disks) this.#markedOut.add(disk);
     await this.#options.cluster.waitForEpoch(response.epoch);
-    const needsMoreRoom = this.neededRatio > 1;
+    const needsMoreRoom = this.neededRatio > this.#options.client.map.ratios.full;
     if (needsMoreRoom && !running.some((disk) => this.#isFull(disk)))
       this.dangers.add("rebuilds without room");
   }

@@ -31,7 +31,7 @@ const ACTIONS: readonly Story[] = [
   freeSpace,
   ({ workload }) => workload.overwrite(0.3),
   ({ owner }) => owner.stop("host", "any"),
-  ({ owner }) => owner.stop("disk", "fullest"),
+  ({ owner }) => owner.stop("disk", "full"),
   startAll,
   ({ owner }) => owner.addDisks("one host"),
   ({ owner }) => owner.markOut(),
@@ -50,7 +50,7 @@ export async function improvise(cast: Cast, actionCount: number): Promise<void> 
 async function returnFull(cast: Cast): Promise<void> {
   const { env, owner, workload } = cast;
   await owner.fill();
-  await owner.stop(randomChance(env.prng, 0.7) ? "host" : "disk", "fullest");
+  await owner.stop(randomChance(env.prng, 0.7) ? "host" : "disk", "full");
   await sleep(env, FAILOVER_MS);
   await freeSpace(cast);
   if (randomChance(env.prng, 0.3)) {
@@ -66,7 +66,7 @@ async function returnFullAfterPurge(cast: Cast): Promise<void> {
   const { env, owner, workload } = cast;
   await owner.fillTo(0.2);
   await owner.fill(["forked"]);
-  await owner.stop("host", "fullest");
+  await owner.stop("host", "full");
   await sleep(env, FAILOVER_MS);
   await workload.purge();
   await startAll(cast);
@@ -87,10 +87,10 @@ async function addDisksWhileDegraded({ env, owner }: Cast): Promise<void> {
   await owner.expectWritableIfFitting();
 }
 
-/** A disk of a cluster that is over half full is marked out, and clients continue. */
+/** A disk of a cluster that is over half full is rebuilt, mostly on its neighbour. */
 async function rebuildWithoutRoom({ env, owner, workload }: Cast): Promise<void> {
-  await owner.fillTo(randomBetween(env.prng, 60, 85) / 100);
-  await owner.stop("disk", "any");
+  await owner.fillTo(randomBetween(env.prng, 70, 88) / 100);
+  await owner.stop("disk", "paired");
   await owner.markOut();
   await sleep(env, FAILOVER_MS);
   await workload.overwrite(0.2);
