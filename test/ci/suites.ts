@@ -163,7 +163,7 @@ const SCENARIOS = {
   erasure: { first: 1, sample: 1, full: 100, seedSeconds: 25 },
   "erasure-memory": { first: 1, sample: 10, full: 1_000, seedSeconds: 2.5 },
   listings: { first: 1, sample: 8, full: 500, seedSeconds: 1 },
-  capacity: { first: 2, sample: 4, full: 500, seedSeconds: 3 },
+  capacity: { first: 15, sample: 5, full: 500, seedSeconds: 3 },
   "gateway-memory": { first: 101, sample: 2, full: 100, seedSeconds: 5 },
   "gateway-access": { first: 1, sample: 0, full: 100, seedSeconds: 5 },
   history: { first: 101, sample: 6, full: 500, seedSeconds: 1 },
