@@ -36,7 +36,12 @@ import {
   runPeering,
   waitForMap,
 } from "./peering/peering.ts";
-import { dropSurplusCopies, isRemovableStray, type PgPlacement } from "./peering/surplus-copies.ts";
+import {
+  createPlaceCheck,
+  dropSurplusCopies,
+  isRemovableStray,
+  type PgPlacement,
+} from "./peering/surplus-copies.ts";
 import { recountPg } from "./recount.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { listCurrentCopies, mayNeedOldData } from "./recovery/copies.ts";
@@ -577,7 +582,8 @@ export class Primary {
     const { host, local, writer, interval } = this.#context;
     const { acting, size } = interval.mapping;
     // Every member of the up set is now complete, so it can become the acting set.
-    const pgTemp = chooseFinalActing(interval.mapping, this.fragmentPositions);
+    const hasPlace = createPlaceCheck(this.#placement);
+    const pgTemp = chooseFinalActing(interval.mapping, this.fragmentPositions, hasPlace);
     if (pgTemp !== undefined) {
       host.requestPgTemp(local.pg, pgTemp);
       return;

@@ -11,7 +11,7 @@ import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 import { hasDevice, type RuleLevel } from "../../../cluster/map/rule-constraints.ts";
 import type { PgInfo } from "../state/pg-info.ts";
-import { isComplete } from "./authoritative-log.ts";
+import { isComplete, type PlaceCheck } from "./authoritative-log.ts";
 
 export interface PgPlacement {
   readonly map: OsdMap;
@@ -44,6 +44,13 @@ export function isSurplus(
     if (hasDevice(block, other) && hasPlace(block.levels, other, placed)) placed.push(other);
   }
   return placed.length >= mapping.size || !hasPlace(block.levels, osd, placed);
+}
+
+/** Returns a check that always passes if the pool's rule has several `take` steps. */
+export function createPlaceCheck({ map, pool }: PgPlacement): PlaceCheck {
+  const [block, ...furtherBlocks] = placementOf(map).constraintsOf(pool)?.blocks ?? [];
+  if (block === undefined || furtherBlocks.length > 0) return () => true;
+  return (osd, others) => hasPlace(block.levels, osd, others);
 }
 
 /** Whether each failure domain of `osd` may hold another copy beside those on `placed`. */
@@ -103,7 +110,9 @@ export interface Stray extends Pick<PgCopies, "intact"> {
 export function isRemovableStray(placement: PgPlacement, stray: Stray): boolean {
   const { map, mapping } = placement;
   const { osd, info } = stray;
-  if (!isShortOfSpace(map, osd)) return false;
+  // An OSD below the nearfull ratio can lack the room for a PG too, and so be part of the wait.
+  const mayBlockBackfill = stray.isWaitingForSpace && map.features.has("release-0-4");
+  if (!isShortOfSpace(map, osd) && !mayBlockBackfill) return false;
   // A removed copy claims that it never had a fragment. Only an interval in which every member had
   // every fragment disproves that (invariant E4).
   if (mapping.erasure !== undefined && stray.hasMissing) return false;
