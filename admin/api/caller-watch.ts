@@ -1,14 +1,14 @@
 /**
  * Follows the users for whom operations are running (invariant A18), and applies their rate limits.
  *
- * It follows the user and the key, and not the session, so signing out stops nothing.
+ * The watch covers the user and the key, but not the session, so signing out stops no operation.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { pause } from "../../cluster/base/waiters.ts";
 import { RateLimiter } from "../../cluster/net/rate-limiter.ts";
 import type { UserDirectory } from "../../gateway/users/user-directory.ts";
-import type { CallerAccount } from "../core/context.ts";
+import type { CallerAccount, RateLimitName } from "../core/context.ts";
 import { findRevocation, roleOf, type SignIn } from "../s3/sign-ins.ts";
 
 /** How long operations continue while a revocation could be missed. It outlasts an election. */
@@ -54,8 +54,10 @@ export class CallerWatch {
     const deny = (reason: string) => onRevoked(new OperationError("DENIED", reason));
     const check = (): void => {
       const reason = findRevocation(signIn, users.byId(signIn.user.id));
+      const unverifiedMs =
+        users.staleSinceMs === undefined ? 0 : clock.nowMs() - users.staleSinceMs;
       if (reason !== undefined) deny(reason);
-      else if (clock.nowMs() - (users.staleSinceMs ?? Infinity) >= MAX_UNVERIFIED_MS) {
+      else if (unverifiedMs >= MAX_UNVERIFIED_MS) {
         const problem = "Stopped, because the monitors cannot confirm your access. Try again.";
         onRevoked(new OperationError("FAILED", problem, { reason: "NoQuorum" }));
       }
@@ -80,7 +82,12 @@ export class CallerWatch {
     };
   }
 
-  async #charge(userId: string, ...[limit, amount, signal]: Parameters<CallerAccount["charge"]>) {
+  async #charge(
+    userId: string,
+    limit: RateLimitName,
+    amount: number,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { clock, users } = this.#options;
     const readRate = () => users.byId(userId)?.rateLimit?.[limit];
     const rate = readRate();
@@ -90,7 +97,7 @@ export class CallerWatch {
     const dueMs = clock.nowMs() + this.#rates.spend(bucket, amount, rate);
     while (clock.nowMs() < dueMs && readRate() === rate) {
       await pause(clock, Math.min(POLL_MS, dueMs - clock.nowMs()), signal);
-      // A stopped operation does not use what it has waited for.
+      // Refund the charge, because a stopped operation will not do the work.
       if (signal.aborted) this.#rates.spend(bucket, -amount, rate);
       signal.throwIfAborted();
     }

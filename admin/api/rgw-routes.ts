@@ -46,7 +46,8 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
       throw accessDenied("Sign the request with a valid RGW admin key.");
     const caller = toCaller(request, { user: manager, method: "apiKey", source: accessKey });
     const author = USER_AUTHOR_PREFIX + caller.author;
-    const [userId, account] = [manager.id, context.callers.accountOf(caller)];
+    const userId = manager.id;
+    const account = context.callers.accountOf(caller);
     return new OperationContext(context.session, { role: "rgwAdmin", userId, account, author });
   };
   const limit = limitOperations();

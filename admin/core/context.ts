@@ -73,6 +73,8 @@ export const API_ROLES = {
 
 export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES] | "rgwAdmin";
 
+export type RateLimitName = keyof NonNullable<User["rateLimit"]>;
+
 /** The user for whom the admin API runs an operation. */
 export interface CallerAccount {
   /** Returns the current record. */
@@ -80,11 +82,7 @@ export interface CallerAccount {
   /** Calls `onRevoked` as soon as the caller lacks access. Returns a function that ends the watch. */
   watch(onRevoked: (error: OperationError) => void): () => void;
   /** Waits until the amount is within the user's rate limit. An admin never waits. */
-  charge(
-    limit: keyof NonNullable<User["rateLimit"]>,
-    amount: number,
-    signal: AbortSignal,
-  ): Promise<void>;
+  charge(limit: RateLimitName, amount: number, signal: AbortSignal): Promise<void>;
 }
 
 export interface OperationCaller {

@@ -77,7 +77,7 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
       throw error;
     }
     const change = typeof audit === "string" ? undefined : audit(input, output);
-    // A revoked caller learns that its change was made, but gets nothing that was only read.
+    // A revoked caller must not receive the result of a query, but may learn of its own change.
     if (change === undefined && audit !== "controller") revocation?.throwIfAborted();
     if (change === undefined) return output;
     const topic = operation.announce?.(input, output);

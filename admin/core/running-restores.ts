@@ -66,7 +66,7 @@ export async function withRunningRestore<T>(
     return await body(new OperationContext(session, { ...caller, signal: cancelled.signal }));
   } finally {
     reconciler.stop();
-    // The result must not wait for a quorum.
+    // Not awaited, so that the restore's result is returned even without a quorum.
     stopRestore(client, restore.id).catch((error: unknown) =>
       log.warn(`cannot delete ${path}`, { error }),
     );

@@ -2,7 +2,7 @@
 
 const PREFIX = "this gives data of ";
 
-export interface Holding {
+export interface OwnedTarget {
   /** A target without its path. */
   readonly target: string;
   /** A user ID. Undefined for a volume or file system that has no provisioner. */
@@ -10,7 +10,7 @@ export interface Holding {
 }
 
 /** Returns no warning if the destination belongs to the source's owner, or to the operator. */
-export function describeHandover(source: Holding, destination: Holding): string[] {
+export function describeHandover(source: OwnedTarget, destination: OwnedTarget): string[] {
   if (destination.owner === undefined || destination.owner === source.owner) return [];
   const giver = source.owner === undefined ? "the operator" : `user ${source.owner}`;
   return [

@@ -43,9 +43,9 @@ async function describe({ session }: OperationContext, kind: HistoryKind, found:
   const { id, name, measure, budgetBytes, ...subject } = found;
   const saved = id ? await readSavedUsage(session.client, kind, id) : undefined;
   const { bytes, atMs = 0 } = saved?.measured ?? {};
-  // The measured snapshots are gone, as after a purge, if none is as old as the measurement.
-  const isGone = bytes !== 0 && (subject.sinceMs ?? Infinity) > atMs;
-  const recent = bytes === undefined || isGone ? undefined : { bytes };
+  // If every snapshot is newer than the measurement, the measured ones have expired or been purged.
+  const isOutdated = bytes !== 0 && (subject.sinceMs ?? Infinity) > atMs;
+  const recent = bytes === undefined || isOutdated ? undefined : { bytes };
   const size = measure && (recent ?? (await measure().catch(toProblem)));
   const view = { target: formatTarget({ kind, name }), ...subject, ...size };
   if (subject.removedAtMs) return view;

@@ -129,7 +129,7 @@ export class UsageSurvey {
     this.#context = context;
   }
 
-  /** Returns nothing if an admin's operation, such as a purge, has followed the survey's start. */
+  /** Returns nothing if any operation, such as a purge, has been audited since the survey began. */
   read({ auditCount }: LeaderState): readonly string[] {
     return this.#last?.auditCount === auditCount ? this.#last.lines : [];
   }
@@ -140,7 +140,9 @@ export class UsageSurvey {
       return;
     }
     const { clock } = this.#context;
-    const [startMs, last, { auditCount }] = [clock.nowMs(), this.#last, leader];
+    const { auditCount } = leader;
+    const last = this.#last;
+    const startMs = clock.nowMs();
     if (last !== undefined) {
       const factor = last.auditCount === auditCount ? SURVEY_PAUSE_FACTOR : 1;
       if (startMs - last.endMs < Math.min(factor * last.durationMs, MAX_SURVEY_PAUSE_MS)) return;

@@ -27,7 +27,7 @@ export interface SpaceFacts {
 
 export interface OtherFiles {
   readonly cause?: Cause;
-  /** Describes the disks that share their health check with disks that Kelp itself has filled. */
+  /** Describes the disks that `cause` omits, because their check also lists disks that Kelp filled. */
   readonly notes: readonly string[];
 }
 

@@ -1,4 +1,4 @@
-/** Lists and cancels the restores of the admin API. Only its own terminal can stop `kelp restore`. */
+/** Lists and cancels the restores of the admin API. `kelp restore` runs in the CLI, and is not listed. */
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";

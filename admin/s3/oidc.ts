@@ -92,6 +92,7 @@ export const removeProvider = defineOperation({
   async run(context, { name }) {
     await readProvider(context, name);
     context.caller.confirm?.(`removing ${name} locks out the people and workloads that use it`);
+    // Read the session first: `context.session` throws once the caller's own provider is removed.
     const { session } = context;
     await updateProviders(session.client, (all) => all.filter((each) => each.name !== name));
     await endSessions(session, name);

@@ -128,7 +128,7 @@ export const updateUser = defineOperation({
   input: { user, ...editableUserFields },
   output: userView,
   async run(context, { user, ...changes }) {
-    // An admin that suspends its own user loses the session of its context.
+    // Read the session first: `context.session` throws once an admin has suspended its own user.
     const { session } = context;
     const updated = await editUser(context, user, (current) => ({
       ...current,

@@ -59,8 +59,8 @@ const STARTING_UID = process.getuid?.() ?? 0;
 const reportedDirectories = new Set<string>();
 
 /**
- * Returns an absolute path, so that daemons do not depend on the working directory. Throws if that
- * is a default directory that belongs to another user.
+ * Returns an absolute path, so that daemons do not depend on the working directory. Throws if it
+ * would default to a ./.kelp that belongs to another user.
  */
 export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIRECTORY): string {
   // Usually an unset shell variable; it would resolve to the working directory.

@@ -42,7 +42,10 @@ export async function openKeyringAt(
   return keyring;
 }
 
-/** A layout can waive the coordinator's proof of the cluster key only for its own keys (invariant S33). */
+/**
+ * A layout's settings for an external ZooKeeper apply only to the keys in its directory. Any other
+ * coordinator that a layout names must prove that it holds the cluster key (invariant S33).
+ */
 async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<TlsSettings> {
   const home = findHomeOfKey(keyFile);
   const isForeign = directory !== undefined && directory !== home?.directory;

@@ -27,7 +27,7 @@ import { hasCode } from "../../cluster/kv/durable-directory.ts";
 import { asUser } from "../../cluster/kv/path-owner.ts";
 import { findHostOwner, isLockFile } from "./data-directory.ts";
 
-/** Processes that start together both withdraw, and try again after a random delay. */
+/** Two processes that claim the lock together both withdraw, and retry after a random delay. */
 const MAX_ATTEMPTS = 10;
 const MAX_RETRY_DELAY_MS = 50;
 
@@ -166,7 +166,7 @@ async function isAnyListening(paths: readonly string[]): Promise<boolean> {
 function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path);
-    // The backlog of a stopped holder fills up.
+    // EAGAIN means that the backlog is full, as it is when the holder is stopped.
     socket.once("error", (error) => resolve(hasCode(error, "EAGAIN")));
     socket.once("connect", () => {
       socket.destroy();

@@ -120,7 +120,7 @@ function findLocalGateway(dir: string | undefined): URL {
   );
 }
 
-/** A host without the cluster key can name any address as its gateway (invariant S33). */
+/** The daemons of a storage host can write any gateway address into its layout (invariant S33). */
 async function requireRegisteredGateway(client: ClusterSession["client"], url: URL): Promise<void> {
   const gateways = await readRegistrations(client, "gateway");
   const address = `${url.hostname}:${url.port || HTTPS_PORT}`;

@@ -229,7 +229,7 @@ export class Keyring {
     this.#selfIssued ??= this.#issueOwnCertificate();
     const issued = this.#selfIssued;
     const { certificate } = await issued;
-    // The clock may also have been set back.
+    // A certificate is also replaced if it is not yet valid, because the clock has been set back.
     const isDue =
       Date.now() >= renewalTimeOf(certificate) || Date.now() < Date.parse(certificate.validFrom);
     if (isDue && this.#selfIssued === issued) this.#selfIssued = this.#issueOwnCertificate();

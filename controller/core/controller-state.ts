@@ -239,7 +239,7 @@ export interface LeaderState {
   startDeadlinesMs: ReadonlyMap<string, number>;
   /** For each pool that lacked the space for more redundancy at the last check, the OSD in the way. */
   readonly blockedPools: Map<PoolId, OsdId>;
-  /** The operations that admins have recorded in this term. Each may have made a survey outdated. */
+  /** Counts the audit records of this term. The usage survey is outdated once this changes. */
   auditCount: number;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */
   nextPeriodicAtMs: number;

@@ -54,14 +54,14 @@ export async function readRecord(
   return stored && { index: store.buckets.getIndex(stored.id), ...stored };
 }
 
-/** Yields the deleted buckets that can be restored, in no order. Only one name or owner, if given. */
+/** Yields the deleted buckets that can be restored, in no order. `only` and `owner` filter them. */
 export async function* listDeleted(
   store: HistoryStore,
   only?: BucketName,
   owner?: string,
 ): AsyncGenerator<Bucket> {
   if (!store.buckets.hasHistory) return;
-  // A name selects few records by itself.
+  // Filtering by name already avoids most reads, so the catalog is listed only without a name.
   const isByOwner = owner !== undefined && only === undefined;
   const skipped = isByOwner ? await store.buckets.deleted.findOfOthers(owner) : undefined;
   for await (const object of listMarked(store, "history")) {
@@ -69,7 +69,7 @@ export async function* listDeleted(
     if (name === undefined || qualifiedName(name) !== qualifiedName(only ?? name)) continue;
     if (skipped?.has(object)) continue;
     const bucket = await readRecord(store, name, object);
-    if (bucket === undefined || bucket.owner !== (owner ?? bucket.owner)) continue;
+    if (bucket === undefined || (owner !== undefined && bucket.owner !== owner)) continue;
     if (readHistory(bucket).periodMs > 0 && !(await findLive(store, bucket))) yield bucket;
   }
 }

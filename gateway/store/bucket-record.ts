@@ -63,13 +63,14 @@ export const bucketRecord = extendedRecord(
   /** When each of TRACKED_SETTINGS last changed, if that is known (invariant H18). */
   { changedMs: optional(map(str, u53, { max: MAX_TRACKED_SETTINGS })) },
   /** The generation at which the bucket was last brought back after a deletion. */
-  { revivedAt: optional(u32) },
+  { revivedGeneration: optional(u32) },
 );
 export type BucketRecord = TypeOf<typeof bucketRecord>;
 
 /** The ID that clients see. A revival changes it, so that a stalled deletion stops (invariant G58). */
-export function publicIdOf({ id, revivedAt }: Pick<BucketRecord, "id" | "revivedAt">): string {
-  return revivedAt === undefined ? id : `${id}-${revivedAt}`;
+export function publicIdOf(record: Pick<BucketRecord, "id" | "revivedGeneration">): string {
+  const { id, revivedGeneration } = record;
+  return revivedGeneration === undefined ? id : `${id}-${revivedGeneration}`;
 }
 
 export const BUCKET_SETTINGS = [

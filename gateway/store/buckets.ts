@@ -266,8 +266,9 @@ export class Buckets {
     const { id, owner, createdMs, versioning, generation } = bucket;
     const closing = { startedAtMs: REOPENING };
     // A record with the field proves that the feature is enabled, even if this process's map is older.
-    const revivedAt = this.#hasRelease04 || bucket.revivedAt !== undefined ? generation : undefined;
-    const record = { id, owner, createdMs, versioning, generation, closing, revivedAt };
+    const hasFeature = this.#hasRelease04 || bucket.revivedGeneration !== undefined;
+    const revivedGeneration = hasFeature ? generation : undefined;
+    const record = { id, owner, createdMs, versioning, generation, closing, revivedGeneration };
     await this.#insert({ ...bucket, bucketsMax }, record);
     await this.reload(bucket);
   }

@@ -41,7 +41,7 @@ export class DeletedBuckets {
     await this.#catalog.write(call(indexClass.setRowEvenIfFull, entry));
   }
 
-  /** Removes the entry of a bucket that has expired or is live again, and its record if that is unchanged. */
+  /** Removes the entry of an expired or revived bucket, and then its record, unless that has changed. */
   async remove(bucket: StoredBucket): Promise<void> {
     await this.#catalog.write({ type: "removeOmapKeys", keys: [keyOf(bucket)] });
     const record = { ...bucket, object: deletedObjectName(bucket) };

@@ -101,5 +101,5 @@ test("a deletion and a revival use no new format before its feature is enabled",
   await createAndDelete("alice", "first");
   expect(await store.buckets.deleted.count("alice")).toBe(0);
   const deleted = assertDefined((await list("alice"))[0], "the deleted bucket");
-  expect((await reviveBucket(store, deleted, 2)).revivedAt).toBeUndefined();
+  expect((await reviveBucket(store, deleted, 2)).revivedGeneration).toBeUndefined();
 });

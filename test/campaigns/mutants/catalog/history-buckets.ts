@@ -33,8 +33,8 @@ export const BUCKET_HISTORY_MUTANTS: readonly Mutant[] = [
     name: "history-buckets/revival-keeps-public-id",
     invariant: "G58: A stalled deletion does not continue in a restored bucket.",
     file: "gateway/store/bucket-record.ts",
-    find: "revivedAt === undefined ? id :",
-    replace: "revivedAt !== -1 ? id :",
+    find: "revivedGeneration === undefined ? id :",
+    replace: "revivedGeneration !== -1 ? id :",
     killedBy: { test: "test/gateway/s3/handlers/call.test.ts", title: "a restored bucket" },
   },
   {
