@@ -113,7 +113,11 @@ export async function previewOperation<F extends Fields, Output, Preview>(
   admit(context, operation, input);
   const { name, dryRun } = operation;
   if (dryRun === undefined) throw usageError(`${name} has no dry run`);
-  return await whileAuthorized(context, (watched) => dryRun(watched, input));
+  return await whileAuthorized(context, async (watched) => {
+    const preview = await dryRun(watched, input);
+    watched.caller.revocation?.throwIfAborted();
+    return preview;
+  });
 }
 
 function admit(

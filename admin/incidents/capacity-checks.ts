@@ -38,8 +38,8 @@ const [REARM_DAYS, REARM_SHARE] = [30, 0.9];
 /** A smaller relative change of the rebuild limit is not worth a write. */
 const MIN_LIMIT_CHANGE = 0.002;
 const MAX_MEASURED_BUCKETS = 200;
-/** A survey is repeated after this multiple of its duration, or sooner if it is outdated. */
-const SURVEY_PAUSE_FACTOR = 100;
+/** A survey is repeated after this multiple of its duration. */
+const SURVEY_PAUSE_FACTOR = { current: 100, outdated: 5 };
 const MAX_SURVEY_PAUSE_MS = 300_000;
 const CONTENTS = new Map(Object.entries({ s3: "buckets", block: "volumes", fs: "file systems" }));
 
@@ -144,7 +144,7 @@ export class UsageSurvey {
     const last = this.#last;
     const startMs = clock.nowMs();
     if (last !== undefined) {
-      const factor = last.auditCount === auditCount ? SURVEY_PAUSE_FACTOR : 1;
+      const factor = SURVEY_PAUSE_FACTOR[last.auditCount === auditCount ? "current" : "outdated"];
       if (startMs - last.endMs < Math.min(factor * last.durationMs, MAX_SURVEY_PAUSE_MS)) return;
     }
     const lines = await describeUsage(this.#context, leader);

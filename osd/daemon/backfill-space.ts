@@ -60,7 +60,7 @@ export class BackfillSpace {
     if (mapping === undefined || pgBytes <= this.#reservableBytes("nearfull"))
       return { bytes: pgBytes, maxBytes: () => this.#reservableBytes("nearfull") };
     const listing = this.#listings.get(mapping);
-    if (listing && (await isOutdated(listing, pgBytes))) this.#listings.delete(mapping);
+    if (listing && (await hasChanged(listing))) this.#listings.delete(mapping);
     const bytes = await this.#estimateRemainingBytes(pg, mapping);
     const mayPassNearfull = isUrgent(mapping) || (await this.#canFinishAll());
     const limit = mayPassNearfull ? "backfillfull" : "nearfull";
@@ -119,12 +119,11 @@ export class BackfillSpace {
   }
 
   #list(pg: Pg, mapping: PgMapping): Listing {
-    const listing = this.#listings.get(mapping) ?? {
-      pgBytes: this.#estimatePgBytes(pg),
-      stored: measurePg(this.#host.store, pg.local.pg, mapping.pgNum),
-      pushedBytes: 0,
-      discardedCount: 0,
-    };
+    const pgBytes = this.#estimatePgBytes(pg);
+    const known = this.#listings.get(mapping);
+    if (known && Math.abs(pgBytes - known.pgBytes) <= pgBytes * MAX_DRIFT) return known;
+    const stored = measurePg(this.#host.store, pg.local.pg, mapping.pgNum);
+    const listing = { pgBytes, stored, pushedBytes: 0, discardedCount: 0 };
     this.#listings.set(mapping, listing);
     return listing;
   }
@@ -145,9 +144,8 @@ export class BackfillSpace {
   }
 }
 
-async function isOutdated(listing: Listing, pgBytes: number): Promise<boolean> {
+async function hasChanged(listing: Listing): Promise<boolean> {
   if (listing.pushedBytes > 0) return true;
-  if (Math.abs(pgBytes - listing.pgBytes) > pgBytes * MAX_DRIFT) return true;
   return listing.discardedCount > (await listing.stored).objects * MAX_DRIFT;
 }
 

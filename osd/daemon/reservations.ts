@@ -22,7 +22,7 @@ export interface SpaceRequest {
   readonly maxBytes: () => number;
 }
 
-const NO_SPACE: SpaceRequest = { bytes: 0, maxBytes: () => Infinity };
+const NO_SPACE_NEEDED: SpaceRequest = { bytes: 0, maxBytes: () => Infinity };
 
 interface Waiter extends SpaceRequest {
   readonly holder: string;
@@ -58,7 +58,7 @@ export class Reservations {
     holder: string,
     isNeeded: () => boolean,
     priority = 0,
-    space = NO_SPACE,
+    space = NO_SPACE_NEEDED,
   ): Promise<boolean> {
     return new Promise((resolve) => {
       const respond = (isGranted: boolean): void => {

@@ -37,8 +37,8 @@ import {
   waitForMap,
 } from "./peering/peering.ts";
 import {
+  chooseActingWithoutSurplus,
   createPlaceCheck,
-  dropSurplusCopies,
   isRemovableStray,
   type PgPlacement,
 } from "./peering/surplus-copies.ts";
@@ -469,7 +469,7 @@ export class Primary {
       if (interval.canActivate && pgEntry(host.map.creating, local.pg) !== undefined)
         host.reportCreated(local.pg);
       const isRecovered = await this.#recoverOnce(services);
-      const withoutSurplus = this.#dropSurplusCopies(services);
+      const withoutSurplus = this.#chooseActingWithoutSurplus(services);
       if (withoutSurplus !== undefined) host.requestPgTemp(local.pg, withoutSurplus);
       else if (isRecovered) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
@@ -479,10 +479,10 @@ export class Primary {
   }
 
   /** Returns the pg_temp that takes the PG's surplus copies off full OSDs, if it has any. */
-  #dropSurplusCopies(services: ActiveServices): readonly OsdId[] | undefined {
+  #chooseActingWithoutSurplus(services: ActiveServices): readonly OsdId[] | undefined {
     if (!this.#mayReleaseCopies(services)) return undefined;
     const completePeers = services.peers.filter((peer) => peer.isComplete);
-    return dropSurplusCopies(this.#placement, {
+    return chooseActingWithoutSurplus(this.#placement, {
       complete: [this.#context.host.self, ...completePeers.map(({ osd }) => osd)],
       intact: listCurrentCopies(services).intact,
     });

@@ -289,7 +289,7 @@ export class Replica {
 
   /** Ignores a late duplicate, whose objects backfill may have pushed again since. */
   async discard({ sequence, objects }: OsdMessageOf<"discard">): Promise<OsdMessage> {
-    const isNew = this.#isActive && sequence > this.#discardSequence;
+    const isNew = sequence > this.#discardSequence;
     if (isNew) this.#discardSequence = sequence;
     await removeStaleObjects(this.#context, isNew ? objects : []);
     return { type: "done" };

@@ -72,7 +72,7 @@ export interface PgCopies {
  * Returns a pg_temp without the surplus copies on OSDs that are short of space, or undefined if the
  * acting set must stay. An empty list stands for the up set.
  */
-export function dropSurplusCopies(
+export function chooseActingWithoutSurplus(
   placement: PgPlacement,
   { complete, intact }: PgCopies,
 ): readonly OsdId[] | undefined {

@@ -220,10 +220,11 @@ export class Recovery {
    * recovery for other OSDs and on behalf of clients continues, so that deletes can free space.
    */
   get isTooFull(): boolean {
-    return this.#members.some(
-      ({ osd, missing }) =>
-        this.#isFull(osd) && [...missing].some((object) => !this.#hasRoomFor(osd, object)),
-    );
+    for (const { osd, missing } of this.#members) {
+      if (!this.#isFull(osd)) continue;
+      for (const object of missing) if (!this.#hasRoomFor(osd, object)) return true;
+    }
+    return false;
   }
 
   /**

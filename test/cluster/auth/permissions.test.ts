@@ -37,7 +37,7 @@ const OSD: Table = {
   "monitor admin": `describePg pgCommand ${OBJECT_RESPONSES}`,
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
-    staleInterval replicate replicated requestAck pull pulled push pushBatch pushOmap pushed scan scanned backfillProgress done
+    staleInterval replicate replicated requestAck pull pulled push pushBatch pushOmap pushed scan scanned backfillProgress discard done
     scrub scrubbed reserve reserved release lease leased failsafeFull querySpace space
     queryVersion storedVersion repairing scrubWanted scrubStatus acceptLostLog
     pullFragment pulledFragment requestVerification verification`,
