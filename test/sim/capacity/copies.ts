@@ -105,9 +105,11 @@ export class CopyChecker {
     if (lastUpdate.number === 0) return;
     this.releaseCount += 1;
     const sinceMs = this.#simulation.scheduler.nowMs - DECISION_MS;
-    const remaining = this.#copiesOf(pg).filter(
-      (each) => each.seenAtMs >= sinceMs && !isAfter(lastUpdate, each.lastUpdate),
-    );
+    // A newer copy has already replaced this one, even if its OSD has been stopped since.
+    const remaining = this.#copiesOf(pg).filter((each) => {
+      const order = compareVersions(each.lastUpdate, lastUpdate);
+      return order > 0 || (order === 0 && each.seenAtMs >= sinceMs);
+    });
     if (countPlaces(remaining) >= Math.min(size, countPlaces([released, ...remaining]))) return;
     this.#simulation.reportViolation(
       `${formatMembers([released])} released PG ${pg}, which leaves ${formatMembers(remaining)}`,
