@@ -262,7 +262,8 @@ function* requestVariants(
 ): Generator<RequestVariant> {
   yield { host, pathPrefix: "" };
   const name = withoutDefaultPort(host);
-  const aliases = /:\d+$/.test(name) ? [name] : [name, `${name}:80`, `${name}:443`];
+  // The router reads "bucket.domain:9000:80" as path-style, but "bucket.domain:9000" as a bucket.
+  const aliases = /:\d*$/.test(name) ? [] : [name, `${name}:80`, `${name}:443`];
   for (const alias of aliases) if (alias !== host) yield { host: alias, pathPrefix: "" };
   yield* publicUrls;
 }

@@ -13,6 +13,14 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "input/signature-ignores-second-port",
+    invariant: "G57: A signature is valid for one request.",
+    file: "gateway/s3/auth/signature-v4.ts",
+    find: ".test(name) ? [] :",
+    replace: ".test(name) ? [name] :",
+    killedBy: { test: "test/gateway/s3/auth/signed-text.test.ts", title: "through a second port" },
+  },
+  {
     name: "input/signature-allows-line-break",
     invariant: "G57: A signature is valid for one request.",
     file: "gateway/s3/auth/signature-v2.ts",

@@ -90,6 +90,16 @@ describe("a Version 4 link", () => {
     expect(() => send("text/html")).toThrow(withCode("SignatureDoesNotMatch"));
   });
 
+  test("for a virtual host cannot become path-style through a second port", () => {
+    const send = (signedHost: string, host: string) => {
+      const request = presign(`http://${signedHost}/payroll/a`);
+      return authenticate({ ...request, headers: { ...request.headers, host } });
+    };
+    expect(send("app.host", "app.host:80")).toMatchObject({ accessKey });
+    for (const host of ["app.host:9000:80", "app.host:9000:443"])
+      expect(() => send("app.host:9000", host)).toThrow(withCode("SignatureDoesNotMatch"));
+  });
+
   test("is not valid for a bucket that is named like the proxy's prefix", () => {
     const request = presign("http://proxy/files/app/a");
     expect(authenticate({ ...request, rawPath: "/app/a" })).toMatchObject({ accessKey });
