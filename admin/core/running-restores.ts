@@ -1,11 +1,20 @@
 /**
  * The restores that the admin API is running, on all monitors. Each has an ephemeral znode, and
- * stops when that is deleted. A deletion cannot be missed, unlike a suspension that ends quickly.
+ * stops when that is deleted or changed. A deletion cannot be missed, unlike a suspension that ends quickly.
  */
+import { equalBytes } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { RUNNING_RESTORES_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
-import { bool, decode, encode, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
+import {
+  bool,
+  encode,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+} from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -54,7 +63,8 @@ export async function withRunningRestore<T>(
   const reconciler: Reconciler = new Reconciler({
     client,
     async reconcile() {
-      if (await client.exists(path, { watch: reconciler.trigger })) return;
+      const node = await ignoreError("NONODE", client.getData(path, { watch: reconciler.trigger }));
+      if (node !== undefined && equalBytes(node.data, data)) return;
       const message =
         "The restore was cancelled, or lost contact with the monitors. Its changes so far remain.";
       cancelled.abort(new OperationError("REJECTED", message, { reason: "Cancelled" }));
@@ -73,10 +83,13 @@ export async function withRunningRestore<T>(
   }
 }
 
-/** Returns the oldest first. */
+/**
+ * Returns the oldest first. A corrupt record is skipped, because its restore stops by itself, and
+ * it must not block the revocation of a key.
+ */
 export async function readRunningRestores(client: ZooKeeperClient): Promise<RunningRestore[]> {
   const nodes = await readChildNodes(client, RUNNING_RESTORES_PATH);
-  const restores = [...nodes.values()].map((data) => decode(runningRestore, data));
+  const restores = [...nodes.values()].flatMap((data) => tryDecode(runningRestore, data) ?? []);
   return restores.sort((left, right) => left.startedMs - right.startedMs);
 }
 

@@ -1,6 +1,10 @@
 /** Restores that are revoked, cancelled and rate-limited (invariant A18). Each test has its own user. */
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, test } from "vitest";
+import { keyPath } from "../../../agent/layout/layout.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { loginOf } from "../../../cluster/coordination/identity.ts";
+import { RUNNING_RESTORES_PATH } from "../../../cluster/coordination/paths.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import type { S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
@@ -108,6 +112,20 @@ test("only its user and admins see and cancel a restore", async () => {
   }
   await setLimits("cat", 0);
   expect(await countKeys("cat")).toBeGreaterThan(1);
+});
+
+test("a corrupt record stops its restore, and does not block a revocation", async () => {
+  const input = await prepare("hal");
+  await setLimits("hal", 1);
+  const { id } = await post(api("hal"), input);
+  await expect.poll(() => listRunning(api("hal")), POLL).toMatchObject([{ id }]);
+  const auth = `--auth digest:${loginOf(await Keyring.open(keyPath(cluster.directory)), "owner")}`;
+  await kelp(`znode create ${RUNNING_RESTORES_PATH}/stray junk ${auth}`);
+  const { accessKey } = await kelp("user key create hal");
+  await kelp(`user key rm hal ${accessKey} --compromised --yes`);
+  await kelp(`znode set ${RUNNING_RESTORES_PATH}/${id} junk ${auth}`);
+  expect(await waitForEnd(api("hal"), id)).toMatchObject({ code: "Cancelled" });
+  expect(await countKeys("hal")).toBeGreaterThan(1);
 });
 
 test("signing out stops nothing", async () => {
