@@ -1,17 +1,18 @@
 import { availableParallelism } from "node:os";
+import { join } from "node:path";
 import { defineConfig } from "vitest/config";
 import type { ProjectConfig } from "vitest/node";
 import { DurationReporter } from "./test/ci/durations.ts";
+import { readFileList, SLOW_FILES } from "./test/ci/file-lists.ts";
 import { BriefReporter } from "./test/harness/brief-reporter.ts";
 import { compiledModules } from "./test/harness/compiled-modules.ts";
 import { LongestFirstSequencer } from "./test/harness/longest-first-sequencer.ts";
 import { OverdueTests } from "./test/harness/overdue-tests.ts";
 
-/** A test file's suffix selects its tier. See CONTRIBUTING.md. */
-const SMOKE = "test/smoke.test.ts";
-const SLOW = "test/**/*.slow.test.ts";
-const PROPERTY = "test/**/*.{prop,crash}.test.ts";
-const CLUSTER = "test/**/*.{critical,cluster,long}.test.ts";
+/** A test file's suffix says what it needs. See CONTRIBUTING.md. */
+const SLOW = readFileList(join(import.meta.dirname, SLOW_FILES));
+const SMOKE = "test/smoke.process.test.ts";
+const PROCESS = "test/**/*.process.test.ts";
 const INTEROP = "test/**/*.interop.test.ts";
 const BROWSER = "test/**/*.browser.test.ts";
 
@@ -26,20 +27,20 @@ const LONG_TIMEOUTS = {
 const PRODUCT =
   "admin,agent,block,cli,client,cluster,controller,crush,csi,fs,gateway,monitor,osd".split(",");
 
-/** These files of the cluster tier mock product modules, so they must load them from source. */
+/** These files mock product modules, so they must load them from source. */
 const MOCKING = [
-  "test/admin/core/mutations.cluster.test.ts",
-  "test/agent/host/host-agent.long.test.ts",
-  "test/agent/local/replica-corruption.long.test.ts",
-  "test/crush/simd/simd.long.test.ts",
-  "test/controller/health/osd-advice.long.test.ts",
+  "test/admin/core/mutations.process.test.ts",
+  "test/agent/host/host-agent.test.ts",
+  "test/agent/local/replica-corruption.test.ts",
+  "test/crush/simd/simd.test.ts",
+  "test/controller/health/osd-advice.test.ts",
 ];
 
 /** Watch mode and coverage must see the sources. */
 const NEEDS_SOURCES = !process.argv.includes("run") || process.argv.includes("--coverage");
 
 /** Node loads the folders in `compiled` from build/. Vitest transforms the others. */
-function defineTier(test: ProjectConfig, compiled = PRODUCT) {
+function defineProject(test: ProjectConfig, compiled = PRODUCT) {
   return {
     extends: true as const,
     plugins:
@@ -51,30 +52,34 @@ function defineTier(test: ProjectConfig, compiled = PRODUCT) {
   };
 }
 
-/** Defines a tier whose time goes into computing in the workers, not into waiting for daemons. */
-function defineInProcessTier(test: ProjectConfig) {
+/** Defines a project whose time goes into computing in the workers, not into waiting for daemons. */
+function defineInProcessProject(test: ProjectConfig) {
   // By default, a third of a worker's time goes to V8's background compiler and garbage collector.
   const execArgv = ["--no-turbo-inlining", "--no-flush-bytecode", "--max-semi-space-size=64"];
-  return defineTier({ execArgv, ...test }, [...PRODUCT, "bench", "test"]);
+  return defineProject({ execArgv, ...test }, [...PRODUCT, "bench", "test"]);
 }
 
 export default defineConfig({
   server: { watch: { ignored: [`${import.meta.dirname}/{build,dist,.kelp}/**`] } },
   test: {
     projects: [
-      defineInProcessTier({
+      defineInProcessProject({
         name: "unit",
         include: ["test/**/*.test.ts"],
-        exclude: [SMOKE, SLOW, PROPERTY, CLUSTER, INTEROP, BROWSER],
+        exclude: [...SLOW, PROCESS, INTEROP, BROWSER],
       }),
-      defineTier({ name: "smoke", include: [SMOKE], ...LONG_TIMEOUTS }),
-      defineInProcessTier({ name: "slow", include: [SLOW], testTimeout: 120_000 }),
-      defineInProcessTier({ name: "property", include: [PROPERTY], ...LONG_TIMEOUTS }),
-      defineTier({ name: "cluster", include: [CLUSTER], exclude: MOCKING, ...LONG_TIMEOUTS }),
-      defineTier({ name: "cluster-mocks", include: MOCKING, ...LONG_TIMEOUTS }, []),
-      defineTier({ name: "interop", include: [INTEROP], ...LONG_TIMEOUTS }),
+      defineProject({ name: "smoke", include: [SMOKE], ...LONG_TIMEOUTS }),
+      defineInProcessProject({ name: "slow", include: SLOW, exclude: MOCKING, ...LONG_TIMEOUTS }),
+      defineProject({
+        name: "process",
+        include: [PROCESS],
+        exclude: [SMOKE, ...MOCKING],
+        ...LONG_TIMEOUTS,
+      }),
+      defineProject({ name: "mocks", include: MOCKING, ...LONG_TIMEOUTS }, []),
+      defineProject({ name: "interop", include: [INTEROP], ...LONG_TIMEOUTS }),
       // One cluster and one Chromium already keep two cores busy.
-      defineTier({
+      defineProject({
         name: "browser",
         include: [BROWSER],
         ...LONG_TIMEOUTS,

@@ -1,5 +1,5 @@
 # Installs what the stages need. Everything but Debian packages goes into $SCRATCH, which .ci/run
-# removes when it exits. Later batches of a run reuse it.
+# removes when it exits. Later steps of a run reuse it.
 
 # Stages run in the background, where sudo cannot ask for a password.
 as_root() {

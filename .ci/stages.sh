@@ -1,14 +1,18 @@
-# The stages of .ci/run. A stage is a function named stage_NAME, which receives the arguments of a
-# batch of its suites (test/ci/suites.ts) and ends at its first failed command. It installs what it
+# The stages of .ci/run. A stage is a function named stage_NAME, which receives the arguments of
+# its suites (test/ci/suites.ts) and ends at its first failed command. It installs what it
 # needs, depends on no stage but the build, and may be called several times in a run.
 source .ci/install.sh
 
-# run_tests SCRIPT ARGUMENT...: runs one of the npm scripts that start Vitest.
-run_tests() {
+# with_report COMMAND...: runs a command that passes its arguments to Vitest.
+with_report() {
   # An empty report counts as a failure, in case Vitest exits without writing one.
   touch "$REPORT"
   $IS_FULL || export KELP_PROPERTY_SEED=20001
-  npm run "$1" -- --outputFile="$REPORT" "${@:2}"
+  "$@" --outputFile="$REPORT"
+}
+
+run_tests() {
+  with_report npx vitest run "$@"
 }
 
 stage_build() {
@@ -18,15 +22,7 @@ stage_build() {
 stage_lint() {
   npx biome check
   npm run typecheck
-}
-
-stage_generated() {
-  local status=0
-  npm run kernels -- --check || status=1
-  # Other stages count these tests, so they write no report here.
-  npx vitest run --reporter=default test/docs.slow.test.ts || status=1
-  npx vitest run --reporter=default test/admin/api/server.cluster -t admin-api.yaml || status=1
-  return "$status"
+  npm run kernels -- --check
 }
 
 stage_workflows() {
@@ -35,19 +31,11 @@ stage_workflows() {
 }
 
 stage_unit() {
-  run_tests test
+  with_report npm test --
 }
 
 stage_slow() {
-  run_tests test:slow
-}
-
-stage_property() {
-  run_tests test:property "$@"
-}
-
-stage_critical() {
-  stage_cluster "$@"
+  run_tests "$@"
 }
 
 stage_simulations() {
@@ -59,26 +47,31 @@ stage_journey() {
   stage_browser "$@"
 }
 
-stage_cluster() {
+stage_process() {
   install_debian_packages system
-  run_tests test:cluster "$@"
+  run_tests "$@"
 }
 
 stage_long() {
-  stage_cluster "$@"
+  stage_process "$@"
 }
 
 stage_drills() {
-  stage_cluster "$@"
+  stage_process "$@"
 }
 
 stage_year() {
-  run_tests test:cluster "$@"
+  run_tests "$@"
+}
+
+stage_clients() {
+  install_debian_packages system zookeeper s3-clients
+  run_tests "$@"
 }
 
 stage_story() {
   install_debian_packages system linux-guest story s3-clients nbd-clients
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_devices() {
@@ -92,13 +85,13 @@ stage_upgrade() {
 stage_zookeeper() {
   install_debian_packages system zookeeper zookeeper-clients
   install_zookeeper_clients
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_cloud() {
   install_debian_packages system linux-guest openstack swift containers s3-clients nbd-clients
   install_kubernetes_tools
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_packages() {
@@ -108,7 +101,7 @@ stage_packages() {
 stage_arm64() {
   install_debian_packages system arm64
   unpack_arm64_node
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_nodes() {
@@ -119,25 +112,25 @@ stage_nodes() {
 stage_cinder() {
   install_debian_packages system linux-guest openstack nbd-clients cinder
   install_openstack_release
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_nova() {
   install_debian_packages system linux-guest vm nbd-clients openstack nova
   unpack_guest_kernel
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_vm() {
   install_debian_packages system linux-guest vm nbd-clients
   unpack_guest_kernel
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 # These tests limit the duration of a failover, so they must not share the cores with other guests.
 stage_locks() {
   install_debian_packages system linux-guest vm nbd-clients
-  run_tests test:interop "$@" --no-file-parallelism
+  run_tests "$@" --no-file-parallelism
 }
 
 stage_failover() {
@@ -147,30 +140,30 @@ stage_failover() {
 stage_interop() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients pgbench
   if [[ $* == *minio* ]]; then install_minio; fi
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_applications() {
   install_debian_packages system applications
   install_applications
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_java() {
   install_debian_packages system java
   install_java_libraries
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_benchmarks() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients disk-model
   if [[ $* == *bench/hosts* ]]; then install_minio; fi
-  run_tests test:interop "$@"
+  run_tests "$@"
 }
 
 stage_browser() {
   install_debian_packages browser
-  run_tests test:browser "$@"
+  run_tests "$@"
 }
 
 stage_mutants() {

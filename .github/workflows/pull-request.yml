@@ -7,18 +7,17 @@ on:
 permissions:
   contents: read
 jobs:
-  gate:
+  ci:
     strategy:
       fail-fast: false
       matrix:
         node: ["20", "22", pinned]
     uses: ./.github/workflows/run.yml
     with:
-      arguments: gate
       node: ${{ matrix.node }}
   arm64:
     uses: ./.github/workflows/run.yml
-    with: { arguments: gate, runner: ubuntu-24.04-arm }
+    with: { runner: ubuntu-24.04-arm }
   macos:
     runs-on: macos-15
     timeout-minutes: 30

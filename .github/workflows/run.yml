@@ -3,7 +3,7 @@ name: Run
 on:
   workflow_call:
     inputs:
-      arguments: { type: string, required: true }
+      arguments: { type: string, default: "" }
       node: { type: string, default: pinned }
       runner: { type: string, default: ubuntu-24.04 }
 permissions:
@@ -11,7 +11,7 @@ permissions:
 jobs:
   run:
     runs-on: ${{ inputs.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 240
     # The stages install Debian 12's packages, and create namespaces, loop devices and overlays.
     container:
       image: buildpack-deps:bookworm
@@ -25,7 +25,7 @@ jobs:
           node-version: ${{ inputs.node != 'pinned' && inputs.node || '' }}
           node-version-file: deploy/package/node-version
       - uses: mamba-org/setup-micromamba@v2
-        if: inputs.arguments != 'gate'
+        if: inputs.arguments != ''
         with: { init-shell: none }
       - run: git config --global safe.directory '*'
       - run: echo "$ARGUMENTS" | xargs .ci/run

@@ -6,12 +6,12 @@ on:
 permissions:
   contents: read
 jobs:
-  gate:
+  ci:
     uses: ./.github/workflows/pull-request.yml
-  full:
+  release:
     uses: ./.github/workflows/nightly.yml
   package:
-    needs: [gate, full]
+    needs: [ci, release]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]

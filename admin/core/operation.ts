@@ -1,6 +1,6 @@
 /**
  * Management operations. Each is declared once, and both the CLI and the admin API call it through
- * `runOperation` (invariant A2). CONTRIBUTING.md shows how to add one.
+ * `runOperation` (invariant A2). docs/internals/admin-api.md shows how to add one.
  */
 import { errorWithHint, isOperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";

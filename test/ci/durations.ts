@@ -8,7 +8,7 @@ export type Durations = Readonly<Record<string, number>>;
 
 const DURATIONS = ".ci/durations.tsv";
 export const MEASUREMENTS = ".ci/out/durations.tsv";
-const DEFAULT_SECONDS = 120;
+const DEFAULT_SECONDS = 60;
 
 const toKey = (name: string, isLong: boolean): string => (isLong ? `long ${name}` : name);
 

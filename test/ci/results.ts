@@ -1,11 +1,11 @@
 /**
- * Turns a batch's exit status and Vitest report into test results. Without a report, the batch counts
+ * Turns a step's exit status and Vitest report into test results. Without a report, the step counts
  * as one test. A broken run must never look like a good one, so these are failures too: a file that
- * did not load or run, an empty or unreadable report, and a batch that failed although no test did.
+ * did not load or run, an empty or unreadable report, and a step that failed although no test did.
  */
 import { relative } from "node:path";
 import type { JsonTestResult, JsonTestResults } from "vitest/reporters";
-import type { Batch } from "./plan.ts";
+import type { Step } from "./plan.ts";
 
 export interface Result {
   readonly outcome: "passed" | "failed" | "skipped";
@@ -28,23 +28,20 @@ export function selectResults(results: readonly Result[], outcome: Result["outco
   return results.filter((result) => result.outcome === outcome);
 }
 
-export function listResults(batch: Batch, status: number, report: string | undefined): Result[] {
-  const results = report === undefined ? [] : listReportResults(batch, report);
+export function listResults(step: Step, status: number, report: string | undefined): Result[] {
+  const results = report === undefined ? [] : listReportResults(step, report);
   if (status === TIMED_OUT) return [...results, { outcome: "failed", name: "out of time" }];
-  if (status === SKIPPED && report === undefined && !batch.stage.isGate)
-    return [{ outcome: "skipped", name: batch.stage.name }];
+  if (status === SKIPPED && report === undefined && step.stage.run !== "ci")
+    return [{ outcome: "skipped", name: step.stage.name }];
   if (status !== 0) return withFailure(results, `exit status ${status}`);
-  return report === undefined ? [{ outcome: "passed", name: batch.stage.name }] : results;
+  return report === undefined ? [{ outcome: "passed", name: step.stage.name }] : results;
 }
 
-function listReportResults({ stage, suites }: Batch, text: string): Result[] {
+function listReportResults({ stage, suites }: Step, text: string): Result[] {
   const { success, testResults = [] } = parseReport(text);
-  const titlePattern = suites[0]?.titlePattern;
-  const results = testResults.flatMap((file) =>
-    listFileResults(file, new RegExp(titlePattern ?? "")),
-  );
-  // A small batch may consist of tests that are skipped because they need root.
-  const proof = stage.isGate ? selectResults(results, "passed") : results;
+  const results = testResults.flatMap(listFileResults);
+  // A small step may consist of tests that are skipped because they need root.
+  const proof = stage.run === "ci" ? selectResults(results, "passed") : results;
   if (!success || proof.length === 0) return withFailure(results, "no successful test report");
   const reported = testResults.map(({ name }) => relative(".", name));
   const missing = suites.find(({ testFile }) => testFile && !reported.includes(testFile));
@@ -59,16 +56,13 @@ function parseReport(text: string): Partial<JsonTestResults> {
   }
 }
 
-function listFileResults(file: JsonTestResult, titles: RegExp): Result[] {
+function listFileResults(file: JsonTestResult): Result[] {
   const path = relative(".", file.name);
-  const results = file.assertionResults
-    // Vitest reports the tests of a file's other parts as skipped.
-    .filter(({ status, fullName }) => status !== "skipped" || titles.test(fullName))
-    .map(({ status, fullName, failureMessages }) => ({
-      outcome: OUTCOMES[status] ?? "failed",
-      name: `${path} > ${fullName}`,
-      message: failureMessages?.[0],
-    }));
+  const results = file.assertionResults.map(({ status, fullName, failureMessages }) => ({
+    outcome: OUTCOMES[status] ?? "failed",
+    name: `${path} > ${fullName}`,
+    message: failureMessages?.[0],
+  }));
   // A file that failed without a failed test did not load, or failed in a hook.
   return file.status === "passed" ? results : withFailure(results, path, file.message);
 }

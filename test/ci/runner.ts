@@ -37,7 +37,6 @@ export async function runPlan(plan: readonly Step[], options: RunOptions): Promi
   const finished: FinishedStep[] = [];
   for (const step of plan) {
     const startSeconds = options.elapsedSeconds();
-    if (startSeconds > step.latestStartSeconds) continue;
     options.onStart(step);
     const isLong = step.stage.isLong ?? options.isFull;
     const report = `${OUT}/${finished.length}-${step.stage.name}.vitest.json`;
@@ -53,7 +52,7 @@ export async function runPlan(plan: readonly Step[], options: RunOptions): Promi
     finished.push({ step, seconds, results });
     const hasFailed = selectResults(results, "failed").length > 0;
     if (hasFailed && step.stage.name === "build") break;
-    // DurationReporter measures the test files that share a batch.
+    // DurationReporter measures the test files that share a step.
     if (status === 0 && !hasFailed && step.stage.workers === undefined)
       for (const { name } of step.suites) saveMeasurement(name, isLong, seconds);
   }

@@ -1,22 +1,22 @@
 /** Everything that .ci/run can run, with estimates in seconds on two 2 GHz cores. */
 import type { Mutant } from "../campaigns/mutants/mutant.ts";
-import { type Durations, estimateDuration } from "./durations.ts";
+import { estimateDuration } from "./durations.ts";
+import type { Inventory } from "./inventory.ts";
 
 /** The function `stage_NAME` of .ci/stages.sh. */
 export interface Stage {
   readonly name: string;
-  readonly isGate?: boolean;
+  /** The smallest run that includes the stage. A release run includes the CI run. */
+  readonly run: "ci" | "release" | "by name";
   /** How many suites one call runs in parallel. Without this, each suite needs its own call. */
   readonly workers?: number;
   /** The cost of a call besides its suites, mostly for installing packages. */
   readonly setupSeconds?: number;
   /** Whether the stage runs with KELP_LONG=1. By default, it does so only in a full run. */
   readonly isLong?: boolean;
-  /** Whether only a full run or a name on the command line selects the stage. */
-  readonly isOnRequest?: boolean;
 }
 
-/** The unit of planning: a test file or a part of one, a mutant, or a campaign's sample. */
+/** A test file, a range of seeds, a mutant or a campaign. */
 export interface Suite {
   readonly name: string;
   readonly stage: Stage;
@@ -24,139 +24,88 @@ export interface Suite {
   readonly args: readonly string[];
   readonly seconds: number;
   readonly testFile?: string;
-  /** Regular expression for the full names of the tests, if the suite is a part of `testFile`. */
-  readonly titlePattern?: string;
-  /** A change of one of these files selects the suite. */
-  readonly sources?: readonly string[];
 }
 
-export interface Inventory {
-  readonly testFiles: readonly string[];
-  readonly mutants: readonly Mutant[];
-  readonly durations: Durations;
-}
-
-/** This many shards keep each under an hour on a machine that takes twice the estimates. */
-export const FULL_SHARDS = 39;
-
-interface FileStage extends Stage {
-  readonly files: RegExp;
-  /** Title patterns that split a long file. The part "rest" has the tests that match none. */
-  readonly parts?: Readonly<Record<string, string>>;
-}
-
-/** These run for 120 days. The part "rest" of their file is one more seed, which runs for a year. */
-export const YEAR_SEEDS = Array.from({ length: 10 }, (_, index) => index + 1);
-
-/** A test file belongs to the first stage that matches. The gate runs the files that match none. */
-const FILE_STAGES: readonly FileStage[] = [
-  { name: "property", files: /\.(?:prop|crash)\./, isGate: true, workers: 3 },
-  { name: "critical", files: /\.critical\./, isGate: true, workers: 3, setupSeconds: 15 },
-  { name: "journey", files: /\/journey\.browser\./, isGate: true },
-  { name: "browser", files: /\.browser\./, workers: 1, setupSeconds: 15 },
-  // The files of these six stages skip all their tests without KELP_LONG.
-  { name: "nova", files: /\/nova\.interop\./, isLong: true, isOnRequest: true, setupSeconds: 150 },
-  {
-    name: "nodes",
-    files: /\/deploy\/nodes\.interop\./,
-    isLong: true,
-    isOnRequest: true,
-    setupSeconds: 150,
-  },
-  {
-    name: "drills",
-    files:
-      /\/(?:(?:doctor\/hosts|host\/off-site|osd\/churn|osd\/disks|osd\/hosts)\.cluster|host\/key-rotation\.long)\./,
-    isLong: true,
-    setupSeconds: 15,
-  },
-  {
-    name: "packages",
-    files: /\/(?:deploy\/deb|deploy\/packages|openstack\/baseline)\.interop\./,
-    isLong: true,
-    workers: 2,
-    setupSeconds: 120,
-  },
-  {
-    name: "failover",
-    files: /\/(?:floating-address|spreader)\.interop\./,
-    isLong: true,
-    setupSeconds: 45,
-  },
-  {
-    name: "year",
-    files: /\/year\/year\.long\./,
-    parts: Object.fromEntries(YEAR_SEEDS.map((seed) => [seed, `seed ${seed} lives`])),
-    isLong: true,
-    isOnRequest: true,
-    setupSeconds: 15,
-  },
-  { name: "cluster", files: /\.cluster\./, workers: 3, setupSeconds: 15 },
-  { name: "long", files: /\.long\./, workers: 3, setupSeconds: 15 },
-  {
-    name: "story",
-    files: /\/story\/story\.interop\./,
-    parts: { growth: "one server grows" },
-    setupSeconds: 60,
-  },
-  {
-    name: "devices",
-    files: /\/story\/devices\./,
-    parts: { recovery: "encrypted disks outlive", damage: "the only disk outlives" },
-    isOnRequest: true,
-    setupSeconds: 60,
-  },
-  { name: "story", files: /\/story\/.*\.interop\./, setupSeconds: 60 },
-  {
-    name: "upgrade",
-    files: /\/upgrade\/packages\.interop\./,
-    parts: { "0.2.0": "from 0.2.0" },
-    isOnRequest: true,
-    setupSeconds: 180,
-  },
-  {
-    name: "benchmarks",
-    files: /\/bench\/smoke\.interop\./,
-    parts: { "a-b": "bench '?[a-b]", "c-f": "bench '?[c-f]", "g-r": "bench '?[g-r]" },
-    setupSeconds: 90,
-  },
-  { name: "benchmarks", files: /\/bench\/(?:hosts|disk-model)\.interop\./, setupSeconds: 90 },
-  {
-    name: "zookeeper",
-    files: /\/interop\/zookeeper\/.*\.interop\./,
-    workers: 2,
-    setupSeconds: 120,
-  },
-  {
-    name: "cinder",
-    files: /\/cinder-services\.interop\./,
-    parts: { tempest: "Tempest's volume tests", "tempest-admin": "Tempest's volume.admin tests" },
-    isOnRequest: true,
-    setupSeconds: 240,
-  },
-  { name: "arm64", files: /\/arm64\.interop\./, isOnRequest: true, setupSeconds: 60 },
-  { name: "cloud", files: /\/(?:openstack|deploy)\/.*\.interop\./, workers: 2, setupSeconds: 150 },
-  {
-    name: "locks",
-    files: /\/vm\/(?:nfs-locks|iscsi-failover)\.interop\./,
-    workers: 1,
-    setupSeconds: 45,
-  },
-  { name: "vm", files: /\/vm\/.*\.interop\./, workers: 2, setupSeconds: 60 },
-  { name: "applications", files: /\/applications\/.*\.interop\./, workers: 2, setupSeconds: 120 },
-  { name: "java", files: /\/java\/.*\.interop\./, isOnRequest: true, setupSeconds: 180 },
-  { name: "interop", files: /\.interop\./, workers: 2, setupSeconds: 90 },
-];
-
-/** Repeats these files of test/interop/openstack with a newer OpenStack release than Debian's. */
-const CINDER: Stage = { name: "cinder", isOnRequest: true, workers: 2, setupSeconds: 240 };
+const LINT: Stage = { name: "lint", run: "ci" };
+const UNIT: Stage = { name: "unit", run: "ci" };
+const SLOW: Stage = { name: "slow", run: "ci", workers: 3 };
+const SIMULATIONS: Stage = { name: "simulations", run: "ci", workers: 2 };
+const LONG: Stage = { name: "long", run: "release", workers: 3, setupSeconds: 15 };
+const WORKFLOWS: Stage = { name: "workflows", run: "release" };
+/** A killer must work without KELP_LONG, as it does in `npm run mutants`. */
+const MUTANTS: Stage = {
+  name: "mutants",
+  run: "release",
+  workers: 2,
+  setupSeconds: 40,
+  isLong: false,
+};
+const CINDER: Stage = { name: "cinder", run: "by name", workers: 2, setupSeconds: 240 };
+/** The stage `cinder` repeats these files with a newer OpenStack release than Debian's. */
 const CINDER_FILES = ["cinder", "cinder-attach", "cinder-client"];
 
-const SIMULATIONS: Stage = { name: "simulations", isGate: true, workers: 2 };
-/** A killer must work without KELP_LONG, as it does in `npm run mutants`. */
-const MUTANTS: Stage = { name: "mutants", workers: 2, setupSeconds: 40, isLong: false };
+/** A file that is in neither list of file-lists.ts belongs to the first stage that matches. */
+const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
+  // The files of these six stages skip all their tests without KELP_LONG.
+  [/\/nova\.interop\./, { name: "nova", run: "by name", isLong: true, setupSeconds: 150 }],
+  [/\/nodes\.interop\./, { name: "nodes", run: "by name", isLong: true, setupSeconds: 150 }],
+  [/\/year\/year\./, { name: "year", run: "by name", isLong: true }],
+  [
+    /\/(?:doctor\/hosts|host\/(?:off-site|key-rotation)|osd\/(?:churn|disks|hosts))\.process\./,
+    { name: "drills", run: "release", isLong: true, setupSeconds: 15 },
+  ],
+  [
+    /\/(?:deploy\/deb|deploy\/packages|openstack\/baseline)\.interop\./,
+    { name: "packages", run: "release", isLong: true, workers: 2, setupSeconds: 120 },
+  ],
+  [
+    /\/(?:floating-address|spreader)\.interop\./,
+    { name: "failover", run: "release", isLong: true, setupSeconds: 45 },
+  ],
 
-/** The `long` stage runs the seeds below `first`. The gate adds those that kill a mutant. */
+  [/^test\/smoke\./, UNIT],
+  [/\.process\./, { name: "process", run: "ci", workers: 3, setupSeconds: 15 }],
+  [/\/journey\.browser\./, { name: "journey", run: "ci" }],
+  [
+    /\/(?:s3\/clients|zookeeper\/kazoo|csi\/disk)\.interop\./,
+    { name: "clients", run: "ci", workers: 2, setupSeconds: 60 },
+  ],
+
+  [/\.browser\./, { name: "browser", run: "release", workers: 1, setupSeconds: 15 }],
+  [/\/story\/devices\./, { name: "devices", run: "by name", setupSeconds: 60 }],
+  [/\/story\/.*\.interop\./, { name: "story", run: "release", setupSeconds: 60 }],
+  [/\/upgrade\/packages\.interop\./, { name: "upgrade", run: "release", setupSeconds: 180 }],
+  [
+    /^test\/bench\/(?:smoke|hosts|disk-model)\.interop\./,
+    { name: "benchmarks", run: "release", workers: 1, setupSeconds: 90 },
+  ],
+  [
+    /\/interop\/zookeeper\/.*\.interop\./,
+    { name: "zookeeper", run: "release", workers: 2, setupSeconds: 120 },
+  ],
+  [/\/cinder-services\.interop\./, CINDER],
+  [/\/arm64\.interop\./, { name: "arm64", run: "by name", setupSeconds: 60 }],
+  [
+    /\/(?:openstack|deploy)\/.*\.interop\./,
+    { name: "cloud", run: "release", workers: 2, setupSeconds: 150 },
+  ],
+  [
+    /\/vm\/(?:nfs-locks|iscsi-failover)\.interop\./,
+    { name: "locks", run: "release", workers: 1, setupSeconds: 45 },
+  ],
+  [/\/vm\/.*\.interop\./, { name: "vm", run: "release", workers: 2, setupSeconds: 60 }],
+  [
+    /\/applications\/.*\.interop\./,
+    { name: "applications", run: "release", workers: 2, setupSeconds: 120 },
+  ],
+  [/\/java\/.*\.interop\./, { name: "java", run: "release", workers: 1, setupSeconds: 180 }],
+  [/\.interop\./, { name: "interop", run: "release", workers: 2, setupSeconds: 90 }],
+];
+
+/** A run takes the cheap checks first. The other stages follow in the order of their files. */
+const CI_ORDER = ["lint", "unit", "slow", "simulations", "process", "journey", "clients"];
+
+/** The test files in test/sim run the seeds below `first`. */
 const SCENARIOS = {
   cluster: { first: 13, sample: 5, full: 200, seedSeconds: 8 },
   splits: { first: 13, sample: 4, full: 100, seedSeconds: 10 },
@@ -198,57 +147,51 @@ const FULL_CAMPAIGNS = {
   "power/store": "--store-cuts 300 --cluster-cuts 0",
   "power/erasure": "--store-cuts 0 --cluster-cuts 10 --pools erasure-coded",
   "power/replicas": "--store-cuts 0 --cluster-cuts 10 --pools replicated",
-  // The default of an hour does not fit in a shard.
-  soak: "--minutes 15",
+  soak: "--minutes 60",
   "mutants/types": "--check-types",
 };
 
-export function findFileStage(testFile: string): FileStage | undefined {
-  return FILE_STAGES.find(({ files }) => files.test(testFile));
+export function findFileStage(testFile: string, { slowFiles, longFiles }: Inventory): Stage {
+  if (longFiles.includes(testFile)) return LONG;
+  if (slowFiles.includes(testFile)) return SLOW;
+  return FILE_STAGES.find(([pattern]) => pattern.test(testFile))?.[1] ?? UNIT;
 }
 
-/** Returns all suites, starting with the gate. */
-export function listSuites({ testFiles, mutants, durations }: Inventory, isFull: boolean): Suite[] {
-  const createSuite = (name: string, stage: Stage, args: readonly string[]): Suite => ({
+/** Returns all suites, starting with those of the CI run. */
+export function listSuites(inventory: Inventory, isFull: boolean): Suite[] {
+  const { testFiles, mutants, durations } = inventory;
+  const createSuite = (name: string, stage: Stage, args: readonly string[] = []): Suite => ({
     name,
     stage,
     args,
     seconds: estimateDuration(durations, name, stage.isLong ?? isFull),
   });
-  const checks = ["lint", "generated", "unit", "slow"].map((name) =>
-    createSuite(name, { name, isGate: true }, []),
-  );
-  const files = testFiles.flatMap((testFile): Suite[] => {
-    const stage = findFileStage(testFile);
-    if (stage === undefined) return [];
-    const suite = { ...createSuite(testFile, stage, [testFile]), testFile, sources: [testFile] };
-    if (stage.parts === undefined) return [suite];
-    const rest = `^(?!.*(?:${Object.values(stage.parts).join("|")}))`;
-    return Object.entries({ ...stage.parts, rest }).map(([part, titlePattern]) => ({
-      ...suite,
-      ...createSuite(`${testFile}:${part}`, stage, [testFile, "-t", titlePattern]),
-      titlePattern,
-    }));
-  });
+  const files = testFiles
+    .map((path) => ({
+      ...createSuite(path, findFileStage(path, inventory), [path]),
+      testFile: path,
+    }))
+    // The stage `unit` is one suite, because it must run the README's command as it is.
+    .filter(({ stage }) => stage !== UNIT);
   const campaigns = Object.entries(isFull ? FULL_CAMPAIGNS : SAMPLED_CAMPAIGNS).map(
-    ([name, args]) => {
-      const stage = { name: name.replace(/\/.*/, ""), isOnRequest: name === "soak" };
-      return createSuite(name, stage, args.split(" "));
-    },
+    ([name, args]) =>
+      createSuite(name, { name: name.replace(/\/.*/, ""), run: "release" }, args.split(" ")),
   );
   const all = [
-    ...checks,
+    ...[LINT, UNIT, WORKFLOWS].map((stage) => createSuite(stage.name, stage)),
     ...listSeedRanges(isFull),
     ...listKillerSeeds(mutants),
     ...files,
     ...CINDER_FILES.map((name) =>
       createSuite(`cinder/${name}`, CINDER, [`test/interop/openstack/${name}.interop.test.ts`]),
     ),
-    createSuite("workflows", { name: "workflows" }, []),
     ...campaigns,
     ...mutants.map(toSuite),
   ];
-  return [...all.filter(({ stage }) => stage.isGate), ...all.filter(({ stage }) => !stage.isGate)];
+  return [
+    ...CI_ORDER.flatMap((name) => all.filter(({ stage }) => stage.name === name)),
+    ...all.filter(({ stage }) => !CI_ORDER.includes(stage.name)),
+  ];
 }
 
 function listSeedRanges(isFull: boolean): Suite[] {
@@ -281,27 +224,26 @@ function listKillerSeeds(mutants: readonly Mutant[]): Suite[] {
   return [...suites.values()];
 }
 
-function toSuite({ name, file, killedBy }: Mutant): Suite {
-  const suite = { name: `mutants/${name}`, stage: MUTANTS, args: [name] };
-  if ("scenario" in killedBy) return { ...suite, seconds: 30, sources: [file] };
-  const seconds = /\.(?:critical|cluster|interop)\./.test(killedBy.test) ? 40 : 6;
-  return { ...suite, seconds, sources: [file, killedBy.test] };
+function toSuite({ name, killedBy }: Mutant): Suite {
+  const isSlow = "scenario" in killedBy || /\.(?:process|interop)\./.test(killedBy.test);
+  return { name: `mutants/${name}`, stage: MUTANTS, args: [name], seconds: isSlow ? 30 : 6 };
 }
 
-/** Returns the suites that `names` select: "gate", a stage, or the start of a suite's name. */
-export function selectSuites(
-  suites: readonly Suite[],
-  names: readonly string[],
-  isFull = false,
-): Suite[] {
-  if (names.length === 0) return suites.filter(({ stage }) => isFull || !stage.isOnRequest);
+/**
+ * Returns the suites that `names` select: "release", a stage, or the start of a suite's name.
+ * Without names, returns those of the CI run.
+ */
+export function selectSuites(suites: readonly Suite[], names: readonly string[]): Suite[] {
+  if (names.length === 0) return suites.filter(({ stage }) => stage.run === "ci");
   const matches = ({ name, stage }: Suite, wanted: string) =>
-    wanted === "gate" ? stage.isGate : stage.name === wanted || name.startsWith(wanted);
+    wanted === "release"
+      ? stage.run !== "by name"
+      : stage.name === wanted || name.startsWith(wanted);
   const unknown = names.find((name) => !suites.some((suite) => matches(suite, name)));
   if (unknown !== undefined) {
     const stages = [...new Set(suites.map(({ stage }) => stage.name))].join(", ");
     throw new Error(
-      `no suite matches "${unknown}"; use a path in test/, gate or any of: ${stages}`,
+      `no suite matches "${unknown}"; use a path in test/, release or any of: ${stages}`,
     );
   }
   return suites.filter((suite) => names.some((name) => matches(suite, name)));

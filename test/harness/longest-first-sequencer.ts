@@ -6,18 +6,15 @@ import { relative } from "node:path";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { readDurations } from "../ci/durations.ts";
 
-/** Files of the unit and slow tiers have no recorded durations. These are much longer than the rest. */
-const LONG_FILES = [
-  "test/sim/scenarios.test.ts",
-  "test/campaigns/upgrade/new-formats.slow.test.ts",
-];
+/** The files of `npm test` have no recorded durations. This one is much longer than the rest. */
+const LONGEST_UNIT_FILE = "test/sim/scenarios.test.ts";
 
 export class LongestFirstSequencer extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const durations = readDurations();
     const weigh = ({ moduleId }: TestSpecification): number => {
       const path = relative(this.ctx.config.root, moduleId);
-      return durations[path] ?? Number(LONG_FILES.includes(path));
+      return durations[path] ?? Number(path === LONGEST_UNIT_FILE);
     };
     const sorted = await super.sort(files);
     // A worker is reused only for consecutive files of one project.

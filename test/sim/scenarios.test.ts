@@ -1,6 +1,6 @@
 /**
  * One seed of each scenario that stores data, with a short fault phase. Services run on the in-memory
- * cluster. The *.long.test.ts files and .ci/run try whole seeds, and services on a full cluster.
+ * cluster. The slow test files and .ci/run try whole seeds, and services on a full cluster.
  */
 import { test } from "vitest";
 import { capacity } from "./capacity/capacity.ts";

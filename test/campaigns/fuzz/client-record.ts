@@ -1,7 +1,7 @@
 /**
  * Takes over a floating address with mutated contents of /kelp/connections, which any gateway can
  * write. The holder must keep listening and record its own clients. It connects to the hosts in the
- * record, so floating-ip.cluster.test.ts runs this program in a network namespace.
+ * record, so floating-ip.process.test.ts runs this program in a network namespace.
  */
 import { once } from "node:events";
 import { connect, createServer } from "node:net";

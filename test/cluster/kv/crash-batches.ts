@@ -1,4 +1,4 @@
-/** The batches that crash-writer.ts writes and level-store.cluster.test.ts verifies. */
+/** The batches that crash-writer.ts writes and level-store.process.test.ts verifies. */
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 

@@ -1,5 +1,5 @@
 /**
- * The process that level-store.cluster.test.ts kills. It writes numbered durable batches in several
+ * The process that level-store.process.test.ts kills. It writes numbered durable batches in several
  * concurrent streams and prints "stream number" as each is acknowledged.
  */
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";

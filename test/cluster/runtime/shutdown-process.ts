@@ -1,5 +1,5 @@
 /**
- * Child process for shutdown.slow.test.ts. It registers a component in each phase, plus one that behaves
+ * Child process for shutdown.test.ts. It registers a component in each phase, plus one that behaves
  * as the first argument says, and prints "ready" once its signal handlers are installed.
  */
 import { createLog } from "../../../cluster/runtime/pino-log.ts";

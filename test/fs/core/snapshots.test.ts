@@ -1,4 +1,4 @@
-/** The races and failures of snapshots. snapshot-model.slow.test.ts covers sequences of calls. */
+/** The races and failures of snapshots. snapshot-model.test.ts covers sequences of calls. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";

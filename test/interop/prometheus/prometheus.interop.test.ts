@@ -50,7 +50,7 @@ interopTool(PROMTOOL)("the alert rules", () => {
     const headings = findAll(read("docs/how-to/troubleshooting.md"), /^### (.+)$/gm);
     const anchors = headings.map((heading) => heading.toLowerCase().replaceAll(" ", "-"));
     const links = findAll(rules, /runbook: docs\/how-to\/troubleshooting\.md#(.+)/g);
-    // docs.slow.test.ts checks that every health code has a section.
+    // docs.test.ts checks that every health code has a section.
     expect(links.filter((link) => !anchors.includes(link))).toEqual([
       "{{ $labels.code | toLower }}",
     ]);

@@ -1,4 +1,4 @@
-/** The decisions of a restore. restore.cluster.test.ts applies them to real clusters. */
+/** The decisions of a restore. restore.process.test.ts applies them to real clusters. */
 import { describe, expect, test } from "vitest";
 import type { ClusterState, SavedBucket } from "../../../../admin/backup/state/archive.ts";
 import { BucketPlanner } from "../../../../admin/backup/state/bucket-plan.ts";

@@ -10,7 +10,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     find: "Object.assign(omap.shard.header, { generation, versioning });",
     replace: "Object.assign(omap.shard.header, { generation });",
     killedBy: {
-      test: "test/gateway/s3/handlers/reauthorization.slow.test.ts",
+      test: "test/gateway/s3/handlers/reauthorization.test.ts",
       title: "even if enabling it timed out",
     },
   },
@@ -78,7 +78,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     find: "return key.startsWith(prefix) && ",
     replace: "return ",
     killedBy: {
-      test: "test/osd/class/bucket-index/listings.slow.test.ts",
+      test: "test/osd/class/bucket-index/listings.test.ts",
       title: "outside the prefix",
     },
   },

@@ -1,9 +1,9 @@
 import type { Mutant } from "../mutant.ts";
 
 const ELIGIBILITY = "test/agent/address/eligibility.test.ts";
-const KEEPER = "test/agent/address/keeper.critical.test.ts";
+const KEEPER = "test/agent/address/keeper.process.test.ts";
 const SPREADER = "test/agent/address/spreader.test.ts";
-const SERVERS = "test/fs/server/server.slow.test.ts";
+const SERVERS = "test/fs/server/server.test.ts";
 
 export const ADDRESS_MUTANTS: readonly Mutant[] = [
   {
@@ -100,7 +100,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
     file: "admin/cluster/endpoint.ts",
     find: "all.find((each) => each === old[0]) ?? all[0]",
     replace: "all[0]",
-    killedBy: { test: "test/admin/cluster/endpoint.slow.test.ts", title: "keep their first" },
+    killedBy: { test: "test/admin/cluster/endpoint.test.ts", title: "keep their first" },
   },
   {
     name: "address/repeats-failed-claim",

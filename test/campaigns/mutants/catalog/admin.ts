@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/api/sessions.cluster.test.ts";
+const test = "test/admin/api/sessions.process.test.ts";
 
 export const ADMIN_MUTANTS: readonly Mutant[] = [
   {
@@ -25,7 +25,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/files/nfs-clients.ts",
     find: 'context.caller.role !== "apiReadOnly"',
     replace: "true",
-    killedBy: { test: "test/cli/commands/fs/fs.cluster.test.ts", title: "the holder of a lock" },
+    killedBy: { test: "test/cli/commands/fs/fs.process.test.ts", title: "the holder of a lock" },
   },
   {
     name: "admin/any-prometheus-token",
@@ -33,7 +33,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/api/access.ts",
     find: " && timingSafeEqual(actual, expected)",
     replace: " && timingSafeEqual(actual, actual)",
-    killedBy: { test: "test/admin/api/server.cluster.test.ts", title: "the Prometheus token" },
+    killedBy: { test: "test/admin/api/server.process.test.ts", title: "the Prometheus token" },
   },
   {
     name: "admin/any-role",
@@ -53,7 +53,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "!isDeepStrictEqual(new Set(old), new Set(next))",
     replace: "old.length > 0 && !isDeepStrictEqual(old, next)",
     killedBy: {
-      test: "test/admin/core/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.test.ts",
       title: "cannot change the trusted proxies",
     },
   },
@@ -215,7 +215,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "  if (client.mayHaveReverted(pool)) return;\n",
     replace: "",
     killedBy: {
-      test: "test/gateway/check/checker.slow.test.ts",
+      test: "test/gateway/check/checker.test.ts",
       title: "aborted before the repair",
     },
   },
@@ -225,7 +225,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "cluster/map/lost-pgs.ts",
     find: "loss.epoch > epoch",
     replace: "loss.epoch > epoch + 1",
-    killedBy: { test: "test/osd/pg/recovery/unfound.slow.test.ts", title: "predates a loss" },
+    killedBy: { test: "test/osd/pg/recovery/unfound.test.ts", title: "predates a loss" },
   },
   {
     name: "admin/jobs-ignore-loss",
@@ -265,7 +265,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "block/volume/resolver.ts",
     find: "await checkForHiddenData(this.#context, member, page);",
     replace: "",
-    killedBy: { test: "test/block/check/checker.slow.test.ts", title: "fails only the views" },
+    killedBy: { test: "test/block/check/checker.test.ts", title: "fails only the views" },
   },
   {
     name: "admin/corrupt-record-is-stale",
@@ -273,7 +273,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "fs/server/export-table.ts",
     find: "this.#corruptNames.size > 0",
     replace: "false",
-    killedBy: { test: "test/fs/check/repair.slow.test.ts", title: "an undecodable record" },
+    killedBy: { test: "test/fs/check/repair.test.ts", title: "an undecodable record" },
   },
   {
     name: "admin/merge-keeps-stale-intent",
@@ -282,7 +282,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: 'omap.list("i")',
     replace: 'omap.list("m")',
     killedBy: {
-      test: "test/gateway/check/checker.slow.test.ts",
+      test: "test/gateway/check/checker.test.ts",
       title: "an intent that reappears",
     },
   },
@@ -292,7 +292,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "block/volume/maintenance.ts",
     find: "&& !volume.isRemoving) throw",
     replace: "&& volume.isRemoving) throw",
-    killedBy: { test: "test/block/check/checker.slow.test.ts", title: "a reverted page lacks" },
+    killedBy: { test: "test/block/check/checker.test.ts", title: "a reverted page lacks" },
   },
   {
     name: "admin/collects-reverted-reservations",
@@ -300,7 +300,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "fs/core/object-allocator.ts",
     find: "if (keys.length > 0) this.#store.throwIfReverted();",
     replace: "",
-    killedBy: { test: "test/fs/check/repair.slow.test.ts", title: "objects that were reserved" },
+    killedBy: { test: "test/fs/check/repair.test.ts", title: "objects that were reserved" },
   },
   {
     name: "admin/repairs-unavailable-data",
@@ -383,7 +383,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/merging.ts",
     find: "? ownAcl : fallbackAcl",
     replace: "? ownAcl : stored.details.acl",
-    killedBy: { test: "test/gateway/check/checker.slow.test.ts", title: "does not restore access" },
+    killedBy: { test: "test/gateway/check/checker.test.ts", title: "does not restore access" },
   },
   {
     name: "admin/merge-drops-locked-version",
@@ -392,7 +392,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "if (locked !== undefined) versions",
     replace: "if (locked !== undefined && !rival.isNull) versions",
     killedBy: {
-      test: "test/gateway/check/checker.slow.test.ts",
+      test: "test/gateway/check/checker.test.ts",
       title: "keeps a locked null version",
     },
   },
@@ -411,7 +411,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "user?.id === id && user.managedBy === managerOf(context)",
     replace: "user?.id === id",
     killedBy: {
-      test: "test/admin/api/rgw-admin.cluster.test.ts",
+      test: "test/admin/api/rgw-admin.process.test.ts",
       title: "reaches no user or bucket",
     },
   },
@@ -422,7 +422,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: 'purgesObjects && !bucket.settings.has("objectLock")',
     replace: "purgesObjects && bucket.name",
     killedBy: {
-      test: "test/admin/api/rgw-admin.cluster.test.ts",
+      test: "test/admin/api/rgw-admin.process.test.ts",
       title: "a purge keeps the history",
     },
   },
@@ -432,7 +432,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/api/routing.ts",
     find: "routes.access.checkMissingBody(request);",
     replace: "",
-    killedBy: { test: "test/admin/api/sessions.cluster.test.ts", title: "without its body" },
+    killedBy: { test: "test/admin/api/sessions.process.test.ts", title: "without its body" },
   },
   {
     name: "admin/refusal-keeps-slot",
@@ -448,7 +448,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "client/s3/deletion.ts",
     find: "options.check?.();",
     replace: "",
-    killedBy: { test: "test/admin/s3/bucket-purge.cluster.test.ts", title: "with 1 uploads" },
+    killedBy: { test: "test/admin/s3/bucket-purge.process.test.ts", title: "with 1 uploads" },
   },
   {
     name: "admin/rgw-revoked-deletes-objects",
@@ -456,7 +456,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "client/s3/deletion.ts",
     find: "    check?.();\n    const refusals",
     replace: "    void check;\n    const refusals",
-    killedBy: { test: "test/admin/s3/bucket-purge.cluster.test.ts", title: "with 0 uploads" },
+    killedBy: { test: "test/admin/s3/bucket-purge.process.test.ts", title: "with 0 uploads" },
   },
   {
     name: "admin/rgw-purges-by-name",
@@ -465,7 +465,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "[BUCKET_ID_HEADER]: publicIdOf(bucket)",
     replace: "[BUCKET_ID_HEADER.slice(1)]: publicIdOf(bucket)",
     killedBy: {
-      test: "test/admin/s3/bucket-purge.cluster.test.ts",
+      test: "test/admin/s3/bucket-purge.process.test.ts",
       title: "spares a bucket that is recreated",
     },
   },
@@ -483,7 +483,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/api/rgw-routes.ts",
     find: "identity.signedAtMs ?? 0",
     replace: "Date.now()",
-    killedBy: { test: "test/admin/api/rgw-admin.cluster.test.ts", title: "a replayed purge" },
+    killedBy: { test: "test/admin/api/rgw-admin.process.test.ts", title: "a replayed purge" },
   },
   {
     name: "admin/rgw-plaintext-secret",
@@ -492,7 +492,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "return createRgwSeal(context.session.keyring).seal(secret);",
     replace: "return secret;",
     killedBy: {
-      test: "test/admin/api/rgw-admin.cluster.test.ts",
+      test: "test/admin/api/rgw-admin.process.test.ts",
       title: "nothing that a gateway can read",
     },
   },

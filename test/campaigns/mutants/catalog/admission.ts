@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const GATEWAY = "test/gateway/http/admission.slow.test.ts";
-const MONITOR = "test/monitor/zookeeper/connection.slow.test.ts";
+const GATEWAY = "test/gateway/http/admission.test.ts";
+const MONITOR = "test/monitor/zookeeper/connection.test.ts";
 
 export const ADMISSION_MUTANTS: readonly Mutant[] = [
   {

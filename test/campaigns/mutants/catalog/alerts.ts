@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const controller = "test/admin/alerts/controller-alerts.slow.test.ts";
-const commands = "test/admin/alerts/commands.slow.test.ts";
+const controller = "test/admin/alerts/controller-alerts.test.ts";
+const commands = "test/admin/alerts/commands.test.ts";
 
 export const ALERT_MUTANTS: readonly Mutant[] = [
   {
@@ -34,7 +34,7 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     file: "admin/incidents/incident-tracker.ts",
     find: "< MAX_RESTART_MS",
     replace: "< Infinity",
-    killedBy: { test: "test/admin/incidents/incident-tracker.long.test.ts", title: "left behind" },
+    killedBy: { test: "test/admin/incidents/incident-reports.test.ts", title: "left behind" },
   },
   {
     name: "alerts/forgets-undelivered",
@@ -91,7 +91,7 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     find: 'if (old.role !== "admin")',
     replace: 'if (old.role === "read-only")',
     killedBy: {
-      test: "test/admin/core/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.test.ts",
       title: "announces new admins",
     },
   },

@@ -1,10 +1,10 @@
 import type { Mutant } from "../mutant.ts";
 
-const TLS_POLICY = "test/cluster/auth/tls-policy.slow.test.ts";
-const TLS_PEER = "test/cluster/net/tls-peer.slow.test.ts";
+const TLS_POLICY = "test/cluster/auth/tls-policy.test.ts";
+const TLS_PEER = "test/cluster/net/tls-peer.test.ts";
 const PERMISSIONS = "test/cluster/auth/permissions.test.ts";
-const ROLES = "test/cluster/auth/roles.critical.test.ts";
-const COMMANDS = "test/cli/commands/auth/auth.critical.test.ts";
+const ROLES = "test/cluster/auth/roles.process.test.ts";
+const COMMANDS = "test/cli/commands/auth/auth.process.test.ts";
 
 export const AUTH_MUTANTS: readonly Mutant[] = [
   {
@@ -142,7 +142,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     find: 'return isForeign || layout ? { mode: settings.mode, coordinator: "verified" } : settings;',
     replace: "return settings;",
     killedBy: {
-      test: "test/cli/connect/impostor.slow.test.ts",
+      test: "test/cli/connect/impostor.test.ts",
       title: "stopped local cluster gets no password",
     },
   },
@@ -153,7 +153,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     find: "if (isForeign && layout?.member?.externalTls !== undefined) {",
     replace: 'if (isForeign && layout?.member?.externalTls === "") {',
     killedBy: {
-      test: "test/cli/connect/impostor.slow.test.ts",
+      test: "test/cli/connect/impostor.test.ts",
       title: "cannot declare its address",
     },
   },
@@ -163,7 +163,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "monitor/daemon/monitor-process.ts",
     find: 'secureClient ? "always" : "verified"',
     replace: 'secureClient ? "always" : undefined',
-    killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "from the other daemons" },
+    killedBy: { test: "test/cli/connect/impostor.test.ts", title: "from the other daemons" },
   },
   {
     name: "auth/owner-password-on-any-certificate",
@@ -172,7 +172,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     find: '[digestOf(each, "owner"), owners],',
     replace: "",
     killedBy: {
-      test: "test/monitor/daemon/monitor-process.slow.test.ts",
+      test: "test/monitor/daemon/monitor-process.test.ts",
       title: "on no lesser certificate",
     },
   },
@@ -183,7 +183,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     find: "await requireEntitledHosts(context, new Map([[host, needs]]), () => advice);",
     replace: "",
     killedBy: {
-      test: "test/admin/security/cluster-key.critical.test.ts",
+      test: "test/admin/security/cluster-key.process.test.ts",
       title: "only claimed in its layout",
     },
   },
@@ -193,7 +193,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "agent/layout/data-directory.ts",
     find: "uid !== undefined && !trusted.includes(uid)",
     replace: "uid !== undefined && trusted.length === 0",
-    killedBy: { test: "test/cli/connect/planted-directory.slow.test.ts", title: "is ignored" },
+    killedBy: { test: "test/cli/connect/planted-directory.test.ts", title: "is ignored" },
   },
   {
     name: "auth/lock-by-any-user",
@@ -201,7 +201,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "agent/layout/lock.ts",
     find: "if (isNameTaken && hasTrustedHolder(stats)) return false;",
     replace: "if (isNameTaken) return false;",
-    killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "does not block" },
+    killedBy: { test: "test/agent/layout/lock.test.ts", title: "does not block" },
   },
   {
     name: "auth/lock-without-second-look",
@@ -209,7 +209,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "agent/layout/lock.ts",
     find: "if (!(await isAnyListening(others)) && existsSync(own)) {",
     replace: "if (existsSync(own)) {",
-    killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "at the same moment" },
+    killedBy: { test: "test/agent/layout/lock.test.ts", title: "at the same moment" },
   },
   {
     name: "auth/lock-ignores-older-build",
@@ -217,7 +217,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "agent/layout/lock.ts",
     find: "if (isOpen !== undefined) return isOpen;",
     replace: "if (isOpen !== undefined) return false;",
-    killedBy: { test: "test/agent/layout/lock.slow.test.ts", title: "release 0.3" },
+    killedBy: { test: "test/agent/layout/lock.test.ts", title: "release 0.3" },
   },
   {
     name: "auth/rotation-drops-wrapping-keys",
@@ -273,6 +273,6 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "cluster/auth/tls-policy.ts",
     find: "certificate?.verify(authorityKey) ?",
     replace: "certificate && authorityKey ?",
-    killedBy: { test: "test/cluster/auth/tls-policy.slow.test.ts", title: "without a certificate" },
+    killedBy: { test: "test/cluster/auth/tls-policy.test.ts", title: "without a certificate" },
   },
 ];

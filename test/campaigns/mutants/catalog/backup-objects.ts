@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/backup/buckets/buckets.slow.test.ts";
-const incremental = "test/admin/backup/buckets/incremental.slow.test.ts";
+const test = "test/admin/backup/buckets/buckets.test.ts";
+const incremental = "test/admin/backup/buckets/incremental.test.ts";
 
 export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   {

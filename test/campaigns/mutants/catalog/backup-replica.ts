@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.ts";
 
 const REPLICA = "test/gateway/s3/handlers/replica.test.ts";
-const REPAIR = "test/gateway/check/data-repair.slow.test.ts";
-const UNLISTED = "test/gateway/replication/unlisted.slow.test.ts";
+const REPAIR = "test/gateway/check/data-repair.test.ts";
+const UNLISTED = "test/gateway/replication/unlisted.test.ts";
 
 export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   {

@@ -1,9 +1,9 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/backup/backups.slow.test.ts";
-const RUN = "test/admin/backup/run.cluster.test.ts";
+const test = "test/admin/backup/backups.test.ts";
+const RUN = "test/admin/backup/run.process.test.ts";
 const ORDER = "test/admin/backup/run-order.test.ts";
-const SIMULATED = "test/sim/backup/backup.slow.test.ts";
+const SIMULATED = "test/sim/backup/backup.test.ts";
 
 export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
@@ -77,7 +77,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     find: "Math.max(bytes, itemCount * MIN_ITEM_BYTES)",
     replace: "Math.min(bytes, itemCount * MIN_ITEM_BYTES)",
     killedBy: {
-      test: "test/admin/backup/buckets/buckets.slow.test.ts",
+      test: "test/admin/backup/buckets/buckets.test.ts",
       title: "counts its empty objects",
     },
   },

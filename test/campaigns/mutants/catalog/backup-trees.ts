@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const FILES = "test/admin/backup/files/files.slow.test.ts";
-const INCREMENTAL = "test/admin/backup/files/incremental.slow.test.ts";
+const FILES = "test/admin/backup/files/files.test.ts";
+const INCREMENTAL = "test/admin/backup/files/incremental.test.ts";
 
 export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   {

@@ -1,10 +1,10 @@
 import type { Mutant } from "../mutant.ts";
 
-const TREE = "test/admin/repository/tree.slow.test.ts";
-const REUSE = "test/admin/repository/leaf-reuse.slow.test.ts";
-const LOCKS = "test/admin/repository/locks.slow.test.ts";
+const TREE = "test/admin/repository/tree.test.ts";
+const REUSE = "test/admin/repository/leaf-reuse.test.ts";
+const LOCKS = "test/admin/repository/locks.test.ts";
 const REMOTES = "test/gateway/remotes/remote.test.ts";
-const HIDDEN_KEY = "test/admin/backup/hidden-key.cluster.test.ts";
+const HIDDEN_KEY = "test/admin/backup/hidden-key.process.test.ts";
 
 export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/backup/backups.slow.test.ts";
-const clones = "test/admin/backup/clones.slow.test.ts";
+const test = "test/admin/backup/backups.test.ts";
+const clones = "test/admin/backup/clones.test.ts";
 
 export const BACKUP_MUTANTS: readonly Mutant[] = [
   {

@@ -65,7 +65,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "split.at) < 0) return;",
     replace: "split.at) <= 0) return;",
     killedBy: {
-      test: "test/osd/class/bucket-index/splitting.prop.test.ts",
+      test: "test/osd/class/bucket-index/splitting-properties.test.ts",
       title: "writes during a split are not lost, and counters stay exact",
     },
   },
@@ -116,7 +116,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/bucket-index.ts",
     find: "this.#bytesInFlight += bytes;",
     replace: "",
-    killedBy: { test: "test/gateway/store/splitter.slow.test.ts", title: "are throttled" },
+    killedBy: { test: "test/gateway/store/splitter.test.ts", title: "are throttled" },
   },
   {
     name: "bucket-index/batch-keeps-half-a-call",
@@ -249,7 +249,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "header && isInService(header) && ",
     replace: "header && ",
     killedBy: {
-      test: "test/gateway/store/shard-directory.slow.test.ts",
+      test: "test/gateway/store/shard-directory.test.ts",
       title: "a hint does not open",
     },
   },
@@ -259,7 +259,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/shard-fan-out.ts",
     find: "(await visit(shard)).to ?? LAST_POSITION",
     replace: "(await visit(shard)) && LAST_POSITION",
-    killedBy: { test: "test/gateway/store/shard-directory.slow.test.ts", title: "settings reach" },
+    killedBy: { test: "test/gateway/store/shard-directory.test.ts", title: "settings reach" },
   },
   {
     name: "shards/old-checkpoint-resumed",
@@ -267,7 +267,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/shard-directory.ts",
     find: "saved?.generation === generation",
     replace: "saved !== undefined && saved.generation <= generation",
-    killedBy: { test: "test/gateway/store/shard-directory.slow.test.ts", title: "a retry resumes" },
+    killedBy: { test: "test/gateway/store/shard-directory.test.ts", title: "a retry resumes" },
   },
   {
     name: "shards/fence-dropped",

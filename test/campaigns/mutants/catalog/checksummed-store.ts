@@ -7,7 +7,7 @@ export const CHECKSUMMED_STORE_MUTANTS: readonly Mutant[] = [
     file: "cluster/kv/record-checksum.ts",
     find: "isValid ? value : undefined",
     replace: "isValid ? value : value",
-    killedBy: { test: "test/sim/invariants/store.slow.test.ts", title: "from bit rot on disk" },
+    killedBy: { test: "test/sim/invariants/store.test.ts", title: "from bit rot on disk" },
   },
   {
     name: "checksummed-store/ignores-lost-batch",
@@ -16,7 +16,7 @@ export const CHECKSUMMED_STORE_MUTANTS: readonly Mutant[] = [
     find: "if (problem !== undefined) throw",
     replace: 'if (problem === "") throw',
     killedBy: {
-      test: "test/sim/invariants/store.slow.test.ts",
+      test: "test/sim/invariants/store.test.ts",
       title: "is noticed at the next open",
     },
   },

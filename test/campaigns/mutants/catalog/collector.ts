@@ -8,7 +8,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "return earliestMs;",
     replace: "return undefined;",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "keeps the mark of garbage",
     },
   },
@@ -19,7 +19,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "LONG_READ_MS = 10_000",
     replace: "LONG_READ_MS = 60_000",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "with the shortest grace period",
     },
   },
@@ -30,7 +30,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "if (revision !== readRevision(context)) return {};",
     replace: "",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
+      test: "test/gateway/jobs/usage-reporter.test.ts",
       title: "the ledger converges",
     },
   },
@@ -41,7 +41,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "markUnreportedUsage(context, header);",
     replace: "",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
+      test: "test/gateway/jobs/usage-reporter.test.ts",
       title: "a write between a report",
     },
   },
@@ -52,7 +52,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: " && tryDecode(auditState, audit)?.isComplete === true",
     replace: "",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
+      test: "test/gateway/jobs/usage-reporter.test.ts",
       title: "a lost ledger is not used",
     },
   },
@@ -63,7 +63,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "await removeObject(client, address)",
     replace: "undefined",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
+      test: "test/gateway/jobs/usage-reporter.test.ts",
       title: "a ledger that may have reverted",
     },
   },
@@ -82,7 +82,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "Math.max(gracePeriodMs,",
     replace: "Math.max(0,",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "with the shortest grace period",
     },
   },
@@ -127,7 +127,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: 'if (header.state === "filling") failWith(context, "BUSY");',
     replace: "",
     killedBy: {
-      test: "test/gateway/store/splitter.slow.test.ts",
+      test: "test/gateway/store/splitter.test.ts",
       title: "a write committed during an interrupted split is not garbage collected",
     },
   },
@@ -138,7 +138,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "if (owner.header.split?.target === object) return;",
     replace: "",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "removes the target of an abandoned split, even if its bucket is deleted",
     },
   },
@@ -161,7 +161,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "tombstones.clear()",
     replace: "undefined",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "keeps a tombstone while",
     },
   },
@@ -183,7 +183,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "ALLOWANCE = 0.01",
     replace: "ALLOWANCE = 1",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
+      test: "test/gateway/jobs/usage-reporter.test.ts",
       title: "while the ledger is down",
     },
   },
@@ -194,7 +194,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "earliestMs - oldestAgeMs",
     replace: "earliestMs",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "does not fit in the lease",
     },
   },

@@ -8,7 +8,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "(reports.length > 0 || probe",
     replace: "(reports.length >= 0 || probe",
     killedBy: {
-      test: "test/controller/membership/membership.slow.test.ts",
+      test: "test/controller/membership/membership.test.ts",
       title: "healthy OSDs stay up",
     },
   },
@@ -20,7 +20,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     replace:
       'callId !== undefined && { sent: state.out.push({ type: "respond", callId, message: respondAt(baseMapOf(pipeline).epoch) }) }',
     killedBy: {
-      test: "test/controller/core/controller-core.slow.test.ts",
+      test: "test/controller/core/controller-core.test.ts",
       title: "gets its response only after its epoch is published",
     },
   },
@@ -31,7 +31,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "disk.atMs <= MAX_DISK_SAMPLE_AGE_MS",
     replace: "disk.atMs <= 100 * MAX_DISK_SAMPLE_AGE_MS",
     killedBy: {
-      test: "test/controller/core/slow-disks.slow.test.ts",
+      test: "test/controller/core/slow-disks.test.ts",
       title: "a fast sample or a gap restarts the observation",
     },
   },
@@ -42,7 +42,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "allowedMarks -= 1",
     replace: "allowedMarks -= 0",
     killedBy: {
-      test: "test/controller/core/slow-disks.slow.test.ts",
+      test: "test/controller/core/slow-disks.test.ts",
       title: "at most a third of a class is marked",
     },
   },
@@ -53,7 +53,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: 'features.has("rebalancing")',
     replace: 'features.has("pg-split")',
     killedBy: {
-      test: "test/controller/core/slow-disks.slow.test.ts",
+      test: "test/controller/core/slow-disks.test.ts",
       title: "no OSD is marked while older builds may read the map",
     },
   },
@@ -64,7 +64,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "target.passQueue().then(mark)",
     replace: "mark()",
     killedBy: {
-      test: "test/sim/cluster/slow-disk.long.test.ts",
+      test: "test/sim/cluster/slow-disk.test.ts",
       title: "a hot object and uniformly slow disks mark no OSD",
     },
   },
@@ -75,7 +75,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "requests.find(requestId)?.epoch",
     replace: "requests.find(author)?.epoch",
     killedBy: {
-      test: "test/controller/core/controller-core.slow.test.ts",
+      test: "test/controller/core/controller-core.test.ts",
       title: "returns its original epoch, even from a new controller",
     },
   },
@@ -113,7 +113,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "if (allowsUpmap(constraints, next)) return next;",
     replace: "if (next !== osds) return next;",
     killedBy: {
-      test: "test/controller/core/planning.slow.test.ts",
+      test: "test/controller/core/planning.test.ts",
       title: "keeps the copies on different hosts",
     },
   },
@@ -123,7 +123,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "cluster/balancer/plan.ts",
     find: "isPinned(after.map, pg)",
     replace: "isPinned(after.map, pg) && seed < 0",
-    killedBy: { test: "test/controller/core/planning.slow.test.ts", title: "survive plans" },
+    killedBy: { test: "test/controller/core/planning.test.ts", title: "survive plans" },
   },
   {
     name: "controller/applies-stale-plan",
@@ -131,7 +131,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/core/planning.ts",
     find: "hasSamePlacement(job.map, after)",
     replace: "hasSamePlacement(after, after)",
-    killedBy: { test: "test/controller/core/planning.slow.test.ts", title: "is planned again" },
+    killedBy: { test: "test/controller/core/planning.test.ts", title: "is planned again" },
   },
   {
     name: "controller/applies-stale-rebuild-plan",
@@ -383,7 +383,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/membership/readmission.ts",
     find: "countHosts(pending, upOsds) === 1",
     replace: "false",
-    killedBy: { test: "test/sim/cluster/small-clusters.long.test.ts", title: "returns outdated" },
+    killedBy: { test: "test/sim/cluster/small-clusters.test.ts", title: "returns outdated" },
   },
   {
     name: "controller/stops-kth-fragment",
@@ -433,7 +433,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "results: record.results",
     replace: "results: undefined",
     killedBy: {
-      test: "test/controller/daemon/controller.slow.test.ts",
+      test: "test/controller/daemon/controller.test.ts",
       title: "takes over after session expiry",
     },
   },

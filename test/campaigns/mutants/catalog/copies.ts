@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const scenario = "sites";
-const test = "test/gateway/service/copies.slow.test.ts";
+const test = "test/gateway/service/copies.test.ts";
 
 export const COPY_MUTANTS: readonly Mutant[] = [
   {
@@ -19,7 +19,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     find: "context.time.earliestMs)",
     replace: "0 * context.time.earliestMs)",
     killedBy: {
-      test: "test/gateway/replication/replicator.slow.test.ts",
+      test: "test/gateway/replication/replicator.test.ts",
       title: "a reverted shard",
     },
   },
@@ -37,7 +37,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "gateway/swift/put-object.ts",
     find: "readSite(current) ?? readReplication(current)",
     replace: "readSite(bucket) ?? readReplication(bucket)",
-    killedBy: { test: "test/gateway/replication/replicator.slow.test.ts", title: "cache predates" },
+    killedBy: { test: "test/gateway/replication/replicator.test.ts", title: "cache predates" },
   },
   {
     name: "copies/retry-duplicates",

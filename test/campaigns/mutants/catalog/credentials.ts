@@ -50,6 +50,6 @@ export const CREDENTIAL_MUTANTS: readonly Mutant[] = [
     file: "admin/s3/sign-ins.ts",
     find: "!isScoped && ",
     replace: "",
-    killedBy: { test: "test/admin/api/sessions.cluster.test.ts", title: "a policy ends" },
+    killedBy: { test: "test/admin/api/sessions.process.test.ts", title: "a policy ends" },
   },
 ];

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const DISK_TEST = "test/csi/disk.interop.test.ts";
-const CONTROLLER_TEST = "test/csi/controller.slow.test.ts";
+const CONTROLLER_TEST = "test/csi/controller.test.ts";
 const BUDGET_TEST = "test/admin/daemon/disruption-budgets.test.ts";
 
 export const CSI_MUTANTS: readonly Mutant[] = [
@@ -43,7 +43,7 @@ export const CSI_MUTANTS: readonly Mutant[] = [
     file: "fs/catalog/file-systems.ts",
     find: "await sleep(this.#environment.clock, LEASE_WAIT_MS);",
     replace: "",
-    killedBy: { test: "test/fs/server/server.slow.test.ts", title: "a revocation returns" },
+    killedBy: { test: "test/fs/server/server.test.ts", title: "a revocation returns" },
   },
   {
     name: "csi/deletes-attached-volume",

@@ -39,7 +39,7 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
     file: "agent/devices/luks.ts",
     find: "this.findSeal(key), { slot, ...seal }",
     replace: "seal, seal",
-    killedBy: { test: "test/agent/devices/luks.critical.test.ts", title: "keeps the old slot" },
+    killedBy: { test: "test/agent/devices/luks.process.test.ts", title: "keeps the old slot" },
   },
   {
     name: "devices/erases-while-degraded",

@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.ts";
 
 const COMMANDS = "test/controller/commands/osd-replace.test.ts";
-const AGENT = "test/agent/host/host-agent.long.test.ts";
-const DISKS = "test/agent/disks/disks.slow.test.ts";
+const AGENT = "test/agent/host/host-agent.test.ts";
+const DISKS = "test/agent/disks/disks.test.ts";
 
 export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   {
@@ -76,7 +76,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     find: "permitted.includes(code)",
     replace: "true",
     killedBy: {
-      test: "test/controller/daemon/controller-term.slow.test.ts",
+      test: "test/controller/daemon/controller-term.test.ts",
       title: "disk alert",
     },
   },
@@ -87,7 +87,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     find: " && !mayHaveUnfound(pg)",
     replace: "",
     killedBy: {
-      test: "test/controller/health/osd-advice.long.test.ts",
+      test: "test/controller/health/osd-advice.test.ts",
       title: "yet to recover",
     },
   },

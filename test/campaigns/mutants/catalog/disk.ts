@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const LEVEL_TEST = "test/cluster/kv/level-repair.slow.test.ts";
-const STORE_TEST = "test/osd/store/damaged-files.slow.test.ts";
+const LEVEL_TEST = "test/cluster/kv/level-repair.test.ts";
+const STORE_TEST = "test/osd/store/damaged-files.test.ts";
 
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
@@ -74,7 +74,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/dispatcher.ts",
     find: "priority, space)",
     replace: "priority, space && undefined)",
-    killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "older primary" },
+    killedBy: { test: "test/osd/daemon/backfill-space.process.test.ts", title: "older primary" },
   },
   {
     name: "disk/backfill-space-reserved-twice",
@@ -82,7 +82,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/reservations.ts",
     find: "sum + holder.bytes",
     replace: "sum + 0 * holder.bytes",
-    killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "holds its bytes" },
+    killedBy: { test: "test/osd/daemon/backfill-space.process.test.ts", title: "holds its bytes" },
   },
   {
     name: "disk/backfill-ignores-usage",
@@ -90,7 +90,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/backfill-space.ts",
     find: "pendingBytes() >= roomBytes()",
     replace: "pendingBytes() < 0",
-    killedBy: { test: "test/osd/daemon/backfill-space.critical.test.ts", title: "another program" },
+    killedBy: { test: "test/osd/daemon/backfill-space.process.test.ts", title: "another program" },
   },
   {
     name: "disk/backfill-reserves-holes",
@@ -99,7 +99,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: "countedBytes * (share ?? 1)",
     replace: "countedBytes",
     killedBy: {
-      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      test: "test/osd/daemon/backfill-space.process.test.ts",
       title: "only until its data fits",
     },
   },
@@ -110,7 +110,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: "stored.allocatedBytes : stored.bytes",
     replace: "stored.bytes : stored.bytes",
     killedBy: {
-      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      test: "test/osd/daemon/backfill-space.process.test.ts",
       title: "the rest of its data",
     },
   },
@@ -121,7 +121,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: "host.clock.nowMs() < last.reuseUntilMs",
     replace: "last.reuseUntilMs > 0",
     killedBy: {
-      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      test: "test/osd/daemon/backfill-space.process.test.ts",
       title: "turned data into holes",
     },
   },
@@ -132,7 +132,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: 'features.has("release-0-4")) return await this.#querySpace',
     replace: 'features.has("safe-recovery")) return await this.#querySpace',
     killedBy: {
-      test: "test/osd/daemon/backfill-space.critical.test.ts",
+      test: "test/osd/daemon/backfill-space.process.test.ts",
       title: "not reported as sparse",
     },
   },
@@ -142,7 +142,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "admin/incidents/capacity-checks.ts",
     find: "today - lastNearDay > REARM_DAYS",
     replace: "REARM_DAYS > 0",
-    killedBy: { test: "test/admin/incidents/rebuild-limit.long.test.ts", title: "announced once" },
+    killedBy: { test: "test/admin/incidents/rebuild-limit.test.ts", title: "announced once" },
   },
   {
     name: "disk/recovers-onto-full-osd",
@@ -151,7 +151,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: "|| host.isFailsafeFull(osd)",
     replace: "",
     killedBy: {
-      test: "test/osd/pg/recovery/backfill.slow.test.ts",
+      test: "test/osd/pg/recovery/backfill.test.ts",
       title: "Recovery waits for a target",
     },
   },
@@ -161,7 +161,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/store/metadata-device.ts",
     find: "accepted.includes(await readGenerationText(metadata))",
     replace: "accepted.length > 0",
-    killedBy: { test: "test/osd/store/metadata-device.slow.test.ts", title: "outdated copy" },
+    killedBy: { test: "test/osd/store/metadata-device.test.ts", title: "outdated copy" },
   },
   {
     name: "disk/index-move-misses-writes",
@@ -241,6 +241,6 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "cluster/kv/level-repair.ts",
     find: "this.#deferredTables.push(table);",
     replace: "",
-    killedBy: { test: "test/cluster/kv/level-repair.slow.test.ts", title: "in the background" },
+    killedBy: { test: "test/cluster/kv/level-repair.test.ts", title: "in the background" },
   },
 ];

@@ -2,7 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const KEY_TESTS = "test/gateway/store/key-store.test.ts";
 const DATA_TESTS = "test/gateway/service/encryption.test.ts";
-const S3_TESTS = "test/gateway/s3/handlers/encryption.slow.test.ts";
+const S3_TESTS = "test/gateway/s3/handlers/encryption.test.ts";
 
 export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/cluster/endpoint.slow.test.ts";
+const test = "test/admin/cluster/endpoint.test.ts";
 
 export const ENDPOINT_MUTANTS: readonly Mutant[] = [
   {
@@ -65,7 +65,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     file: "admin/api/s3-relay.ts",
     find: 'MEDIA_TYPE.exec(type)?.[0] ?? "application/octet-stream"',
     replace: "MEDIA_TYPE.exec(type)?.[0] ?? type",
-    killedBy: { test: "test/admin/api/s3-relay.cluster.test.ts", title: "as an inert attachment" },
+    killedBy: { test: "test/admin/api/s3-relay.process.test.ts", title: "as an inert attachment" },
   },
   {
     name: "endpoint/relay-as-client",
@@ -73,6 +73,6 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     file: "gateway/http/dashboard-access.ts",
     find: "{ ...original, headers }",
     replace: "{ ...original, headers, remoteAddress: request.remoteAddress }",
-    killedBy: { test: "test/admin/api/s3-relay.cluster.test.ts", title: "policies see" },
+    killedBy: { test: "test/admin/api/s3-relay.process.test.ts", title: "policies see" },
   },
 ];

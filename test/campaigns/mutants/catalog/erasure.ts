@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/sim/invariants/erasure.slow.test.ts";
+const test = "test/sim/invariants/erasure.test.ts";
 
 export const ERASURE_MUTANTS: readonly Mutant[] = [
   {

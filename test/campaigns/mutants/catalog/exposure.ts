@@ -3,7 +3,7 @@ import type { Mutant } from "../mutant.ts";
 const PROXIES = "test/gateway/http/client-address.test.ts";
 const BUNDLE = "test/admin/doctor/bundle.test.ts";
 const ROOT = "test/cluster/kv/path-owner.test.ts";
-const SECURITY_LOG = "test/controller/daemon/security-log.slow.test.ts";
+const SECURITY_LOG = "test/controller/daemon/security-log.test.ts";
 
 export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   {
@@ -92,7 +92,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     file: "agent/host/isolated-server.ts",
     find: 'if (kindOf(name) !== "gateway") return files;',
     replace: "",
-    killedBy: { test: "test/agent/host/isolated-server.slow.test.ts", title: "only its own files" },
+    killedBy: { test: "test/agent/host/isolated-server.test.ts", title: "only its own files" },
   },
   {
     name: "exposure/dashboard-port-of-future-monitor",

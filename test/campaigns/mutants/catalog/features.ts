@@ -35,7 +35,7 @@ export const FEATURE_MUTANTS: readonly Mutant[] = [
     find: "predatesBaseline(map)) return true;",
     replace: "predatesBaseline(map)) return false;",
     killedBy: {
-      test: "test/campaigns/upgrade/data-directories.critical.test.ts",
+      test: "test/campaigns/upgrade/data-directories.process.test.ts",
       title: "is refused and left unchanged",
     },
   },

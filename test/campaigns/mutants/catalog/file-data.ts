@@ -3,7 +3,7 @@ import type { Mutant } from "../mutant.ts";
 const inodes = (title: string) => ({ test: "test/fs/core/inodes.test.ts", title });
 const sparse = (title: string) => ({ test: "test/fs/core/sparse-files.test.ts", title });
 const readAhead = (title: string) => ({ test: "test/fs/core/read-ahead.test.ts", title });
-const check = (title: string) => ({ test: "test/fs/check/check.slow.test.ts", title });
+const check = (title: string) => ({ test: "test/fs/check/check.test.ts", title });
 
 export const FILE_DATA_MUTANTS: readonly Mutant[] = [
   {

@@ -4,10 +4,10 @@ const directed = (title: string) => ({
   test: "test/sim/invariants/file-systems.test.ts",
   title,
 });
-const unit = (title: string) => ({ test: "test/fs/core/file-system.slow.test.ts", title });
+const unit = (title: string) => ({ test: "test/fs/core/file-system.test.ts", title });
 const stalled = (title: string) => ({ test: "test/fs/core/unavailable.test.ts", title });
 const tenure = (title: string) => ({ test: "test/fs/server/tenure.test.ts", title });
-const repair = (title: string) => ({ test: "test/fs/check/repair.slow.test.ts", title });
+const repair = (title: string) => ({ test: "test/fs/check/repair.test.ts", title });
 
 export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
@@ -177,7 +177,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     file: "fs/server/activation.ts",
     find: "isInitialized: true }",
     replace: "isInitialized: false }",
-    killedBy: { test: "test/fs/server/server.slow.test.ts", title: "replace a lost journal" },
+    killedBy: { test: "test/fs/server/server.test.ts", title: "replace a lost journal" },
   },
   {
     name: "file-systems/lost-extents-read-as-hole",

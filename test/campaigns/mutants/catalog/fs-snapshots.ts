@@ -1,9 +1,9 @@
 import type { Mutant } from "../mutant.ts";
 
-const MODEL = { test: "test/fs/core/snapshot-model.slow.test.ts", title: "leak nothing" };
+const MODEL = { test: "test/fs/core/snapshot-model.test.ts", title: "leak nothing" };
 const unit = (title: string) => ({ test: "test/fs/core/snapshots.test.ts", title });
 const nfs = (title: string) => ({ test: "test/fs/nfs/snapshots.test.ts", title });
-const repair = (title: string) => ({ test: "test/fs/check/snapshots.slow.test.ts", title });
+const repair = (title: string) => ({ test: "test/fs/check/snapshots.test.ts", title });
 
 export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -12,7 +12,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/server/served-export.ts",
     find: " && !this.#record.isCloning;",
     replace: ";",
-    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "is never exported" },
+    killedBy: { test: "test/fs/snapshots/clone.test.ts", title: "is never exported" },
   },
   {
     name: "fs-snapshots/clones-deleted-snapshot",
@@ -20,7 +20,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/snapshots/restore.ts",
     find: "await view.confirm();\n    controller.signal.throwIfAborted();",
     replace: "",
-    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "deleted meanwhile" },
+    killedBy: { test: "test/fs/snapshots/clone.test.ts", title: "deleted meanwhile" },
   },
   {
     name: "fs-snapshots/clones-when-full",
@@ -28,7 +28,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/server/activation.ts",
     find: "() => isPoolFull(metadataPool)",
     replace: "() => !isCloning && isPoolFull(metadataPool)",
-    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "cluster is full" },
+    killedBy: { test: "test/fs/snapshots/clone.test.ts", title: "cluster is full" },
   },
   {
     name: "fs-snapshots/clones-twice",
@@ -36,7 +36,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/server/activation.ts",
     find: "copy ? copy.isCloning :",
     replace: "copy ? true :",
-    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "reverted record" },
+    killedBy: { test: "test/fs/snapshots/clone.test.ts", title: "reverted record" },
   },
   {
     name: "fs-snapshots/trusts-entry-hint",
@@ -44,7 +44,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/snapshots/diff.ts",
     find: "entry?.ino !== ino",
     replace: "entry === undefined",
-    killedBy: { test: "test/fs/snapshots/diff.slow.test.ts", title: "outdated hint" },
+    killedBy: { test: "test/fs/snapshots/diff.test.ts", title: "outdated hint" },
   },
   {
     name: "fs-snapshots/clones-incomplete-snapshot",
@@ -52,7 +52,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/snapshots/diff.ts",
     find: "|| hasLostEntries)",
     replace: "|| hasLostEntries === false)",
-    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "marked as incomplete" },
+    killedBy: { test: "test/fs/snapshots/clone.test.ts", title: "marked as incomplete" },
   },
   {
     name: "fs-snapshots/compares-incomplete-snapshot",
@@ -60,7 +60,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/core/snapshot-changes.ts",
     find: "if (isIncomplete)",
     replace: "if (isIncomplete === false)",
-    killedBy: { test: "test/fs/snapshots/diff.slow.test.ts", title: "marked as incomplete" },
+    killedBy: { test: "test/fs/snapshots/diff.test.ts", title: "marked as incomplete" },
   },
   {
     name: "fs-snapshots/drops-needed-version",
@@ -284,6 +284,6 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: "fs/server/activation.ts",
     find: "copy.historyMs === undefined",
     replace: "copy.historyMs === -1",
-    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "an earlier build started" },
+    killedBy: { test: "test/fs/snapshots/clone.test.ts", title: "an earlier build started" },
   },
 ];

@@ -10,7 +10,7 @@ export const GROWTH_MUTANTS: readonly Mutant[] = [
     file: "osd/store/omap-store.ts",
     find: "await this.#meta.getRange({ ...keys, limit: range.limit })",
     replace: "(await this.#meta.getRange(keys)).slice(0, range.limit)",
-    killedBy: { test: "test/sim/cluster/growth.slow.test.ts", title: "no cost per item doubles" },
+    killedBy: { test: "test/sim/cluster/growth.test.ts", title: "no cost per item doubles" },
   },
   {
     name: "growth/check-looks-up-every-stripe",

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/restore/operations.critical.test.ts";
+const test = "test/admin/restore/operations.process.test.ts";
 const SCAN = "test/admin/space/scan.test.ts";
 const OPERATIONS = "admin/restore/operations.ts";
 
@@ -99,6 +99,6 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     file: "admin/view/exposure.ts",
     find: "bucket.changedMs?.get(name);",
     replace: "bucket.changedMs?.get(name) ?? 0;",
-    killedBy: { test: "test/admin/security/compromised-key.slow.test.ts", title: "unknown age" },
+    killedBy: { test: "test/admin/security/compromised-key.test.ts", title: "unknown age" },
   },
 ];

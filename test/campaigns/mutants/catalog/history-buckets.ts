@@ -1,10 +1,10 @@
 import type { Mutant } from "../mutant.ts";
 
 const CLOCK_TESTS = "test/cluster/coordination/history-clock.test.ts";
-const SHARD_TESTS = "test/osd/class/bucket-index/history.slow.test.ts";
+const SHARD_TESTS = "test/osd/class/bucket-index/history.test.ts";
 const RESTORE_TESTS = "test/gateway/history/restore.test.ts";
 const RULE_TESTS = "test/gateway/history/restore-rules.test.ts";
-const REVIVAL_TESTS = "test/gateway/history/revival.slow.test.ts";
+const REVIVAL_TESTS = "test/gateway/history/revival.test.ts";
 
 export const BUCKET_HISTORY_MUTANTS: readonly Mutant[] = [
   {

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const restore = (title: string) => ({ test: "test/fs/snapshots/restore.slow.test.ts", title });
+const restore = (title: string) => ({ test: "test/fs/snapshots/restore.test.ts", title });
 const removal = (title: string) => ({ test: "test/fs/catalog/removed.test.ts", title });
 
 export const FILE_HISTORY_MUTANTS: readonly Mutant[] = [

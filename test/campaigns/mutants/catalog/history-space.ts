@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const SPACE = "test/gateway/history/space.test.ts";
-const RESTORE = "test/admin/cluster/restore-space.long.test.ts";
+const RESTORE = "test/admin/cluster/restore-without-space.test.ts";
 const CHECK = "test/gateway/check/history.test.ts";
 
 export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
@@ -20,7 +20,7 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
     find: "API_SETTINGS = [",
     replace: 'API_SETTINGS = ["default-history",',
     killedBy: {
-      test: "test/admin/core/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.test.ts",
       title: "cannot lower the default history",
     },
   },

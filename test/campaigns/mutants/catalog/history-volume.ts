@@ -90,7 +90,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/history/timeline.ts",
     find: "undefined && !isRecent;",
     replace: "undefined && !isRecent && !slowdown.isNearlyFull;",
-    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "nearly full" },
+    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "nearly full" },
   },
   {
     name: "history-volume/skipped-counts-as-idle",
@@ -109,7 +109,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/restore-source.ts",
     find: 'error.reason !== "DOES_NOT_FIT"',
     replace: 'error.reason === "DOES_NOT_FIT"',
-    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
+    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
   },
   {
     name: "history-volume/unfit-backup-reported-as-missing",
@@ -117,7 +117,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/restore-source.ts",
     find: '"NOT_FOUND") ? shortage : error',
     replace: '"FULL") ? shortage : error',
-    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
+    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
   },
   {
     name: "history-volume/older-snapshot-unconfirmed",
@@ -125,7 +125,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/restore-source.ts",
     find: "provenMs) && shortage)",
     replace: "provenMs) && !shortage)",
-    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "only while it fits" },
+    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
   },
   {
     name: "history-volume/missing-proof-trusted",
@@ -221,7 +221,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "cluster/base/stride-sample.ts",
     find: "stride *= STRIDE_FACTOR",
     replace: "stride *= 1",
-    killedBy: { test: "test/fs/core/measure-released.slow.test.ts", title: "many small changes" },
+    killedBy: { test: "test/fs/core/measure-released.test.ts", title: "many small changes" },
   },
   {
     name: "history-volume/live-files-as-history",
@@ -237,6 +237,6 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/operations.ts",
     find: "budgetBytes ?? Infinity",
     replace: "budgetBytes ?? 0",
-    killedBy: { test: "test/admin/history/budgets.slow.test.ts", title: "can only raise" },
+    killedBy: { test: "test/admin/history/budget-schedule.test.ts", title: "can only raise" },
   },
 ];

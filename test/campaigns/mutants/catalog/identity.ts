@@ -7,7 +7,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/api/access.ts",
     find: '[cookie, secret].join(" ")',
     replace: "cookie",
-    killedBy: { test: "test/admin/api/sessions.cluster.test.ts", title: "either half" },
+    killedBy: { test: "test/admin/api/sessions.process.test.ts", title: "either half" },
   },
   {
     name: "identity/s3-key-is-admin",
@@ -16,7 +16,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     find: 'method === "s3Key" ? "user" : user.role',
     replace: "user.role",
     killedBy: {
-      test: "test/admin/api/sessions.cluster.test.ts",
+      test: "test/admin/api/sessions.process.test.ts",
       title: "the key that kelp up prints",
     },
   },
@@ -51,7 +51,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     find: "allowsProvisioner === true",
     replace: "allowsProvisioner !== false",
     killedBy: {
-      test: "test/admin/api/provisioners.cluster.test.ts",
+      test: "test/admin/api/provisioners.process.test.ts",
       title: "may use only the routes",
     },
   },
@@ -62,7 +62,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     find: 'before.role === "provisioner" ? before.apiKeys : []',
     replace: "before.apiKeys",
     killedBy: {
-      test: "test/admin/api/provisioners.cluster.test.ts",
+      test: "test/admin/api/provisioners.process.test.ts",
       title: "cannot act as a provisioner",
     },
   },
@@ -72,7 +72,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/core/safeguards.ts",
     find: "!isReweighting(record?.undoEntries ?? [])",
     replace: "!record && !isReweighting([])",
-    killedBy: { test: "test/admin/core/safeguards.slow.test.ts", title: "cannot unprotect" },
+    killedBy: { test: "test/admin/core/safeguards.test.ts", title: "cannot unprotect" },
   },
   {
     name: "identity/forces-maintenance",
@@ -80,7 +80,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/cluster/hosts.ts",
     find: "if (input.force) requireCli",
     replace: "if (input.force === false) requireCli",
-    killedBy: { test: "test/admin/core/safeguards.slow.test.ts", title: "cannot force a host" },
+    killedBy: { test: "test/admin/core/safeguards.test.ts", title: "cannot force a host" },
   },
   {
     name: "identity/removes-needed-osd",
@@ -89,7 +89,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     find: "await requireSafeToDestroy(context, osd);\n  if (countUndrainablePgs",
     replace: "if (countUndrainablePgs",
     killedBy: {
-      test: "test/admin/core/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.test.ts",
       title: "cannot remove an OSD",
     },
   },
@@ -116,7 +116,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/s3/sign-ins.ts",
     find: "await signIn.revalidate?.();",
     replace: "",
-    killedBy: { test: "test/admin/api/oidc-sign-in.slow.test.ts", title: "no session is created" },
+    killedBy: { test: "test/admin/api/oidc-sign-in.test.ts", title: "no session is created" },
   },
   {
     name: "identity/any-state",
@@ -124,7 +124,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/api/oidc-sign-in.ts",
     find: "expectedState: state",
     replace: "expectedState: oidc.skipStateCheck as typeof oidc.skipStateCheck",
-    killedBy: { test: "test/admin/api/oidc-sign-in.slow.test.ts", title: "another state" },
+    killedBy: { test: "test/admin/api/oidc-sign-in.test.ts", title: "another state" },
   },
   {
     name: "identity/restore-keeps-taken-name",
@@ -165,7 +165,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     find: "allowed === undefined",
     replace: "allowed === undefined) return false;\n  if (!allowed",
     killedBy: {
-      test: "test/admin/core/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.test.ts",
       title: "cannot lower redundancy",
     },
   },

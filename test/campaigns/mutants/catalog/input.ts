@@ -82,7 +82,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: 'value === "" && SUBRESOURCE_FORM',
     replace: 'value === "?" && SUBRESOURCE_FORM',
     killedBy: {
-      test: "test/gateway/s3/protocol/unknown-requests.slow.test.ts",
+      test: "test/gateway/s3/protocol/unknown-requests.test.ts",
       title: "futureSetting",
     },
   },
@@ -93,7 +93,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "object-if|object-lock|",
     replace: "object-if|",
     killedBy: {
-      test: "test/gateway/s3/protocol/unknown-requests.slow.test.ts",
+      test: "test/gateway/s3/protocol/unknown-requests.test.ts",
       title: "an event hold",
     },
   },
@@ -104,7 +104,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "authorizeStaticSegments(call, segments)",
     replace: "authorizeStaticSegments(call, segments.slice(0, 1))",
     killedBy: {
-      test: "test/gateway/s3/handlers/replica-segments.slow.test.ts",
+      test: "test/gateway/s3/handlers/replica-segments.test.ts",
       title: "only the segments that it can read",
     },
   },
@@ -115,7 +115,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "&& !segment.sub_slo)",
     replace: "&& !segment.name)",
     killedBy: {
-      test: "test/gateway/s3/handlers/replica-segments.slow.test.ts",
+      test: "test/gateway/s3/handlers/replica-segments.test.ts",
       title: "cannot reach a private segment",
     },
   },
@@ -126,7 +126,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "size > MAX_STORED_MANIFEST_BYTES",
     replace: "size > 2 * MAX_STORED_MANIFEST_BYTES",
     killedBy: {
-      test: "test/gateway/s3/handlers/replica-segments.slow.test.ts",
+      test: "test/gateway/s3/handlers/replica-segments.test.ts",
       title: "is not used if it is already stored",
     },
   },
@@ -161,7 +161,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "ownerLocks.acquire(owner, true)",
     replace: "ownerLocks.acquire(owner, false)",
     killedBy: {
-      test: "test/gateway/store/metadata-limits.slow.test.ts",
+      test: "test/gateway/store/metadata-limits.test.ts",
       title: "concurrent changes",
     },
   },
@@ -172,7 +172,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "if (!(await isExempt?.())) throw indexFull(holder);",
     replace: "await isExempt?.();",
     killedBy: {
-      test: "test/gateway/store/metadata-limits.slow.test.ts",
+      test: "test/gateway/store/metadata-limits.test.ts",
       title: "delete markers fill",
     },
   },

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const COMMANDS = "test/block/iscsi/commands.slow.test.ts";
-const LOGIN = "test/block/iscsi/login.slow.test.ts";
+const COMMANDS = "test/block/iscsi/commands.test.ts";
+const LOGIN = "test/block/iscsi/login.test.ts";
 const SESSION = "test/block/iscsi/session.test.ts";
 const STALE_WRITES = "test/block/iscsi/stale-writes.test.ts";
 

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const JOIN = "test/agent/host/join.critical.test.ts";
+const JOIN = "test/agent/host/join.process.test.ts";
 const ADMISSION = "agent/host/admission.ts";
 const READMISSION = "agent/host/readmission.ts";
 const CLIENT = "agent/host/join-client.ts";
@@ -12,7 +12,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     file: "agent/host/admission.ts",
     find: "if (findIdByName(crush.itemNames, host) !== undefined) return;",
     replace: "",
-    killedBy: { test: "test/agent/host/join.critical.test.ts", title: "places its host once" },
+    killedBy: { test: "test/agent/host/join.process.test.ts", title: "places its host once" },
   },
   {
     name: "join/authority-unpinned",
@@ -148,7 +148,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     file: "admin/cluster/hosts.ts",
     find: "[name, ...map.maintenance]",
     replace: "[name]",
-    killedBy: { test: "test/cli/commands/cluster/down.long.test.ts", title: "asks first if" },
+    killedBy: { test: "test/cli/commands/cluster/down.process.test.ts", title: "asks first if" },
   },
   {
     name: "join/link-to-private-directory",
@@ -168,7 +168,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     find: "!isDiskRoot(path, mount) ||",
     replace: "!isDiskRoot(path, mount) &&",
     killedBy: {
-      test: "test/agent/host/host-agent.long.test.ts",
+      test: "test/agent/host/host-agent.test.ts",
       title: "an API admin cannot use a directory",
     },
   },

@@ -7,7 +7,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/sequencer.ts",
     find: "await Promise.all([written, expanded]);",
     replace: "void Promise.all([written, expanded]);",
-    killedBy: { test: "test/sim/invariants/osd-store.slow.test.ts", title: "R3:" },
+    killedBy: { test: "test/sim/invariants/osd-store.test.ts", title: "R3:" },
   },
   {
     name: "journal/applies-metadata-before-extents",
@@ -43,7 +43,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "if (problem !== undefined) throw meta.corruptionError(problem);",
     replace: "",
     killedBy: {
-      test: "test/sim/invariants/osd-store.slow.test.ts",
+      test: "test/sim/invariants/osd-store.test.ts",
       title: "lost a batch from the middle",
     },
   },
@@ -73,7 +73,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "=== checksum ? bytes : undefined",
     replace: "=== checksum ? bytes : bytes",
     killedBy: {
-      test: "test/sim/invariants/osd-store.slow.test.ts",
+      test: "test/sim/invariants/osd-store.test.ts",
       title: "a large object's extent",
     },
   },
@@ -106,7 +106,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: '"read").length > 1',
     replace: '"read").length > 2',
     killedBy: {
-      test: "test/osd/unverified-reads.slow.test.ts",
+      test: "test/osd/unverified-reads.test.ts",
       title: "an operation with several reads",
     },
   },
@@ -117,7 +117,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "attempt === 1 &&",
     replace: "attempt <= 3 &&",
     killedBy: {
-      test: "test/osd/unverified-reads.slow.test.ts",
+      test: "test/osd/unverified-reads.test.ts",
       title: "makes the primary repair its replica",
     },
   },
@@ -128,7 +128,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "--remainingCount === 0 ? onSent : undefined",
     replace: "--remainingCount === 0 ? void onSent?.() : undefined",
     killedBy: {
-      test: "test/cluster/wire/payload-pool.slow.test.ts",
+      test: "test/cluster/wire/payload-pool.test.ts",
       title: "a connection recycles a response only after sending it",
     },
   },
@@ -139,7 +139,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "() => recyclePayload(chunk)",
     replace: "void recyclePayload(chunk)",
     killedBy: {
-      test: "test/cluster/wire/payload-pool.slow.test.ts",
+      test: "test/cluster/wire/payload-pool.test.ts",
       title: "a gateway recycles a stripe only after sending it",
     },
   },
@@ -150,7 +150,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "for (const { extent } of chunk) numbers.push(extent.number);",
     replace: "for (const { extent } of chunk.slice(0, 1)) numbers.push(extent.number);",
     killedBy: {
-      test: "test/osd/store/kv-object-store.crash.test.ts",
+      test: "test/osd/store/kv-object-store-crashes.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
     },
   },
@@ -171,7 +171,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/journal-file.ts",
     find: "this.#writes.run(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET))",
     replace: "this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET)",
-    killedBy: { test: "test/osd/store/journal-file.slow.test.ts", title: "commit mark waits" },
+    killedBy: { test: "test/osd/store/journal-file.test.ts", title: "commit mark waits" },
   },
   {
     name: "journal/reopened-without-dsync",
@@ -180,7 +180,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "O_RDWR | O_DSYNC",
     replace: "O_RDWR",
     killedBy: {
-      test: "test/osd/store/journal-file.slow.test.ts",
+      test: "test/osd/store/journal-file.test.ts",
       title: "reopened journal are synchronous",
     },
   },
@@ -191,7 +191,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "await this.#handle.sync();",
     replace: "void this.#handle.sync();",
     killedBy: {
-      test: "test/osd/store/journal-file.slow.test.ts",
+      test: "test/osd/store/journal-file.test.ts",
       title: "flushes the drive cache",
     },
   },
@@ -221,7 +221,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "putRedo(redo)], DURABLE)",
     replace: "putRedo(redo)], { durable: false })",
     killedBy: {
-      test: "test/osd/store/kv-object-store.crash.test.ts",
+      test: "test/osd/store/kv-object-store-crashes.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
     },
   },
@@ -232,7 +232,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "await this.flush();\n      allocator.bypassJournal();",
     replace: "allocator.bypassJournal();",
     killedBy: {
-      test: "test/osd/store/kv-object-store.crash.test.ts",
+      test: "test/osd/store/kv-object-store-crashes.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
     },
   },
@@ -251,7 +251,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "batch(writes, DURABLE)",
     replace: "batch(writes, { durable: false })",
     killedBy: {
-      test: "test/osd/store/kv-object-store.crash.test.ts",
+      test: "test/osd/store/kv-object-store-crashes.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
     },
   },
@@ -282,7 +282,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "if (pending !== undefined || getNow === undefined) return pending;",
     replace: "if (getNow === undefined) return pending;",
     killedBy: {
-      test: "test/osd/store/kv-object-store.slow.test.ts",
+      test: "test/osd/store/kv-object-store.test.ts",
       title: "getOmapValue returns the current value",
     },
   },
@@ -293,7 +293,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "splice(0, markCount)",
     replace: "splice(0, markCount + 1)",
     killedBy: {
-      test: "test/osd/store/kv-object-store.slow.test.ts",
+      test: "test/osd/store/kv-object-store.test.ts",
       title: "without applying them",
     },
   },
@@ -304,7 +304,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "limit + changes.length",
     replace: "limit + 0",
     killedBy: {
-      test: "test/osd/store/kv-object-store.slow.test.ts",
+      test: "test/osd/store/kv-object-store.test.ts",
       title: "without applying them",
     },
   },

@@ -1,7 +1,7 @@
 /** Mutants of the rotation of the cluster key. */
 import type { Mutant } from "../mutant.ts";
 
-const STAGES = "test/admin/security/cluster-key.critical.test.ts";
+const STAGES = "test/admin/security/cluster-key.process.test.ts";
 const KEY_STORE = "test/gateway/store/key-store.test.ts";
 
 export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [

@@ -7,7 +7,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "gateway/check/shards.ts",
     find: "await scan.context.recordLoss(bucketSubject(bucket), message, range);",
     replace: "void [message, range];",
-    killedBy: { test: "test/campaigns/year/events.long.test.ts", title: "lost shard" },
+    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "lost shard" },
   },
   {
     name: "loss/shard-replaced-first",
@@ -23,7 +23,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "admin/check/refill.ts",
     find: "await refill.beforeAdd();",
     replace: "",
-    killedBy: { test: "test/admin/check/losses.long.test.ts", title: "after an interruption" },
+    killedBy: { test: "test/admin/check/loss-advice.test.ts", title: "after an interruption" },
   },
   {
     name: "loss/revert-forgotten",
@@ -63,7 +63,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "admin/repository/pins.ts",
     find: "!ended.includes(recordedMs)",
     replace: "ended.includes(recordedMs)",
-    killedBy: { test: "test/admin/check/losses.long.test.ts", title: "have forgotten" },
+    killedBy: { test: "test/admin/check/loss-advice.test.ts", title: "have forgotten" },
   },
   {
     name: "loss/pinned-chunks-pruned",
@@ -72,7 +72,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     find: "Math.max(0, ...pinnedIds)",
     replace: "0",
     killedBy: {
-      test: "test/admin/repository/locks.slow.test.ts",
+      test: "test/admin/repository/locks.test.ts",
       title: "outlive their retention",
     },
   },

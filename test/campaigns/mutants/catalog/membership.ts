@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const RULES = "test/monitor/paxos/membership.test.ts";
-const MONITORS = "test/sim/invariants/membership.slow.test.ts";
+const MONITORS = "test/sim/invariants/membership.test.ts";
 
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {

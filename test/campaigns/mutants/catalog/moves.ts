@@ -16,7 +16,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     file: "admin/cluster/adopt-osd.ts",
     find: "former !== host && !isConfirmed",
     replace: "false",
-    killedBy: { test: "test/agent/host/host-agent.long.test.ts", title: "unconfirmed, foreign" },
+    killedBy: { test: "test/agent/host/host-agent.test.ts", title: "unconfirmed, foreign" },
   },
   {
     name: "moves/replaces-running-host",
@@ -24,7 +24,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     file: "agent/host/readmission.ts",
     find: "if (!isRunning) return",
     replace: "if (name) return",
-    killedBy: { test: "test/agent/host/join.critical.test.ts", title: "spares its running OSD" },
+    killedBy: { test: "test/agent/host/join.process.test.ts", title: "spares its running OSD" },
   },
   {
     name: "moves/revokes-before-check",
@@ -32,7 +32,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     file: "agent/host/disk-assignment.ts",
     find: 'await context.execute({ type: "osdReplace", osd });',
     replace: "",
-    killedBy: { test: "test/agent/host/join.critical.test.ts", title: "spares its running OSD" },
+    killedBy: { test: "test/agent/host/join.process.test.ts", title: "spares its running OSD" },
   },
   {
     name: "moves/chooses-uuid",
@@ -40,6 +40,6 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     file: "agent/host/disk-assignment.ts",
     find: "store && derived.includes(uuid)",
     replace: "store",
-    killedBy: { test: "test/agent/host/join.critical.test.ts", title: "cannot choose the UUID" },
+    killedBy: { test: "test/agent/host/join.process.test.ts", title: "cannot choose the UUID" },
   },
 ];

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const ACCESS = "test/block/nbd/access.test.ts";
-const TRANSMISSION = "test/block/nbd/transmission.slow.test.ts";
+const TRANSMISSION = "test/block/nbd/transmission.test.ts";
 const RECONNECT = "test/block/nbd/reconnect.test.ts";
 const UNAVAILABLE = "test/block/nbd/unavailable-pg.test.ts";
 const EXPORTS = "block/nbd/exports.ts";

@@ -66,7 +66,7 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
     find: "finding.command?.match(SHELL_SAFE_COMMAND)?.[0]",
     replace: "finding.command",
     killedBy: {
-      test: "test/controller/health/health.slow.test.ts",
+      test: "test/controller/health/health.test.ts",
       title: "is not put in a command",
     },
   },

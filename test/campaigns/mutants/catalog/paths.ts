@@ -61,7 +61,7 @@ export const PATH_MUTANTS: readonly Mutant[] = [
     find: "session.secret !== secret",
     replace: "session.secret === secret.repeat(2)",
     killedBy: {
-      test: "test/block/initiator/initiator.slow.test.ts",
+      test: "test/block/initiator/initiator.test.ts",
       title: "a new grant never reuses",
     },
   },

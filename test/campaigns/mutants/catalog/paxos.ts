@@ -190,7 +190,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     find: "writes.push(entryWrite(slot, { round, value }));",
     replace: "",
     killedBy: {
-      test: "test/monitor/paxos/paxos.prop.test.ts",
+      test: "test/monitor/paxos/paxos-properties.test.ts",
       title: "3 members stay consistent and make progress (disk loss: false)",
     },
   },

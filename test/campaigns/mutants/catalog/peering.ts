@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const EXPLORER = "test/osd/pg/peering/exploration.slow.test.ts";
+const EXPLORER = "test/osd/pg/peering/exploration-outcomes.test.ts";
 
 export const PEERING_MUTANTS: readonly Mutant[] = [
   {
@@ -84,7 +84,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "before.epoch > 0;",
     replace: "before.epoch < 0;",
     killedBy: {
-      test: "test/osd/pg/pg.slow.test.ts",
+      test: "test/osd/pg/pg.test.ts",
       title: "an OSD with a gap in its map history (C7)",
     },
   },
@@ -139,7 +139,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "upThru > Math.max(start, born)",
     replace: "false",
     killedBy: {
-      test: "test/sim/invariants/osd-images.slow.test.ts",
+      test: "test/sim/invariants/osd-images.test.ts",
       title: "withholds the only copy",
     },
   },
@@ -150,7 +150,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "stored.startEpoch ?? mapEpoch",
     replace: "mapEpoch",
     killedBy: {
-      test: "test/sim/invariants/osd-images.slow.test.ts",
+      test: "test/sim/invariants/osd-images.test.ts",
       title: "between catching up and booting",
     },
   },
@@ -161,7 +161,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "log.head.epoch >= since",
     replace: "false",
     killedBy: {
-      test: "test/sim/invariants/osd-images.slow.test.ts",
+      test: "test/sim/invariants/osd-images.test.ts",
       title: "between catching up and booting",
     },
   },
@@ -171,7 +171,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/erasure/fragment-queries.ts",
     find: "storeLoss.epoch >= need.epoch",
     replace: "false",
-    killedBy: { test: "test/sim/invariants/osd-images.slow.test.ts", title: "never written" },
+    killedBy: { test: "test/sim/invariants/osd-images.test.ts", title: "never written" },
   },
   {
     name: "peering/lost-log-used-before-down-osds",
@@ -187,7 +187,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/peering.ts",
     find: "areMembersUnknown && isLossRecorded",
     replace: "false",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "inherits a lost history" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "inherits a lost history" },
   },
   {
     name: "peering/lost-history-hidden-by-later-interval",
@@ -195,7 +195,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/state/past-intervals.ts",
     find: "first > lastStarted",
     replace: "first < -lastStarted",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "with a later interval: true" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "with a later interval: true" },
   },
   {
     name: "peering/lost-history-given-up-unrecorded",
@@ -203,7 +203,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/peering.ts",
     find: "areMembersUnknown && isLossRecorded",
     replace: "areMembersUnknown",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "its own loss is recorded" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "its own loss is recorded" },
   },
   {
     name: "peering/lost-history-rules-out-osds",
@@ -211,7 +211,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/pg-status.ts",
     find: "primary.blocker && hasUnknownMembers(local.info)",
     replace: "false",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "any OSD may hold its data" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "any OSD may hold its data" },
   },
   {
     name: "peering/lost-log-rewound-past-its-tail",

@@ -7,7 +7,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/membership.ts",
     find: "connectivity.keepConnected(name);",
     replace: "connectivity.keepConnected(name) ?? sentAtMs;",
-    killedBy: { test: "test/sim/cluster/gray-failure.long.test.ts", title: "drop inbound data" },
+    killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
   },
   {
     name: "reachability/boot-check-ignored",
@@ -15,7 +15,7 @@ export const REACHABILITY_MUTANTS: readonly Mutant[] = [
     file: "controller/membership/readmission.ts",
     find: "failed.length === 0 && !isBackingOff",
     replace: "!isBackingOff",
-    killedBy: { test: "test/sim/cluster/gray-failure.long.test.ts", title: "drop inbound data" },
+    killedBy: { test: "test/sim/cluster/gray-failure.test.ts", title: "drop inbound data" },
   },
   {
     name: "reachability/accuser-believed",

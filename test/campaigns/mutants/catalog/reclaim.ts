@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const BULK_TEST = "test/osd/blob/bulk-table.test.ts";
-const PARTITION_TEST = "test/osd/blob/partitioned-blob-store.slow.test.ts";
+const PARTITION_TEST = "test/osd/blob/partitioned-blob-store.test.ts";
 
 export const RECLAIM_MUTANTS: readonly Mutant[] = [
   {
@@ -11,7 +11,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     find: "pinned.has(originalStripesId(id))",
     replace: "pinned.has(id.slice(1))",
     killedBy: {
-      test: "test/gateway/store/collector.slow.test.ts",
+      test: "test/gateway/store/collector.test.ts",
       title: "keeps only the version that a GET is reading",
     },
   },
@@ -59,7 +59,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     file: "osd/store/compactor.ts",
     find: "outputBytes + this.#marginBytes",
     replace: "Math.min(outputBytes, this.#marginBytes)",
-    killedBy: { test: "test/osd/store/compactor.long.test.ts", title: "postpones a compaction" },
+    killedBy: { test: "test/osd/store/compactor.test.ts", title: "postpones a compaction" },
   },
   {
     name: "reclaim/trusts-incomplete-index",

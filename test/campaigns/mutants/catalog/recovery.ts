@@ -36,7 +36,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     find: "this.#options.isStrict === true && this.#map !== undefined",
     replace: "this.#options.isStrict === false && this.#map !== undefined",
     killedBy: {
-      test: "test/cluster/coordination/map-subscription.slow.test.ts",
+      test: "test/cluster/coordination/map-subscription.test.ts",
       title: "if strict",
     },
   },
@@ -54,6 +54,6 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: "client/cluster-client.ts",
     find: " && record.controller !== RECOVERY_AUTHOR",
     replace: "",
-    killedBy: { test: "test/client/cluster-client.slow.test.ts", title: "disaster recovery" },
+    killedBy: { test: "test/client/cluster-client.test.ts", title: "disaster recovery" },
   },
 ];

@@ -185,7 +185,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "this.#context.recovery.unfound.has(this.#object.object)",
     replace: "false",
     killedBy: {
-      test: "test/osd/pg/recovery/unfound.slow.test.ts",
+      test: "test/osd/pg/recovery/unfound.test.ts",
       title: "is not revealed by its response",
     },
   },
@@ -196,7 +196,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "request = giveUpRequestId(name),",
     replace: "request?: RequestId,",
     killedBy: {
-      test: "test/osd/pg/recovery/unfound.slow.test.ts",
+      test: "test/osd/pg/recovery/unfound.test.ts",
       title: "a retry of a reverted write",
     },
   },
@@ -222,7 +222,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "  #hasVoted = false;",
     replace: "  #hasVoted = true;",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "copies on member 0" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 0" },
   },
   {
     name: "replication/any-name-counts-as-new",
@@ -230,7 +230,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: " && first.isNewName",
     replace: "",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "absence of a new name" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "absence of a new name" },
   },
   {
     name: "replication/stored-version-overrides-log",
@@ -238,7 +238,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "isSameVersion(logged, stored)",
     replace: "isSameVersion(stored, stored)",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "copies on member 0" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 0" },
   },
   {
     name: "replication/replica-ignores-prior-version",
@@ -246,7 +246,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/replica.ts",
     find: "isCorrupt ||= ",
     replace: "isCorrupt &&= ",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "copies on member 2" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 2" },
   },
   {
     name: "replication/unopposed-absence-wins",
@@ -254,7 +254,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/version-vote.ts",
     find: " && version.number > 0",
     replace: "",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "against a corrupt copy" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "against a corrupt copy" },
   },
   {
     name: "replication/backfill-forgets-early-push",
@@ -262,7 +262,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/backfill.ts",
     find: "remote.set(name, { name, hash, version });",
     replace: "",
-    killedBy: { test: "test/osd/pg/recovery/backfill.slow.test.ts", title: "while it is pushed" },
+    killedBy: { test: "test/osd/pg/recovery/backfill.test.ts", title: "while it is pushed" },
   },
   {
     name: "replication/batch-overtaken-by-write",
@@ -278,7 +278,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/push-batcher.ts",
     find: ' || !host.map.features.has("rebalancing")',
     replace: "",
-    killedBy: { test: "test/osd/pg/recovery/backfill.slow.test.ts", title: "each object once" },
+    killedBy: { test: "test/osd/pg/recovery/backfill.test.ts", title: "each object once" },
   },
   {
     name: "replication/push-fills-holes",
@@ -302,7 +302,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/backfill.ts",
     find: "byName(reference ?? own)",
     replace: "byName(own)",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "is not copied by backfill" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "is not copied by backfill" },
   },
   {
     name: "replication/lost-log-counts-as-survivor",
@@ -310,7 +310,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/state/past-intervals.ts",
     find: "lostLog.epoch >= first",
     replace: "lostLog.epoch < 0",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "does not vouch" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "does not vouch" },
   },
   {
     name: "replication/unrelated-logs-merged",
@@ -318,7 +318,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/unrelated-logs.ts",
     find: "result.set(osd, NEEDS_BACKFILL)",
     replace: "result.set(osd, { ...NEEDS_BACKFILL, ...info })",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "writes last and wins" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "writes last and wins" },
   },
   {
     name: "replication/resumed-scrub-covers-later-faults",
@@ -327,7 +327,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "damage.scrubProgress.faults",
     replace: "damage.faults",
     killedBy: {
-      test: "test/osd/pg/scrub/scrub.slow.test.ts",
+      test: "test/osd/pg/scrub/scrub.test.ts",
       title: "had a fault after the start",
     },
   },
@@ -337,7 +337,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/scrub/scrub-scheduler.ts",
     find: "DEEP, faults, found,",
     replace: "DEEP, faults, found: NO_DAMAGE.scrubErrors,",
-    killedBy: { test: "test/osd/pg/scrub/scrub.slow.test.ts", title: "keeps the errors" },
+    killedBy: { test: "test/osd/pg/scrub/scrub.test.ts", title: "keeps the errors" },
   },
   {
     name: "replication/shallow-scrub-clears-errors",
@@ -345,6 +345,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/scrub/scrub-scheduler.ts",
     find: "[local.damage.scrubErrors, found]",
     replace: "[found]",
-    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "stays reported" },
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "stays reported" },
   },
 ];

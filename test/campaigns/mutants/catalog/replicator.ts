@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/gateway/replication/replicator.slow.test.ts";
-const currentVersionTest = "test/gateway/replication/current-version.slow.test.ts";
+const test = "test/gateway/replication/replicator.test.ts";
+const currentVersionTest = "test/gateway/replication/current-version.test.ts";
 
 export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   {

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const WATCH = "test/admin/api/caller-watch.test.ts";
-const RESTORES = "test/admin/restore/cancellation.critical.test.ts";
+const RESTORES = "test/admin/restore/cancellation.process.test.ts";
 
 export const REVOCATION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const TESTS = "test/gateway/check/checker.slow.test.ts";
+const TESTS = "test/gateway/check/checker.test.ts";
 
 export const S3_DAMAGE_MUTANTS: readonly Mutant[] = [
   {

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/gateway/import/import-bucket.slow.test.ts";
+const test = "test/gateway/import/import-bucket.test.ts";
 
 export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   {

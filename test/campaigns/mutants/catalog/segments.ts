@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const STORE = "osd/blob/segment-converter.ts";
-const TEST = "test/osd/blob/segment-converter.slow.test.ts";
+const TEST = "test/osd/blob/segment-converter.test.ts";
 
 export const SEGMENT_MUTANTS: readonly Mutant[] = [
   {

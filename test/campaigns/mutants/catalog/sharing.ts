@@ -42,7 +42,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
     file: "gateway/check/buckets.ts",
     find: '["grants", ',
     replace: "[",
-    killedBy: { test: "test/gateway/check/checker.slow.test.ts", title: "restores a grant" },
+    killedBy: { test: "test/gateway/check/checker.test.ts", title: "restores a grant" },
   },
   {
     name: "sharing/backup-key-writes",
@@ -114,7 +114,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
     file: "gateway/service/object-service.ts",
     find: "this.checkAlgorithm(algorithm);",
     replace: "",
-    killedBy: { test: "test/gateway/s3/handlers/checksums.slow.test.ts", title: "cluster feature" },
+    killedBy: { test: "test/gateway/s3/handlers/checksums.test.ts", title: "cluster feature" },
   },
   {
     name: "sharing/writer-changes-tags",
@@ -130,6 +130,6 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
     file: "admin/s3/bucket-key.ts",
     find: "hasSameRights && hasSameSecret",
     replace: "hasSameRights || hasSameSecret",
-    killedBy: { test: "test/admin/s3/bucket-key.cluster.test.ts", title: "refuses" },
+    killedBy: { test: "test/admin/s3/bucket-key.process.test.ts", title: "refuses" },
   },
 ];

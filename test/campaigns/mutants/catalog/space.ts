@@ -3,7 +3,7 @@ import type { Mutant } from "../mutant.ts";
 
 const STALE_TEST = "test/osd/pg/recovery/stale-objects.test.ts";
 const SURPLUS_TEST = "test/osd/pg/peering/surplus-copies.test.ts";
-const SPACE_TEST = "test/osd/daemon/backfill-space.critical.test.ts";
+const SPACE_TEST = "test/osd/daemon/backfill-space.process.test.ts";
 
 export const SPACE_MUTANTS: readonly Mutant[] = [
   {

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const SPLIT_TESTS = "test/sim/invariants/osd-split.slow.test.ts";
+const SPLIT_TESTS = "test/sim/invariants/osd-split.test.ts";
 
 export const SPLITTING_MUTANTS: readonly Mutant[] = [
   {
@@ -73,7 +73,7 @@ export const SPLITTING_MUTANTS: readonly Mutant[] = [
     file: "controller/edit/pg-split.ts",
     find: "if (map.creating.has(pool)) return pgNum;",
     replace: "",
-    killedBy: { test: "test/controller/core/pg-scaling.slow.test.ts", title: "O9:" },
+    killedBy: { test: "test/controller/core/pg-scaling.test.ts", title: "O9:" },
   },
   {
     name: "splitting/recovery-forgets-split",

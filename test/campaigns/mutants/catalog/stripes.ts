@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const layout = "test/gateway/store/stripe-layout.test.ts";
-const reader = "test/client/fragment-reader.slow.test.ts";
+const reader = "test/client/fragment-reader.test.ts";
 
 export const STRIPE_MUTANTS: readonly Mutant[] = [
   {

@@ -6,7 +6,7 @@ const killer = (file: string, title: string) => ({
 });
 
 /** Selects scenarios of the differential test by a part of their JSON. */
-const parity = (title: string) => ({ test: "test/gateway/parity/parity.prop.test.ts", title });
+const parity = (title: string) => ({ test: "test/gateway/parity/parity.test.ts", title });
 const conditions = (title: string) => ({
   test: "test/gateway/s3/handlers/policy-conditions.test.ts",
   title,
@@ -180,7 +180,7 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     find: "this.#seal.seal(key)",
     replace: "key",
     killedBy: {
-      test: "test/admin/security/compromised-key.slow.test.ts",
+      test: "test/admin/security/compromised-key.test.ts",
       title: "onto another cluster",
     },
   },

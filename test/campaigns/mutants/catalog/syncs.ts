@@ -3,11 +3,11 @@ import type { Mutant } from "../mutant.ts";
 
 const AT_END = { test: "test/osd/store/power-loss.test.ts", title: "everything is synced" };
 const SEGMENTS = {
-  test: "test/osd/store/power-loss.crash.test.ts",
+  test: "test/osd/store/power-loss-crashes.test.ts",
   title: "while converted segments are removed",
 };
 const CONVERSION = {
-  test: "test/osd/blob/partitioned-blob-store.slow.test.ts",
+  test: "test/osd/blob/partitioned-blob-store.test.ts",
   title: "syncs converted partitions",
 };
 const DURABLE_FILE = { test: "test/cluster/kv/durable-file.test.ts", title: "a power loss" };
@@ -100,7 +100,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
     find: "await syncDirectory(this.#options.directory, this.#vfs);\n    await this.#index.retire",
     replace: "await this.#index.retire",
     killedBy: {
-      test: "test/osd/store/power-loss.crash.test.ts",
+      test: "test/osd/store/power-loss-crashes.test.ts",
       title: "discarded an uncommitted copy",
     },
   },
@@ -111,7 +111,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
     find: "renameDurably(join(staging, table.name), join(directory, unused), this.#vfs)",
     replace: "this.#vfs.rename(join(staging, table.name), join(directory, unused))",
     killedBy: {
-      test: "test/osd/blob/partitioned-blob-store.slow.test.ts",
+      test: "test/osd/blob/partitioned-blob-store.test.ts",
       title: "an open partition without a manifest",
     },
   },
@@ -162,7 +162,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
     find: "openDirect(path, SYNC_FLAGS",
     replace: "openDirect(path, O_RDWR",
     killedBy: {
-      test: "test/osd/store/journal-file.slow.test.ts",
+      test: "test/osd/store/journal-file.test.ts",
       title: "journal are synchronous",
     },
   },

@@ -9,7 +9,7 @@ export const TEST_SERVER_MUTANTS: readonly Mutant[] = [
     file: "agent/local/local-cluster.ts",
     find: "await this.#createBuckets(key, abort);",
     replace: "void Promise.all(startups).then(() => this.#createBuckets(key, abort));",
-    killedBy: { test: "test/agent/local/readiness.critical.test.ts", title: "the single server" },
+    killedBy: { test: "test/agent/local/readiness.process.test.ts", title: "the single server" },
   },
   {
     name: "test-servers/resets-existing-cluster",

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/gateway/jobs/transition-run.slow.test.ts";
+const test = "test/gateway/jobs/transition-run.test.ts";
 
 export const TRANSITION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.ts";
 
 const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.test.ts", title });
-const afterLoss = (title: string) => ({ test: "test/block/check/checker.slow.test.ts", title });
-const withClones = (title: string) => ({ test: "test/block/volume/clones.slow.test.ts", title });
+const afterLoss = (title: string) => ({ test: "test/block/check/checker.test.ts", title });
+const withClones = (title: string) => ({ test: "test/block/volume/clones.test.ts", title });
 
 export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
@@ -84,7 +84,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     file: "client/cluster-client.ts",
     find: "if (!hasSkipped && !map.blocklist.has(name)) return;",
     replace: "if (!hasSkipped && map.epoch > 0) return;",
-    killedBy: { test: "test/client/cluster-client.slow.test.ts", title: "stays closed after" },
+    killedBy: { test: "test/client/cluster-client.test.ts", title: "stays closed after" },
   },
   {
     name: "volumes/lineage-not-rechecked",
@@ -260,7 +260,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     file: "cli/commands/pool/pool.ts",
     find: "if (flags.force) await guardClones(context, name);",
     replace: "",
-    killedBy: { test: "test/cli/commands/volume/volume.cluster.test.ts", title: "a pool stays" },
+    killedBy: { test: "test/cli/commands/volume/volume.process.test.ts", title: "a pool stays" },
   },
   {
     name: "volumes/data-object-removed",
@@ -268,6 +268,6 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     file: "cli/commands/object/object.ts",
     find: "guardVolumeData(map, objects.pool, name);",
     replace: "",
-    killedBy: { test: "test/cli/commands/volume/volume.cluster.test.ts", title: "a pool stays" },
+    killedBy: { test: "test/cli/commands/volume/volume.process.test.ts", title: "a pool stays" },
   },
 ];

@@ -58,7 +58,7 @@ export const WORKER_MUTANTS: readonly Mutant[] = [
     file: "cli/commands/gateway/gateway-run.ts",
     find: "workerOf !== advertiseBuild()",
     replace: 'workerOf === ""',
-    killedBy: { test: "test/cli/commands/daemon-options.slow.test.ts", title: "is a usage error" },
+    killedBy: { test: "test/cli/commands/daemon-options.test.ts", title: "is a usage error" },
   },
   {
     name: "workers/separate-quota",

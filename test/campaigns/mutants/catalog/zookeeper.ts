@@ -85,7 +85,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     find: "isOverdue ? 3 * ageMs : 0",
     replace: "isOverdue ? ageMs : 0",
     killedBy: {
-      test: "test/sim/invariants/timeouts.slow.test.ts",
+      test: "test/sim/invariants/timeouts.test.ts",
       title: "a third of its timeout",
     },
   },
@@ -96,7 +96,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     find: "MAX_UNCONFIRMED_SHARE = 0.6",
     replace: "MAX_UNCONFIRMED_SHARE = 1",
     killedBy: {
-      test: "test/sim/invariants/timeouts.slow.test.ts",
+      test: "test/sim/invariants/timeouts.test.ts",
       title: "before its session expires",
     },
   },
@@ -106,7 +106,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/paxos/state.ts",
     find: "(MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS)",
     replace: "(MIN_ELECTION_TIMEOUT_MS, MIN_ELECTION_TIMEOUT_MS)",
-    killedBy: { test: "test/sim/invariants/timeouts.slow.test.ts", title: "keeps stalling" },
+    killedBy: { test: "test/sim/invariants/timeouts.test.ts", title: "keeps stalling" },
   },
   {
     name: "zookeeper/read-only-serves-any-client",
@@ -122,7 +122,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     file: "monitor/daemon/secure-port.ts",
     find: "if (error !== undefined) return",
     replace: 'if (error === "") return',
-    killedBy: { test: "test/monitor/daemon/secure-port.cluster.test.ts", title: "clientAuth=need" },
+    killedBy: { test: "test/monitor/daemon/secure-port.process.test.ts", title: "clientAuth=need" },
   },
   {
     name: "zookeeper/new-leader-expires-sessions",

@@ -1,4 +1,4 @@
-/** Failure cases of the in-process cluster. Normal use is covered by index.cluster.test.ts. */
+/** Failure cases of the in-process cluster. Normal use is covered by index.process.test.ts. */
 import { expect, test } from "vitest";
 import { LocalDaemons, whyNotClean } from "../../../agent/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../../agent/testing/storage.ts";

@@ -250,7 +250,7 @@ test("idle connections do not lock out an admin", async () => {
 }, 60_000);
 
 test("docs/reference/admin-api.yaml matches the routes", async () => {
-  // After changing the API, run: npm run test:cluster -- test/admin/api/server --update
+  // After changing the API, run: npm run test:process -- test/admin/api/server --update
   const { text } = await request("GET", "/v1/openapi.yaml");
   await expect(text).toMatchFileSnapshot("../../../docs/reference/admin-api.yaml");
 });

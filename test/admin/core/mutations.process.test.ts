@@ -153,7 +153,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "osd.remove": ["osd rm 0", { stub: { text: "removed" }, refusal: 409 }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
-  // This needs a joined host. See set-address.cluster.test.ts.
+  // This needs a joined host. See set-address.process.test.ts.
   "host.address.set": "",
   "host.move.confirm": ["host confirm-move --yes", { stub: { resumed: true } }],
   "host.set": ["host set HOST --nbd", { stub: { changes: ["started nbd"] } }],
@@ -165,11 +165,11 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
   "cluster-key.check": "auth check-key ~/saved",
   "disk.enable-encryption": ["disk enable-encryption ~/saved", { stub: {} }],
-  // These have no command. See rgw-admin.cluster.test.ts.
+  // These have no command. See rgw-admin.process.test.ts.
   "rgw.user.create": "",
   "rgw.bucket.quota": "",
   "rgw.bucket.remove": "",
-  // These need a cluster of their own. See cluster-key.critical.test.ts.
+  // These need a cluster of their own. See cluster-key.process.test.ts.
   "cluster-key.rotate": "",
   "cluster-key.rekey-host": "",
   "credential.create": "auth create one --role admin --out ~/key",

@@ -1,13 +1,12 @@
 /** .ci/run in a tiny checkout, with stand-ins for the stages. */
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 
 const root = useTemporaryDirectory(beforeEach);
-const [A, B] = ["test/a.cluster.test.ts", "test/b.long.test.ts"];
-const hasGit = spawnSync("git", ["--version"]).status === 0;
+const [A, B] = ["test/a.process.test.ts", "test/b.process.test.ts"];
 
 function write(path: string, text = ""): void {
   fs.mkdirSync(dirname(join(root, path)), { recursive: true });
@@ -22,10 +21,12 @@ beforeEach(() => {
     B,
     "deploy/build/main.mjs",
     "package-lock.json",
+    "test/slow-files.txt",
     "node_modules/.installed-lock.json",
   ])
     write(path);
   write(".ci/durations.tsv", "fuzz\t9999\tguess\nlint\t9\tguess\nremoved\t5\n");
+  write(".ci/long-files.txt", B);
   fs.cpSync(".ci/run", join(root, ".ci/run"));
   fs.symlinkSync(resolve("build"), join(root, "build"));
 });
@@ -38,8 +39,8 @@ function runCi(args: readonly string[], stages = "", startMinutes = 0) {
     encoding: "utf8",
     env,
   });
-  const steps = [...stdout.matchAll(/^(\w+) +\w+ +\d+ s +(ok|FAILED)/gm)].map(
-    ([, stage, result]) => `${stage} ${result}`,
+  const steps = [...stdout.matchAll(/^(ok|FAILED) +(\w+) +\d+ s/gm)].map(
+    ([, result, stage]) => `${stage} ${result}`,
   );
   return { stdout, status, steps, summary: stdout.trimEnd().split("\n").at(-1) };
 }
@@ -53,44 +54,28 @@ describe.runIf(process.platform === "linux")(".ci/run", () => {
       testResults: [{ name: A, status: "passed", assertionResults }],
     };
     const stages = `stage_lint() { false; true; }
-      stage_cluster() { [[ $* == ${A} ]]; echo '${JSON.stringify(report)}' >$REPORT; }`;
+      stage_process() { [[ $* == ${A} ]]; echo '${JSON.stringify(report)}' >$REPORT; }`;
     expect(runCi(["lint", "test/a"], stages)).toMatchObject({
-      steps: ["build ok", "lint FAILED", "cluster ok"],
+      steps: ["build ok", "lint FAILED", "process ok"],
       summary: "2 passed, 1 failed, 1 skipped",
       status: 1,
     });
   });
 
-  test("runs only the gate and one batch after the deadline", () => {
-    const { status, steps } = runCi([], "", 31);
-    expect([status, steps.slice(0, -1)]).toEqual([0, runCi(["gate"]).steps]);
+  test("runs the same stages however late it is, and omits the long files", () => {
+    const stages = ["build", "lint", "unit", "simulations", "process"].map((name) => `${name} ok`);
+    expect(runCi([])).toMatchObject({ status: 0, steps: stages });
+    expect(runCi([], "", 70)).toMatchObject({ status: 0, steps: stages });
+    expect(runCi(["release"]).steps).toContain("long ok");
   });
 
-  test("runs only the gate if no batch can finish, and lists the rest for another run", () => {
-    const gate = runCi(["gate"]).steps;
-    const { stdout, status, steps } = runCi([], "", 70);
-    expect([status, steps]).toEqual([0, gate]);
-    expect(stdout).toMatch(/^cluster +1 of 1$/m);
-    const rest = runCi(read(".ci/out/left-out").trim().split("\n"), "", 70).steps;
-    expect([...new Set(rest)].join()).toBe(
-      "build ok,cluster ok,long ok,workflows ok,fuzz ok,damage ok,chaos ok,power ok,mutants ok",
-    );
+  test("sets KELP_LONG only in a full run", () => {
+    const stages = "stage_long() { printenv KELP_LONG; }";
+    expect(runCi(["full", "long"], stages).steps).toEqual(["build ok", "long ok"]);
+    expect(runCi(["long"], stages).steps).toEqual(["build ok", "long FAILED"]);
   });
 
-  test("leaves out only a suite that cannot finish", () => {
-    expect(runCi([]).status).toBe(0);
-    expect(read(".ci/out/left-out")).toBe("fuzz\n");
-  });
-
-  test("runs one shard of a full run with KELP_LONG", () => {
-    const { steps } = runCi(
-      ["full", "--shard", "2/2", "fuzz", "long"],
-      "stage_long() { printenv KELP_LONG; }",
-    );
-    expect(steps).toEqual(["build ok", "long ok"]);
-  });
-
-  test.each(["lint secnod", "full --shard 3/2"])("refuses %j", (line) => {
+  test.each(["lint secnod", "--unknown"])("refuses %j", (line) => {
     expect(runCi(line.split(" "))).toMatchObject({
       status: 2,
       summary: "0 passed, 1 failed, 0 skipped",
@@ -112,7 +97,7 @@ describe.runIf(process.platform === "linux")(".ci/run", () => {
 
   test("fails if it is interrupted", () => {
     const stages = `stage_lint() { kill $(cut -d' ' -f4 /proc/$PPID/stat); exec sleep 60; }`;
-    expect(runCi(["gate"], stages)).toMatchObject({
+    expect(runCi([], stages)).toMatchObject({
       steps: ["build ok", "lint FAILED"],
       status: 1,
     });
@@ -124,34 +109,4 @@ describe.runIf(process.platform === "linux")(".ci/run", () => {
     runCi(["record"]);
     expect(read(".ci/durations.tsv")).toMatch(/^fuzz\t\d{1,2}\nlint\t9\tguess\n$/);
   });
-
-  test.runIf(hasGit)(
-    "finds changes in the history, but not in the first commit of a shallow clone",
-    () => {
-      const git = (...args: string[]) =>
-        execFileSync("git", ["-c", "user.name=a", "-c", "user.email=a@b", ...args], {
-          cwd: root,
-          encoding: "utf8",
-          stdio: "pipe",
-          env: { ...process.env, GIT_CONFIG_GLOBAL: "/dev/null" },
-        });
-      git("init");
-      for (const text of ["first", "second"]) {
-        for (const path of [A, B]) write(path, text);
-        git("add", "test");
-        git("commit", "-m", text);
-      }
-      const head = git("rev-parse", "HEAD");
-      const { stdout, steps } = runCi(["plan"]);
-      expect(steps).toEqual([]);
-      expect(stdout).toContain(head.trim());
-      // At most one of the two files can be in the rotation's first batch.
-      expect(stdout).toMatch(/^(cluster|long) +changed/m);
-      expect(runCi(["plan"]).stdout).toBe(stdout);
-      const withoutChanges = runCi(["plan", "--since", "HEAD"]).stdout;
-      expect(withoutChanges).not.toMatch(/^\w+ +changed/m);
-      write(".git/shallow", head);
-      expect(runCi(["plan"]).stdout).toBe(withoutChanges);
-    },
-  );
 });

@@ -1,4 +1,4 @@
-/** Checks the documentation against the code. structure.slow.test.ts checks its links. */
+/** Checks the documentation against the code. structure.test.ts checks its links. */
 import { readdirSync, readFileSync } from "node:fs";
 import { CommanderError } from "@commander-js/extra-typings";
 import { describe, expect, test } from "vitest";

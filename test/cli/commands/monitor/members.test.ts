@@ -1,4 +1,4 @@
-/** test/monitor/process/membership.cluster.test.ts runs these commands against monitors. */
+/** test/monitor/process/membership.process.test.ts runs these commands against monitors. */
 import { beforeEach, expect, test } from "vitest";
 import { writeLayout } from "../../../../agent/layout/data-directory.ts";
 import { newLayout } from "../../../../agent/local/local-layout.ts";

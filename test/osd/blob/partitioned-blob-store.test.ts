@@ -1,6 +1,6 @@
 /**
  * These tests run on real LevelDB, with tiny partitions. A copy of their files keeps unsynced changes,
- * so power losses are tested on the simulated file system (../store/power-loss.crash.test.ts).
+ * so power losses are tested on the simulated file system (../store/power-loss-crashes.test.ts).
  */
 import { cpSync, existsSync } from "node:fs";
 import { mkdir, open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";

@@ -1,4 +1,4 @@
-/** Detects a change of a record or message. See "Changing a format" in CONTRIBUTING.md. */
+/** Detects a change of a record or message. See docs/internals/formats.md. */
 import { expect, test } from "vitest";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
 import { RULES_VERSION } from "../../../monitor/tree/state.ts";

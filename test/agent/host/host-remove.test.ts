@@ -1,4 +1,4 @@
-/** The refusals of `kelp host rm`. multi-host.cluster.test.ts removes real hosts. */
+/** The refusals of `kelp host rm`. multi-host.process.test.ts removes real hosts. */
 import { beforeEach, expect, test } from "vitest";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { unwrap } from "../../cli/kelp-command.ts";

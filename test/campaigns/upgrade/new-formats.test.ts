@@ -1,4 +1,4 @@
-/** An older daemon rejects a new message, variant or field. See "Changing a format" in CONTRIBUTING.md. */
+/** An older daemon rejects a new message, variant or field. See docs/internals/formats.md. */
 import { expect, test } from "vitest";
 import { listNewSamples } from "./recorded-samples.ts";
 

@@ -122,7 +122,7 @@ describe("errors", () => {
       type: "ClusterError",
       code: "STORE_FAILED",
       message: "osd.3 cannot write",
-      stack: expect.stringContaining("log-fields.slow.test"),
+      stack: expect.stringContaining("log-fields.test"),
       cause: { type: "Error", code: "EIO", syscall: "fsync", message: "EIO: i/o error" },
     });
   });

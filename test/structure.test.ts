@@ -1,6 +1,7 @@
 /** Enforces the repository's structure. Biome checks file-level cycles and purity. */
 
 import { describe, expect, test } from "vitest";
+import { readFileList, SLOW_FILES } from "./ci/file-lists.ts";
 import {
   buildImportGraph,
   findBrokenLinks,
@@ -248,8 +249,11 @@ describe("the repository", () => {
     expect(findUnreachableFiles(product, PRODUCT_ENTRY_POINTS)).toEqual([]);
   });
 
-  test("tests every layer in the unit tier, except the dashboard, which needs a browser", () => {
-    const unitTests = [...select(/^test\/[^.]+\.test\.ts$/)];
+  test("tests every layer in npm test, except the dashboard, which needs a browser", () => {
+    const slowFiles = readFileList(SLOW_FILES);
+    const unitTests = [...select(/^test\/[^.]+\.test\.ts$/)].filter(
+      ([path]) => !slowFiles.includes(path),
+    );
     const isTested = (layer: string) =>
       unitTests.some(
         ([path, imports]) =>
