@@ -85,6 +85,12 @@ const namesDirectory = (dir: string | undefined): boolean =>
 function whyDefaultIsForeign(dir: string | undefined): string | undefined {
   if (namesDirectory(dir)) return undefined;
   const path = resolve(DEFAULT_DIRECTORY);
+  const stranger = findUntrustedOwner(path);
+  return stranger === undefined ? undefined : `${path}, which belongs to user ${stranger}`;
+}
+
+/** Returns a user other than root and the caller who owns the directory or its layout. */
+function findUntrustedOwner(path: string): number | undefined {
   const { SUDO_UID } = process.env;
   const trusted = [0, STARTING_UID, ...(STARTING_UID === 0 && SUDO_UID ? [Number(SUDO_UID)] : [])];
   const owners = [
@@ -92,8 +98,7 @@ function whyDefaultIsForeign(dir: string | undefined): string | undefined {
     existsSync(path) ? statSync(path).uid : undefined,
     findLayoutUid(path),
   ];
-  const stranger = owners.find((uid) => uid !== undefined && !trusted.includes(uid));
-  return stranger === undefined ? undefined : `${path}, which belongs to user ${stranger}`;
+  return owners.find((uid) => uid !== undefined && !trusted.includes(uid));
 }
 
 /** Returns the directories in which to look for a cluster, and reports one that it skips. */
@@ -218,6 +223,8 @@ export function findLocalCluster(dir?: string) {
     directory,
     remedy,
     host: layout.member,
+    /** If true, the layout and the key beside it may both be forged (invariant S33). */
+    hasUntrustedOwner: findUntrustedOwner(directory) !== undefined,
   };
 }
 

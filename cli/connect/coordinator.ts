@@ -66,14 +66,16 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   const coordinator = flags.coordinator ?? (dir === undefined ? env[COORDINATOR_VARIABLE] : "");
   if (!coordinator) {
     const local = findLocalCluster(dir);
+    // A storage host must not displace the operator's key with one of its own (invariant S33).
+    const usesVariable = local?.hasUntrustedOwner || local?.host?.hasClusterKey === false;
+    const keyFile = flags.keyFile || (usesVariable && env[KEY_FILE_VARIABLE]);
+    if (local !== undefined && keyFile) return { ...local, keyFile };
     if (local?.host?.hasClusterKey === false) {
-      const keyFile = flags.keyFile || env[KEY_FILE_VARIABLE];
-      if (keyFile) return { ...local, keyFile };
       const problem = `${local.host.name} joined without the monitor role, so it has no cluster key`;
       const hint = "Run this on a monitor's host, or pass an admin credential with --key-file.";
       throw errorWithHint("INVALID", problem, hint);
     }
-    if (local !== undefined) return { ...local, ...(flags.keyFile && { keyFile: flags.keyFile }) };
+    if (local !== undefined) return local;
   }
   const keyFile = flags.keyFile ?? env[KEY_FILE_VARIABLE];
   if (coordinator && keyFile) return { coordinator, keyFile };

@@ -5,7 +5,7 @@ import { InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { endpointsOf } from "../../agent/layout/daemons.ts";
 import { DIRECTORY_HELP, findLayout, resolveDirectory } from "../../agent/layout/data-directory.ts";
 import { readAuthorities } from "../../agent/layout/keyring.ts";
-import { caPath } from "../../agent/layout/layout.ts";
+import { caPath, keyPath } from "../../agent/layout/layout.ts";
 import { findDefaultUser } from "../../agent/local/bootstrap.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
@@ -132,8 +132,9 @@ function readDefaults(
   dir: string | undefined,
   url: URL,
 ): Promise<[Credentials, Endpoint | undefined]> {
-  return withCluster({ dir: findDirectory(dir) }, async ({ client, keyring, host }) => {
-    if (host?.hasClusterKey === false) await requireRegisteredGateway(client, url);
+  const directory = findDirectory(dir);
+  return withCluster({ dir: directory }, async ({ client, keyring, keyFile }) => {
+    if (keyFile !== keyPath(directory)) await requireRegisteredGateway(client, url);
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     const found = findUnscopedKey(await findDefaultUser(users));
     if (found) {

@@ -73,7 +73,7 @@ export interface ServerLocation {
  * Resolves the connect string. In order of precedence: --server, --dir, KELP_COORDINATOR, the
  * default data directory, and ZooKeeper's default address.
  */
-export function resolveServer({ server, dir }: ServerFlags): ServerLocation {
+export function resolveServer({ server, dir, auth }: ConnectionFlags): ServerLocation {
   const { KELP_COORDINATOR: fromEnvironment, KELP_KEY_FILE: keyFile } = process.env;
   const named = server ?? (dir === undefined ? fromEnvironment : undefined);
   if (named) {
@@ -83,7 +83,10 @@ export function resolveServer({ server, dir }: ServerFlags): ServerLocation {
   }
   const local = findLocalCluster(dir);
   if (local === undefined) return { server: DEFAULT_SERVER, keyFile };
-  return { ...local, server: local.coordinator };
+  const location = { ...local, server: local.coordinator };
+  if (!local.hasUntrustedOwner) return location;
+  // A key that the layout's author has supplied cannot verify a server for --auth (invariant S33).
+  return { ...location, keyFile: keyFile || (auth?.length ? undefined : local.keyFile) };
 }
 
 function sharesServer(left: string, right: string): boolean {

@@ -7,7 +7,6 @@ import { join } from "node:path";
 import { vi } from "vitest";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
-import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -31,6 +30,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { buildBalanceTask, work } from "../../controller/daemon/balancer-worker.ts";
 import { Controller } from "../../controller/daemon/controller.ts";
 import { controllerConfig } from "../../controller/daemon/controller-config.ts";
+import { ClientPortTlsPolicy } from "../../monitor/daemon/client-tls.ts";
 import { fullReports, osdStat, report } from "../controller/stats/stats-fixture.ts";
 import { freePorts } from "../harness/free-ports.ts";
 import type { BeforeHook } from "../harness/temporary-directory.ts";
@@ -85,7 +85,8 @@ export class KelpCluster {
     this.keyFile = join(directory, "key");
     this.keyring = new Keyring(await createKeyFile(this.keyFile));
     // Like a monitor, the fake accepts both plaintext and TLS.
-    await this.coordinator.start(withTls(tcpNetwork, new ClusterTlsPolicy(this.keyring)));
+    const policy = new ClientPortTlsPolicy(this.keyring, () => true);
+    await this.coordinator.start(withTls(tcpNetwork, policy));
     const { address } = this.coordinator;
     this.client = openCoordinator({
       coordinator: address,

@@ -11,6 +11,7 @@ import { requireLocalAddress } from "../../../agent/layout/preflight.ts";
 import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey, isRotatedKey } from "../../../cluster/auth/secrets.ts";
+import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import {
   refusalError,
@@ -146,10 +147,13 @@ async function requireSeparateFile(file: string, flags: MapFlags): Promise<void>
 async function openRotation(file: string, flags: Flags): Promise<Keyring> {
   const location = resolveCluster(flags);
   const { keyFile } = location;
-  const { tls } = await openKeyringAt(location);
+  const current = await openKeyringAt(location);
   const isNew = !existsSync(file);
   if (!isNew) await requireSeparateFile(file, flags);
   const keys = isNew ? await withCluster(flags, chooseKeys) : await Keyring.open(file);
+  // A layout may choose the TLS settings only for a key that its host already has (invariant S33).
+  const isForeign = !isNew && location.directory !== undefined && !sharesClusterKey(current, keys);
+  const { tls } = isForeign ? await openKeyringAt({ ...location, keyFile: file }) : current;
   const text = keys.exportClusterKeys();
   const keyring = Keyring.parse(file, text, tls);
   if (!isRotatedKey(keyring.newest.clusterKey)) {
@@ -165,6 +169,12 @@ async function openRotation(file: string, flags: Flags): Promise<Keyring> {
   }
   if (isNew) await writeNewKeyFile(file, text);
   return keyring;
+}
+
+function sharesClusterKey(left: Keyring, right: Keyring): boolean {
+  const listKeys = ({ hasClusterKey, generations }: Keyring) =>
+    hasClusterKey ? generations.map(({ clusterKey }) => clusterKey) : [];
+  return listKeys(left).some((key) => listKeys(right).some((other) => equalBytes(key, other)));
 }
 
 /** If the file of an unfinished rotation was lost, the key file in use has the same keys. */

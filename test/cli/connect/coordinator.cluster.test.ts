@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync } from "node:fs";
+import { chownSync, existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { Command } from "@commander-js/extra-typings";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -12,11 +12,13 @@ import {
 } from "../../../cli/connect/coordinator.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
-import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import { withTls } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { ClientPortTlsPolicy } from "../../../monitor/daemon/client-tls.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
+
+const NOBODY = 65_534;
 
 const coordinator = FakeCoordinator.forEachTest();
 const directory = useTemporaryDirectory(beforeEach);
@@ -47,7 +49,13 @@ describe("resolveCluster", () => {
   test("falls back to the data directory if no coordinator is given", async () => {
     const layout = newLayout("x", { monitors: 1 });
     const remedy = `Run kelp up to start the cluster in ${directory}.`;
-    const local = { coordinator: "127.0.0.1:2181", keyFile, directory, remedy };
+    const local = {
+      coordinator: "127.0.0.1:2181",
+      keyFile,
+      directory,
+      remedy,
+      hasUntrustedOwner: false,
+    };
     await writeLayout(directory, layout);
     expect(resolveCluster(await flagsOf())).toEqual(local);
     expect(resolveCluster(await flagsOf("--key-file", "/a"))).toEqual({ ...local, keyFile: "/a" });
@@ -90,7 +98,8 @@ const initCluster = () =>
 
 /** Creates the key file, and returns a network whose servers prove that key. */
 async function createMonitorNetwork() {
-  return withTls(tcpNetwork, new ClusterTlsPolicy(new Keyring(await createKeyFile(keyFile))));
+  const keyring = new Keyring(await createKeyFile(keyFile));
+  return withTls(tcpNetwork, new ClientPortTlsPolicy(keyring, () => true));
 }
 
 async function restartWithKey(): Promise<void> {
@@ -108,6 +117,11 @@ test("a storage host cannot name a gateway for the default user's keys", async (
   await writeLayout(host, { ...newLayout("x", {}), ...forged });
   vi.stubEnv("KELP_KEY_FILE", keyFile);
   const err = expect.stringContaining("127.0.0.1:1\n");
+  expect(await runInProcess(["env", "--dir", host])).toMatchObject({ exitCode: 1, out: "", err });
+  if (process.getuid?.() !== 0) return;
+  const claimed = { ...member, hasClusterKey: true };
+  await writeLayout(host, { ...newLayout("x", {}), ...forged, member: claimed });
+  chownSync(host, NOBODY, NOBODY);
   expect(await runInProcess(["env", "--dir", host])).toMatchObject({ exitCode: 1, out: "", err });
 });
 

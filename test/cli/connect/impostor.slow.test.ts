@@ -1,9 +1,9 @@
 /** A server that cannot prove the cluster key receives no password (invariant S33). */
 import { once } from "node:events";
-import { chownSync, mkdirSync, writeFileSync } from "node:fs";
+import { chownSync, copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { saveCredential, writeLayout } from "../../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { type HostMembership, keyPath, layoutPath } from "../../../agent/layout/layout.ts";
@@ -11,6 +11,7 @@ import { newLayout } from "../../../agent/local/local-layout.ts";
 import { withSession } from "../../../cli/connect/coordinator.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { HANDSHAKE_RECORD } from "../../../cluster/net/tls.ts";
 import { openMonitorKeyring, readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { credentialText } from "../../cluster/auth/credential-fixture.ts";
@@ -128,6 +129,40 @@ test("a layout cannot declare its address an external ZooKeeper for a key from e
     expect(await kelp(`disk ls --key-file ${keyFile}`)).toMatchObject({ exitCode: INVALID });
   expect(await kelp("znode ls / --auth digest:ann:secret")).toMatchObject({ exitCode: INVALID });
   expect(firstBytes).toEqual([]);
+});
+
+test("a storage host that plants a key gets no password from a resumed rotation", async () => {
+  await createStorageHost({ hasClusterKey: true, externalTls: "off" });
+  await createKeyFile(keyPath(directory));
+  const { clusterKey, tls } = await Keyring.open(outsideKey);
+  const next = new Keyring(generateNextKey(clusterKey, true));
+  const text = new Keyring(clusterKey, tls, { next }).exportClusterKeys();
+  writeFileSync(join(root, "new.key"), text, { mode: 0o600 });
+  expect(await kelp("auth rotate-cluster-key ~/new.key")).toMatchObject({ exitCode: INVALID });
+  expect(firstBytes).toEqual([]);
+  // A host that really has the cluster key still decides how its ZooKeeper is reached.
+  copyFileSync(outsideKey, keyPath(directory));
+  await kelp("auth rotate-cluster-key ~/new.key");
+  expect(received).not.toBe("");
+});
+
+describe.runIf(process.getuid?.() === 0)("a key that another user has put beside a layout", () => {
+  beforeEach(async () => {
+    await createStorageHost({ hasClusterKey: true, externalTls: "off" });
+    await createKeyFile(keyPath(directory));
+    for (const path of [layoutPath(directory), keyPath(directory)]) chownSync(path, NOBODY, NOBODY);
+  });
+
+  test.each(["user ls", "znode ls /"])("does not replace KELP_KEY_FILE: %s", async (command) => {
+    vi.stubEnv("KELP_KEY_FILE", outsideKey);
+    expect(await kelp(command)).toMatchObject({ exitCode: INVALID });
+    expect(firstBytes).toEqual([]);
+  });
+
+  test("does not verify a server for --auth", async () => {
+    expect(await kelp("znode ls / --auth digest:ann:secret")).toMatchObject({ exitCode: INVALID });
+    expect(firstBytes).toEqual([]);
+  });
 });
 
 test.runIf(process.getuid?.() === 0)(

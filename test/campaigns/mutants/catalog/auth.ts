@@ -158,6 +158,14 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "auth/rotation-trusts-planted-key",
+    invariant: "A host's own key does not let it choose the TLS settings for a rotation's key.",
+    file: "cli/commands/auth/cluster-key.ts",
+    find: "!sharesClusterKey(current, keys)",
+    replace: "!sharesClusterKey(keys, keys)",
+    killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "a resumed rotation" },
+  },
+  {
     name: "auth/controller-trusts-loopback",
     invariant: "An embedded controller verifies the other monitors, even on loopback.",
     file: "monitor/daemon/monitor-process.ts",
