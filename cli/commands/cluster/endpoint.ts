@@ -11,10 +11,12 @@ import {
   updateCertificateReader,
 } from "../../../agent/host/certificate-reader.ts";
 import { findLayout } from "../../../agent/layout/data-directory.ts";
+import { isLocalAddress } from "../../../agent/layout/preflight.ts";
 import { readPem } from "../../../cluster/auth/certificate-files.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { ipOf } from "../../../cluster/coordination/endpoint.ts";
+import { readJoinedHosts } from "../../../cluster/coordination/host-store.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { type CommandContext, perform, withContext } from "../../connect/controller.ts";
@@ -33,7 +35,7 @@ export function registerEndpoint(program: Command): void {
     (flags) =>
       withContext(flags, async (context) => {
         const result = await runOperation(context, removeEndpoint, {});
-        const local = findLocalHost(context, flags.dir);
+        const local = await findLocalHost(context, flags.dir);
         if (local) await updateCertificateReader(local.directory);
         await print(flags, result, () => []);
       }),
@@ -74,7 +76,7 @@ async function runSet(flags: FlagsOf<typeof declareSet>): Promise<void> {
     ...(paths && { cert: await readPem(paths.certFile), key: await readPem(paths.keyFile) }),
   };
   const status = await withContext(flags, async (context) => {
-    const local = findLocalHost(context, flags.dir);
+    const local = await findLocalHost(context, flags.dir);
     // In a directory such as /tmp, any user could supply the next certificate.
     const host = Object.values(paths ?? {}).some(isInSharedDirectory) ? undefined : local?.name;
     const result = await runOperation(context, setEndpoint, input, paths && { host, ...paths });
@@ -86,10 +88,15 @@ async function runSet(flags: FlagsOf<typeof declareSet>): Promise<void> {
 }
 
 /** Returns this machine's host if its agent can write the endpoint record. */
-function findLocalHost({ session }: CommandContext, dir: string | undefined) {
+async function findLocalHost({ session }: CommandContext, dir: string | undefined) {
   const { directory = "", layout } = findLayout(dir) ?? {};
   if (layout?.cluster !== session.cluster.id || !layout.member?.hasClusterKey) return undefined;
-  return { directory, name: layout.member.name };
+  if (!session.keyring.hasClusterKey) return undefined;
+  // A storage host can put any name and role in its layout, to get the private key (invariant S33).
+  const { name } = layout.member;
+  const record = (await readJoinedHosts(session.client)).get(name);
+  const isMonitorHost = record?.roles.includes("monitor") && (await isLocalAddress(record.address));
+  return isMonitorHost ? { directory, name } : undefined;
 }
 
 /** Only warns, because the clients may use another resolver. */

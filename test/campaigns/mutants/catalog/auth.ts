@@ -166,6 +166,14 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "a resumed rotation" },
   },
   {
+    name: "auth/certificate-reader-trusts-layout",
+    invariant: "Only a monitor's host may read the files of the endpoint's certificate.",
+    file: "cli/commands/cluster/endpoint.ts",
+    find: "return isMonitorHost ? { directory, name } : undefined;",
+    replace: "return { directory, name };",
+    killedBy: { test: "test/cli/commands/cluster/endpoint.slow.test.ts", title: "layout claims" },
+  },
+  {
     name: "auth/controller-trusts-loopback",
     invariant: "An embedded controller verifies the other monitors, even on loopback.",
     file: "monitor/daemon/monitor-process.ts",
