@@ -24,7 +24,7 @@ import { connect, createServer, type Server } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { isSystemError } from "../../cluster/base/operation-error.ts";
 import { hasCode } from "../../cluster/kv/durable-directory.ts";
-import { asUser } from "../../cluster/kv/path-owner.ts";
+import { asUser, O_PATH } from "../../cluster/kv/path-owner.ts";
 import { findHostOwner, isLockFile } from "./data-directory.ts";
 
 /** Two processes that claim the lock together both withdraw, and retry after a random delay. */
@@ -126,9 +126,11 @@ function hasTrustedHolder(directory: BigIntStats): boolean {
 
 /** Returns undefined if the process cannot be inspected. */
 function hasOpenFile(pid: string, { dev, ino }: BigIntStats): boolean | undefined {
-  // Skip other inodes without a stat, which could hang on a dead disk. Linux lists them since 5.14.
   const mayMatch = (fd: string): boolean => {
     const info = tryCall(() => readFileSync(`/proc/${pid}/fdinfo/${fd}`, "utf8")) ?? "";
+    // Any user can open the directory with O_PATH, and have a setuid program inherit the descriptor.
+    if (Number.parseInt(/^flags:\t(\d+)/m.exec(info)?.[1] ?? "0", 8) & O_PATH) return false;
+    // Skip other inodes without a stat, which could hang on a dead disk. Linux lists them since 5.14.
     return !info.includes("\nino:") || info.includes(`\nino:\t${ino}\n`);
   };
   const isMatch = (fd: string): boolean => {

@@ -10,7 +10,7 @@ import { dirname, join, resolve } from "node:path";
 import { configError } from "../base/error.ts";
 
 /** Linux: resolves a path without opening the file, which could be a device or a FIFO. */
-const O_PATH = 0o10000000;
+export const O_PATH = 0o10000000;
 const MAX_LINKS = 40;
 const NO_GROUP = 65_534;
 

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { createDataDirectory } from "../../../agent/layout/data-directory.ts";
 import { isDirectoryLocked, lockDirectory } from "../../../agent/layout/lock.ts";
+import { O_PATH } from "../../../cluster/kv/path-owner.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
@@ -29,6 +30,13 @@ test("a process that has only bound the abstract name does not block the lock", 
   expect(await isDirectoryLocked(directory)).toBe(false);
   expect(await lock()).toBe(true);
   expect([await isDirectoryLocked(directory), await lock()]).toEqual([true, false]);
+});
+
+test("a descriptor that needs no access to the directory does not prove a holder", async () => {
+  await bindAbstractName();
+  const handle = openSync(directory, O_PATH);
+  onTestFinished(() => closeSync(handle));
+  expect([await isDirectoryLocked(directory), await lock()]).toEqual([false, true]);
 });
 
 test("the lock excludes a holder of release 0.3", async () => {
