@@ -44,7 +44,8 @@ export async function openKeyringAt(
 
 /**
  * A layout's settings for an external ZooKeeper apply only to the keys in its directory. Any other
- * coordinator that a layout names must prove that it holds the cluster key (invariant S33).
+ * coordinator must prove that it holds the cluster key, unless the operator has named it and has
+ * chosen other settings (invariant S33).
  */
 async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<TlsSettings> {
   const home = findHomeOfKey(keyFile);
@@ -59,8 +60,11 @@ async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<T
   }
   if (layout?.tls) return hostTlsSettings(layout.member?.externalTls);
   const settings = await readTlsSettings();
+  const isNamedByOperator = !isForeign && layout === undefined;
+  if (isNamedByOperator && (settings.coordinator !== undefined || settings.mode !== "auto"))
+    return settings;
   // Any local user can listen on the port of a stopped monitor.
-  return isForeign || layout ? { mode: settings.mode, coordinator: "verified" } : settings;
+  return { mode: settings.mode, coordinator: "verified" };
 }
 
 /** Finds the directory that the key file belongs to. Its layout must be root's or the key owner's. */

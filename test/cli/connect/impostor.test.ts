@@ -91,6 +91,15 @@ test.each(["status", "znode ls / --auth digest:ann:secret"])(
   },
 );
 
+test("a loopback address that the operator names gets a password only if TLS is turned off", async () => {
+  const args = ["status", "--coordinator", `127.0.0.1:${port}`, "--key-file", outsideKey];
+  await runInProcess(args);
+  expectOnlyHandshakes();
+  vi.stubEnv("KELP_COORDINATOR_TLS", "off");
+  await runInProcess(args);
+  expect(received).not.toBe("");
+});
+
 test("the port of a stopped monitor gets no password from the other daemons", async () => {
   await createLocalCluster();
   const cfg = await readZooCfg(join(directory, "mon.1", "zoo.cfg"));

@@ -283,7 +283,10 @@ export class TestCluster {
   /** Starts an OSD that stores no data, and waits until it is up. It is not listed in `osds`. */
   async addStubOsd(host: string): Promise<Daemon> {
     const args = [this.coordinator, this.keyFile, randomUUID(), host];
-    const env = { STUB_SESSION_TIMEOUT_MS: `${this.#daemonSessionTimeoutMs}` };
+    const env = {
+      STUB_SESSION_TIMEOUT_MS: `${this.#daemonSessionTimeoutMs}`,
+      ...this.#connectionVariables,
+    };
     const daemon = new Daemon([process.execPath, STUB_OSD_SCRIPT, ...args], { env });
     this.#cleanups.push(() => daemon.kill());
     await daemon.waitForLine(/ up$/);
@@ -343,7 +346,7 @@ export class TestCluster {
   /** Starts a `kelp` command against this cluster. The process is killed by `close`. */
   spawn(args: readonly string[], host?: NetHost, env: NodeJS.ProcessEnv = {}): Daemon {
     const daemon = spawnKelp([...args, ...this.#connectionFlags], {
-      env,
+      env: { ...this.#connectionVariables, ...env },
       namespace: host?.namespace,
       script: this.#options.script,
     });
@@ -354,7 +357,8 @@ export class TestCluster {
   /** Runs a `kelp` command against this cluster and returns its stdout. Rejects if it fails. */
   async kelp(...args: readonly string[]): Promise<string> {
     const argv = [KELP_SCRIPT, ...args, ...this.#connectionFlags];
-    return (await promisify(execFile)(process.execPath, argv)).stdout;
+    const env = { ...process.env, ...this.#connectionVariables };
+    return (await promisify(execFile)(process.execPath, argv, { env })).stdout;
   }
 
   /** Opens a coordinator session, which the caller must close. */
@@ -473,6 +477,11 @@ export class TestCluster {
 
   get #connectionFlags(): string[] {
     return ["--coordinator", this.coordinator, "--key-file", this.keyFile];
+  }
+
+  /** Servers that the test supplies do not have the cluster key. */
+  get #connectionVariables(): NodeJS.ProcessEnv {
+    return this.#options.coordinator === undefined ? {} : { KELP_COORDINATOR_TLS: "off" };
   }
 
   get #daemonSessionTimeoutMs(): number {

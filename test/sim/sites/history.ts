@@ -166,7 +166,9 @@ export class History {
         for (const written of known.values()) written.hasUnreplicatedRemoval = true;
       const { header } = await call(indexClass.header, {});
       const marker = `${key} ${header.sequence}`;
-      if (!this.#queuedMarkers.has(marker)) this.#queuedMarkers.set(marker, rank);
+      // A replica queues no marker, and its last sequence number may belong to a version.
+      if (!replication?.isReplica && !this.#queuedMarkers.has(marker))
+        this.#queuedMarkers.set(marker, rank);
     }
     for (const [id, version] of listed) {
       const { sequence } = version;

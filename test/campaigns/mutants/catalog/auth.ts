@@ -137,9 +137,9 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "auth/password-to-impostor",
-    invariant: "An address from a layout gets a password only after it has proved the cluster key.",
+    invariant: "A coordinator's address gets a password only after it has proved the cluster key.",
     file: "agent/layout/keyring.ts",
-    find: 'return isForeign || layout ? { mode: settings.mode, coordinator: "verified" } : settings;',
+    find: 'return { mode: settings.mode, coordinator: "verified" };',
     replace: "return settings;",
     killedBy: {
       test: "test/cli/connect/impostor.test.ts",
@@ -163,7 +163,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "cli/commands/auth/cluster-key.ts",
     find: "!sharesClusterKey(current, keys)",
     replace: "!sharesClusterKey(keys, keys)",
-    killedBy: { test: "test/cli/connect/impostor.slow.test.ts", title: "a resumed rotation" },
+    killedBy: { test: "test/cli/connect/impostor.test.ts", title: "a resumed rotation" },
   },
   {
     name: "auth/certificate-reader-trusts-layout",
@@ -171,7 +171,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     file: "cli/commands/cluster/endpoint.ts",
     find: "return isMonitorHost ? { directory, name } : undefined;",
     replace: "return { directory, name };",
-    killedBy: { test: "test/cli/commands/cluster/endpoint.slow.test.ts", title: "layout claims" },
+    killedBy: { test: "test/cli/commands/cluster/endpoint.test.ts", title: "layout claims" },
   },
   {
     name: "auth/controller-trusts-loopback",
