@@ -87,12 +87,7 @@ const PRODUCT_ENTRY_POINTS = [
 /** Files that are started by npm scripts, by vitest or as child processes of tests. */
 const OTHER_ENTRY_POINTS = [
   "bench/backup/generated.ts",
-  "bench/budget/preload.ts",
   "bench/disk/self-check.ts",
-  "bench/fairness/attacker.ts",
-  "bench/floor/main.ts",
-  "bench/growth/stall-preload.ts",
-  "bench/load/baseline-store.ts",
   "bench/load/main.ts",
   "bench/load/watch-recording.ts",
   "bench/run.ts",

@@ -83,7 +83,8 @@ async function measureRecovery(sizes: Sizes, progress: Progress): Promise<Measur
   );
 }
 
-export function measureImbalance({ rows }: OsdDf, tolerance = 0.15): Measurement[] {
+function measureImbalance({ rows }: OsdDf): Measurement[] {
+  const tolerance = 0.15;
   const usages = rows.map(storeUsage);
   const mean = usages.reduce((sum, usage) => sum + usage) / usages.length;
   const unit = "x the mean";

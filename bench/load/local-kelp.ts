@@ -10,8 +10,6 @@ import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { directoryBytes } from "../../test/harness/directory-bytes.ts";
 import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
-import { processesWith } from "./processes.ts";
-import type { S3Server } from "./s3-cluster.ts";
 
 /** One entry of the output of `kelp pg ls --json`. */
 export interface PgReplicas {
@@ -98,17 +96,5 @@ export async function withLocalKelp<T>(
     return await body(kelp);
   } finally {
     await kelp.remove();
-  }
-}
-
-/** Starts a cluster in a new directory. `options` are added to the command line of `kelp up`. */
-export async function startLocalKelp(...options: string[]): Promise<S3Server> {
-  const kelp = new LocalKelp(await mkdtemp(join(tmpdir(), "kelp-bench-")));
-  try {
-    const endpoint = await kelp.up(...options);
-    return { endpoint, pids: processesWith(kelp.directory), close: () => kelp.remove() };
-  } catch (error) {
-    await kelp.remove();
-    throw error;
   }
 }

@@ -6,12 +6,6 @@ import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
-import type { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
-import { type Rate, runLoad } from "./closed-loop.ts";
-
-const SMALL = 4 << 10;
-const MEDIUM = 64 << 10;
-const MIXED_IN_FLIGHT = 16;
 
 /** Reads and writes whole objects of one pool. Throws if an operation fails. */
 export class PoolClient {
@@ -94,51 +88,7 @@ export class ObjectSet {
   }
 }
 
-/** An even mix of reads and writes of 4 KiB and 64 KiB objects. */
-export class MixedLoad {
-  readonly #small: ObjectSet;
-  readonly #medium: ObjectSet;
-  readonly #count: number;
-  #round = 0;
-
-  private constructor(small: ObjectSet, medium: ObjectSet, count: number) {
-    this.#small = small;
-    this.#medium = medium;
-    this.#count = count;
-  }
-
-  /** Writes `count` objects of each size. */
-  static async prepare(client: ClusterClient, pool: PoolId, count: number): Promise<MixedLoad> {
-    const small = new ObjectSet(client, pool, "small-", SMALL);
-    const medium = new ObjectSet(client, pool, "middle-", MEDIUM);
-    for (const objects of [small, medium]) {
-      await objects.fill(count, MIXED_IN_FLIGHT, () => {});
-    }
-    return new MixedLoad(small, medium, count);
-  }
-
-  run(durationMs: number): Promise<Rate> {
-    return runLoad(() => this.#operate(), MIXED_IN_FLIGHT, durationMs);
-  }
-
-  #operate(): Promise<void> {
-    this.#round += 1;
-    const objects = this.#round % 2 === 0 ? this.#small : this.#medium;
-    // A prime stride avoids sequential access.
-    const index = 1 + ((this.#round * 7) % this.#count);
-    return this.#round % 4 < 2 ? objects.write(index) : objects.read(index);
-  }
-}
-
 const POLL_MS = 5;
-const CLEAN_TIMEOUT_MS = 300_000;
-
-export interface RestartTimes {
-  /** Time until the OSD serves requests. All three durations start when its process starts. */
-  readonly servingMs: number;
-  readonly activeMs: number;
-  readonly cleanMs: number;
-}
 
 /** One object per PG. A successful read of it shows that the PG is active. */
 export class PgProbes {
@@ -170,24 +120,4 @@ export class PgProbes {
     while ((this.#client.map?.epoch ?? 0) < epoch) await delay(POLL_MS);
     await Promise.all(this.#objects.map((object) => this.#pool.read(object, 1)));
   }
-}
-
-/** Kills an OSD with SIGKILL, and restarts it once its PGs are active without it. */
-export async function restartOsd(
-  cluster: TestCluster,
-  id: number,
-  probes: PgProbes,
-): Promise<RestartTimes> {
-  const osd = cluster.osd(id);
-  await osd.kill("SIGKILL");
-  const down = await cluster.until(`osd.${id} is down`, ({ osds }) => !osds.get(osd.id)?.up);
-  if (cluster.osds.size > 1) await probes.waitUntilActive(down.epoch);
-  const startMs = performance.now();
-  await osd.start();
-  const servingMs = performance.now() - startMs;
-  const up = await cluster.until(`osd.${id} is up`, ({ osds }) => osds.get(osd.id)?.up === true);
-  await probes.waitUntilActive(up.epoch);
-  const activeMs = performance.now() - startMs;
-  await cluster.activeAndClean(CLEAN_TIMEOUT_MS);
-  return { servingMs, activeMs, cleanMs: performance.now() - startMs };
 }

@@ -20,9 +20,9 @@ export const CHART_FILE = "benchmarks-s3.svg";
 
 type Field = Exclude<keyof Round, "sentPerByte">;
 
-const isServer = (side: Side): boolean => side.kind !== "floor" && side !== SIDES.baseline;
+const isServer = (side: Side): boolean => side !== SIDES.baseline;
 
-/** The floor, the baseline, the variants and the limited links are for developers, so they are not published. */
+/** The baseline, the variants and the limited links are for developers, so they are not published. */
 export function selectPublished({ sides, workloads, failures }: S3Results): S3Results {
   return {
     sides: sides.filter(isServer),
@@ -112,7 +112,7 @@ export function formatTargets({ sides, workloads }: S3Results): string {
   return markdownTable(["Per second (CPU ms)", ...titles, "Ratios (targets)", "Result"], rows);
 }
 
-const COLORS = { kelp: "#1a7f5a", peer: "#4c72b0", reference: "#a9bcdb", floor: "#b8b8b8" };
+const COLORS = { kelp: "#1a7f5a", peer: "#4c72b0", reference: "#a9bcdb" };
 const PANEL = { width: 400, labelWidth: 90, barWidth: 240, rowHeight: 17, columns: 2 };
 
 /** Draws one bar chart per workload, each with its own scale. */

@@ -119,10 +119,9 @@ async function measureWorkload(
 }
 
 function supports({ side: { kind }, server }: RunningSide, workload: TargetWorkload): boolean {
-  const { operation, variant, links } = workload;
+  const { variant, links } = workload;
   if (links !== undefined) return server.site !== undefined;
-  if (variant !== undefined) return kind === "kelp";
-  return kind !== "floor" || operation === "put" || operation === "get";
+  return variant === undefined || kind === "kelp";
 }
 
 /** Repeats a turn once if a timer started background work on another side during it. */
@@ -186,7 +185,7 @@ class RunningSide {
     if (this.#warmWorkloads.has(key)) return;
     this.#warmWorkloads.add(key);
     const { warmUpFactor, peerWarmUpFactor } = this.#sizes;
-    const runsOnNode = this.side.kind === "kelp" || this.side.kind === "floor";
+    const runsOnNode = this.side.kind === "kelp";
     const count = workload.warmUpCount * (runsOnNode ? warmUpFactor : peerWarmUpFactor);
     await load.run(this.#assignHosts(workload), Infinity, Math.ceil(count));
     await this.settle();

@@ -1,4 +1,4 @@
-/** Starts Kelp, MinIO, Garage, SeaweedFS and the floor, each in a temporary directory. */
+/** Starts Kelp, MinIO, Garage and SeaweedFS, each in a temporary directory. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -8,7 +8,6 @@ import { promisify } from "node:util";
 import { S3_PORT } from "../../agent/layout/daemons.ts";
 import { Daemon } from "../../test/harness/cluster/daemon.ts";
 import { freePorts } from "../../test/harness/free-ports.ts";
-import { compiledPath } from "../../test/harness/kelp-script.ts";
 import { createThirdPartyCa } from "../../test/harness/third-party-ca.ts";
 import { DiskModel } from "../disk/disk-model.ts";
 import { selectCluster } from "../load/cluster-kinds.ts";
@@ -148,24 +147,6 @@ async function describeSite(site: Site, caFile: string, keys: typeof KEYS): Prom
     },
     close: async () => site.remove(),
   };
-}
-
-/** The pids are those of the primary, the two replicas and the gateway, in that order. */
-export function startFloor(): Promise<S3Server> {
-  return deploy(async (deployment) => {
-    const [port = 0, ...osdPorts] = await freePorts(1 + NODES.length);
-    const start = (...args: readonly (string | number)[]) =>
-      deployment
-        .spawn([process.execPath, compiledPath("bench/floor/main.js"), ...args.map(String)])
-        .waitForLine(/listening/);
-    const startOsd = (own: number) => {
-      const peers = osdPorts.filter((other) => other !== own);
-      return start("osd", own, ...peers, deployment.path(`osd-${own}`));
-    };
-    await Promise.all(osdPorts.map(startOsd));
-    await start("gateway", port, ...osdPorts);
-    return port;
-  });
 }
 
 export function startMinio(): Promise<S3Server> {

@@ -7,7 +7,6 @@ import { findBaselineScript } from "../load/local-kelp.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import { debianVersion } from "../support/debian.ts";
 import {
-  startFloor,
   startGarage,
   startKelpBuild,
   startLocalBuild,
@@ -19,7 +18,7 @@ import {
 export interface Side {
   readonly title: string;
   /** A `reference` gives weaker guarantees than a `peer`. */
-  readonly kind: "kelp" | "peer" | "reference" | "floor";
+  readonly kind: "kelp" | "peer" | "reference";
   /** The processes and durability settings under BENCH_PROFILE=hosts, which is the published one. */
   readonly setUp: string;
   /** Absent for sides that are part of this repository. */
@@ -112,14 +111,6 @@ export const SIDES = {
       hint: "put weed on PATH (conda-forge package seaweedfs)",
     },
     start: startSeaweed,
-  },
-  floor: {
-    title: "Floor",
-    kind: "floor",
-    setUp:
-      "Not a usable store: Kelp's processes, hashes and 3 synced copies without the " +
-      "bookkeeping.",
-    start: startFloor,
   },
 } as const satisfies Record<string, Side>;
 

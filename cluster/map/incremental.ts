@@ -27,7 +27,7 @@ export const incrementalEntries = list(incrementalEntry, { max: MAX_ENTRY_COUNT 
 /** The map of epoch 0. The first published map is an edit of it. */
 export const EMPTY_MAP: OsdMap = { ...BLANK_MAP, digest: computeDigest(BLANK_MAP) };
 
-export interface MapDiff {
+interface MapDiff {
   /** The edited map, with the next epoch number and the updated digest. */
   readonly map: OsdMap;
   readonly changes: readonly EntryChange[];

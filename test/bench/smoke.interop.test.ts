@@ -4,7 +4,6 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { BENCHES } from "../../bench/benches.ts";
 import { s3Bench } from "../../bench/cluster/s3.ts";
-import { NEEDS_DEVICES } from "../../bench/snapshots/pgbench.ts";
 import { sourcePath } from "../harness/kelp-script.ts";
 
 const { CI } = process.env;
@@ -13,8 +12,8 @@ const TIMEOUT_MS = 300_000;
 
 describe.each(BENCHES)("bench $name", (bench) => {
   const reason = bench.unavailable?.();
-  // CI must have every prerequisite that can be installed.
-  const isSkipped = reason === NEEDS_DEVICES || (reason !== undefined && !CI);
+  // CI must have every prerequisite.
+  const isSkipped = reason !== undefined && !CI;
   test.skipIf(isSkipped)("produces measurements", { timeout: TIMEOUT_MS }, async () => {
     const steps: string[] = [];
     const measurements = await bench.run("tiny", (step) => steps.push(step));
@@ -23,8 +22,7 @@ describe.each(BENCHES)("bench $name", (bench) => {
     for (const { what, value, unit, spread, atMost } of measurements) {
       // Only a count of events, or a figure whose target is zero, can be zero. Linux counts CPU time
       // in ticks of 10 ms.
-      const isCount =
-        /^(?:\/request|events|ms\/op)$|\/item$/.test(unit) || what.startsWith("idle CPU");
+      const isCount = /^(?:events|ms\/op)$|\/item$/.test(unit) || what.startsWith("idle CPU");
       const canBeZero = isCount || atMost === 0;
       if (!canBeZero || value !== 0) expect(value, what).toBeGreaterThan(0);
       expect(value, what).toBeLessThan(Number.POSITIVE_INFINITY);

@@ -188,7 +188,7 @@ export class Image {
   }
 }
 
-export async function takeNamedSnapshot(
+async function takeNamedSnapshot(
   cluster: ImageCluster,
   kind: ImageKind,
   name: string,

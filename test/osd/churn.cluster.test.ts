@@ -7,8 +7,7 @@ import { expect, test } from "vitest";
 import type { OperationContext } from "../../admin/core/context.ts";
 import { withLocalContext } from "../../bench/load/local-context.ts";
 import { withLocalKelp } from "../../bench/load/local-kelp.ts";
-import { createBucket } from "../../bench/load/steady-clients.ts";
-import { S3Connection } from "../../bench/s3-load/connection.ts";
+import { expectStatus, S3Connection } from "../../bench/s3-load/connection.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { createPrng, randomInt } from "../../cluster/base/prng.ts";
@@ -69,7 +68,8 @@ test.runIf(IS_LONG_RUN)(
   () =>
     withLocalKelp(async (kelp) => {
       const endpoint = await kelp.up();
-      await createBucket(endpoint, "/churn");
+      const connection = await S3Connection.open(endpoint);
+      expectStatus(await connection.send("PUT", "/churn").finally(() => connection.close()), 200);
       const [prng, done] = [createPrng(RANDOM_SEED), new AbortController()];
       const churn = withLocalContext(kelp.directory, async (context) => {
         await waitUntilHealthy(context, 4);

@@ -1,6 +1,6 @@
 /**
  * Runs controller and storeless OSD processes against Kelp's monitors and against Apache ZooKeeper.
- * Behavior must be identical. bench/cluster/controller.ts measures the timing.
+ * Behavior must be identical.
  */
 
 import { randomUUID } from "node:crypto";

@@ -125,7 +125,7 @@ class PgIntervals {
 }
 
 /** Default session timeout of controllers and OSDs. */
-export const SESSION_TIMEOUT_MS = 4_000;
+const SESSION_TIMEOUT_MS = 4_000;
 /**
  * Session timeout of the test process. Monitors started by TestCluster cap it at 4 s (20 ticks).
  */
