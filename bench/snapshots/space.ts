@@ -40,8 +40,13 @@ export async function meterCluster(
   const probe = await new Image(cluster, "volume", "probe", 1).create({ isFilled: false });
   const measureDisk = async () => {
     // Journals are not counted, and an OSD applies its journal early only to free an extent.
+    const staleBytes = local.osdBytes();
     for (let count = 0; count < 2; count++) await probe.write([{ offset: 0, length: BLOCK_SIZE }]);
     await probe.disconnect();
+    // It first waits for a pause in all writes, which low CPU usage does not prove.
+    await waitFor("the OSDs apply their journals", () => local.osdBytes() !== staleBytes, {
+      timeoutMs: MAX_WAIT_MS,
+    });
     await settle(pids, MAX_WAIT_MS, RECLAIM_MS);
     return local.osdBytes() / REPLICAS;
   };
