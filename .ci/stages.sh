@@ -138,7 +138,7 @@ stage_failover() {
 }
 
 stage_interop() {
-  install_debian_packages system zookeeper tools swift s3-clients nbd-clients pgbench
+  install_debian_packages system zookeeper tools swift s3-clients nbd-clients
   if [[ $* == *minio* ]]; then install_minio; fi
   run_tests "$@"
 }
