@@ -191,8 +191,8 @@ test("skips a gateway that is not upgraded yet", () =>
     };
     const data = encode(registeredDaemon, old);
     await client.create(`${DAEMON_PATHS.gateway}/0`, data, { mode: "EPHEMERAL" });
-    await createUser(cluster, "root", "--admin");
-    const list = () => bob.send("GET", "/v1/s3/gateways", undefined, basicHeader(apiKeyOf("root")));
+    await createUser(cluster, "ada", "--admin");
+    const list = () => bob.send("GET", "/v1/s3/gateways", undefined, basicHeader(apiKeyOf("ada")));
     await expect.poll(async () => (await list()).json[0].name, POLL).toBe("0");
     expect(await statusOf("GET", await pathOf("GET"))).toBe(200);
   }));
