@@ -136,6 +136,7 @@ describe("withCluster", () => {
   const connect = () => withCluster({ coordinator: coordinator.address, keyFile }, async () => {});
 
   test("opens a session and closes it afterwards", async () => {
+    await restartWithKey();
     const flags = { coordinator: coordinator.address, keyFile };
     await initCluster();
     const format = await withCluster(flags, async ({ client, cluster }) => {
@@ -147,7 +148,7 @@ describe("withCluster", () => {
   });
 
   test("suggests kelp cluster init if no cluster exists", async () => {
-    await createKeyFile(keyFile);
+    await restartWithKey();
     await expect(connect()).rejects.toThrow(
       /^no cluster exists at .*; create one with kelp cluster init$/,
     );
