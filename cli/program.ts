@@ -6,7 +6,6 @@ import {
   type OutputConfiguration,
 } from "@commander-js/extra-typings";
 import { errorWithHint, isOperationError } from "../cluster/base/operation-error.ts";
-import { MOVED_COMMANDS, resolveAlias } from "./args/aliases.ts";
 import { EXIT_CODE_HELP } from "./args/errors.ts";
 import { wrapHanging } from "./output/text.ts";
 
@@ -134,7 +133,7 @@ const HELP: HelpConfiguration = {
  * Creates the program. It throws instead of exiting, so that main.ts decides the exit code.
  *
  * With `args`, only the modules for that command line are loaded: loading all of them takes several
- * times as long as running a typical command. Aliases must already be resolved.
+ * times as long as running a typical command.
  */
 export async function createProgram(
   version: string,
@@ -175,10 +174,9 @@ export async function createProgram(
  */
 export async function runProgram(
   version: string,
-  commandLine: readonly string[],
+  args: readonly string[],
   ask?: (consequence: string) => Promise<boolean>,
 ): Promise<void> {
-  const args = resolveAlias(commandLine);
   const program = await createProgram(version, {}, args);
   for (let isFirst = true; ; isFirst = false) {
     try {
@@ -225,12 +223,7 @@ async function loadCommand(
   const load = loaders.get(name);
   if (load === undefined) {
     // Commander needs only the names to suggest a correction.
-    const former = [...MOVED_COMMANDS.keys()].filter((each) => !each.includes(" "));
-    for (const known of [...loaders.keys(), ...former]) program.command(known);
-    // A misspelled former name is corrected to its replacement.
-    const rename = (text: string) =>
-      text.replace(/\b\w+(?=[,?])/g, (word) => MOVED_COMMANDS.get(word) ?? word);
-    program.configureOutput({ outputError: (text, write) => outputError(rename(text), write) });
+    for (const known of loaders.keys()) program.command(known);
     return;
   }
   const loadRun = RUN_COMMANDS.get(name);

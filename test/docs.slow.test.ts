@@ -10,7 +10,11 @@ import { HEALTH_CODES, TOPICS } from "../controller/health/health-codes.ts";
 import { HANDLERS } from "../gateway/s3/handlers/operations.ts";
 import { OPERATIONS, type Operation } from "../gateway/s3/protocol/route.ts";
 import { stubResponse } from "../gateway/s3/protocol/unimplemented.ts";
-import { type DocumentedCommand, extractCommands } from "./harness/document-commands.ts";
+import {
+  type DocumentedCommand,
+  extractCommands,
+  findUnknownCommands,
+} from "./harness/document-commands.ts";
 import { readGuides } from "./harness/guides.ts";
 import { renderLimitsReference } from "./harness/limits-reference.ts";
 import { renderMetricsReference } from "./harness/metrics-reference.ts";
@@ -28,6 +32,10 @@ const DOCUMENTS = [
 ];
 /** Commander errors that also count for an incomplete command in inline code. */
 const UNKNOWN = ["unknownCommand", "unknownOption", "excessArguments"];
+
+/** These name the commands of earlier builds, or have strings that only resemble commands. */
+const OTHER_COMMANDS =
+  /^(?:CHANGELOG|cluster\/auth\/secrets|test\/docs\.|test\/cli\/commands\/completion|test\/campaigns\/upgrade\/)/;
 
 const tree = readTree();
 
@@ -51,6 +59,25 @@ test.each(DOCUMENTS)("the commands in %s exist", async (path) => {
     extractCommands(readFileSync(path, "utf8")).map(findUsageError),
   );
   expect(problems.filter((problem) => problem !== undefined)).toEqual([]);
+});
+
+test("the commands in messages, scripts, comments and tests exist", async () => {
+  const program = await createProgram("1.2.3");
+  const problems = [...tree]
+    .filter(([path]) => !OTHER_COMMANDS.test(path))
+    .flatMap(([path, text]) =>
+      findUnknownCommands(program, text).map((each) => `${path}: ${each}`),
+    );
+  expect(problems).toEqual([]);
+});
+
+test.each([
+  ["run kelp osd tree down, or kelp disk to see more", []],
+  ["run kelp osd grow 3", ["kelp osd grow"]],
+  ['"kelp grow"', ["kelp grow"]],
+  ["kelp osd out ID --force --gently", ["kelp osd out --gently"]],
+])("finds the unknown commands in %j", async (text, expected) => {
+  expect(findUnknownCommands(await createProgram("1.2.3"), text)).toEqual(expected);
 });
 
 test("the generated references are up to date (npm run docs)", async () => {

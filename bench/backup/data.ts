@@ -35,7 +35,7 @@ function toEndpoint({ s3 }: ConnectionInfo): S3Endpoint {
 
 export async function openBucket({ kelp, info, remote }: Site): Promise<DataSet> {
   const local = toEndpoint(info);
-  await kelp.run("s3", "mb", "s3://bench");
+  await kelp.run("bucket", "create", "s3://bench");
   const idle: S3Connection[] = [];
   const pathOf = ({ port, accessKey, secretKey }: S3Endpoint, bucket: string) =>
     `:s3,provider=Other,endpoint="http://127.0.0.1:${port}",access_key_id=${accessKey},secret_access_key="${secretKey}":${bucket}`;

@@ -141,7 +141,7 @@ class BusySite {
     for (const number of [2, 3])
       await this.host(number).run(`kelp join ${find(/(kelp1_\S+)/)} ${disk}`);
     await first.run(`kelp endpoint set --name s3.example.test --address ${this.#ip}/24`);
-    await first.run(`kelp s3 mb s3://${BUCKET}`);
+    await first.run(`kelp bucket create s3://${BUCKET}`);
     const isHealthy = async () => (await first.try("kelp health")).out.includes("HEALTH_OK");
     await waitFor("the cluster is healthy", isHealthy, { ...WAIT, intervalMs: 2_000 });
     return new S3({

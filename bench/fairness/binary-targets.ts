@@ -129,7 +129,7 @@ export const prepareNfs: Prepare = async (kelp, { nfs }) => {
 
 /** The tenant's joins have a wrong token: they reach the coordinator, but add no host. */
 export async function prepareJoin(kelp: LocalKelp, host: string): Promise<Target> {
-  const created = JSON.parse(await kelp.run("token", "create", "--json"));
+  const created = JSON.parse(await kelp.run("host", "add", "--token-only", "--json"));
   const valid = assertDefined(parseToken(created.token), "a join token");
   const token = { ...valid, secret: randomBytes(valid.secret.length) };
   let count = 0;

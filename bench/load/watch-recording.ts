@@ -79,7 +79,7 @@ await withLocalKelp(async (kelp) => {
   await kelp.up("--no-nbd", "--no-nfs");
   const file = join(kelp.directory, "big.bin");
   await writeFile(file, randomBytes(DATA_BYTES));
-  await kelp.run("s3", "mb", "s3://demo");
+  await kelp.run("bucket", "create", "s3://demo");
   await kelp.run("s3", "cp", file, "s3://demo/");
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium" });
   try {

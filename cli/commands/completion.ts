@@ -1,6 +1,5 @@
 /** `kelp completion`: generates bash, zsh and fish completion scripts from the command tree. */
 import { Argument, type Command, type CommandUnknownOpts } from "@commander-js/extra-typings";
-import { MOVED_COMMANDS, resolveAlias } from "../args/aliases.ts";
 import { subcommand } from "../args/subcommand.ts";
 import { writeOut } from "../output/output.ts";
 
@@ -99,21 +98,12 @@ function collectNodes(
     node,
     ...children.flatMap((each) => {
       const names = [each.name(), ...each.aliases()];
-      const childPath = `${path} ${each.name()}`;
       return collectNodes(each, {
-        path: childPath,
-        spellings: [...names.map((name) => `${path} ${name}`), ...listFormerSpellings(childPath)],
+        path: `${path} ${each.name()}`,
+        spellings: names.map((name) => `${path} ${name}`),
       });
     }),
   ];
-}
-
-/** The scripts resolve one word at a time, so only the last word keeps its former name. */
-function listFormerSpellings(path: string): string[] {
-  return [...MOVED_COMMANDS]
-    .filter(([, current]) => ` ${current.split(" --")[0]}` === path)
-    .map(([former]) => former.split(" "))
-    .map((words) => ["", ...resolveAlias(words.slice(0, -1)), words.at(-1)].join(" "));
 }
 
 export function generateBashScript(nodes: readonly CommandNode[]): string {

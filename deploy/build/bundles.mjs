@@ -34,9 +34,8 @@ const COMMANDS = {
   controller: ["controller"],
   agent: ["agent"],
   up: ["up"],
-  status: ["status", "-s", "health", "log", "progress"],
-  // Some other `s3` commands are aliases of `bucket` commands, which this bundle lacks.
-  s3: ["cat", "cp", "du", "info", "ls", "rm", "share"].map((verb) => `s3 ${verb}`),
+  status: ["status", "-s", "health", "log"],
+  s3: ["s3"],
 };
 
 /** Child processes, threads and libraries. Each keeps the path of its source. */

@@ -1,6 +1,5 @@
 /** Runs `kelp` in this process, and provides a fake ZooKeeper server for it to connect to. */
 import { afterEach, beforeEach, vi } from "vitest";
-import { resolveAlias } from "../../cli/args/aliases.ts";
 import { describeFailure } from "../../cli/args/errors.ts";
 import { createProgram } from "../../cli/program.ts";
 import type { Listener } from "../../cluster/net/stream.ts";
@@ -45,10 +44,9 @@ export class FakeCoordinator {
 
 /** Runs `kelp` in this process and captures its output. Error messages are not wrapped. */
 export async function runInProcess(
-  commandLine: readonly string[],
+  args: readonly string[],
   encoding: BufferEncoding = "utf8",
 ): Promise<Outcome> {
-  const args = resolveAlias(commandLine);
   const chunks: Buffer[] = [];
   let err = "";
   let exitCode = 0;

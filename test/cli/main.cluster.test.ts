@@ -3,7 +3,6 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { MOVED_COMMANDS } from "../../cli/args/aliases.ts";
 import { UNBUNDLED_SCRIPT } from "../harness/kelp-script.ts";
 import { type RunResult, runKelp } from "../harness/run-kelp.ts";
 
@@ -26,11 +25,6 @@ test("--help goes to stdout", () => {
   const { status, out, err } = kelp("--help");
   expect({ status, err }).toEqual({ status: 0, err: "" });
   expect(out).toMatch(/^Usage: kelp/);
-});
-
-test.each([...MOVED_COMMANDS])("the bundle for kelp %s has kelp %s", (former, current) => {
-  const { out } = kelp(...former.split(" "), "--help");
-  expect(out).toContain(`Usage: kelp ${current.split(" --")[0]}`);
 });
 
 test("an unknown command fails with a suggestion", () => {

@@ -1,6 +1,5 @@
 import { CommanderError, type CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describe, expect, test, vi } from "vitest";
-import { resolveAlias } from "../../cli/args/aliases.ts";
 import { describeFailure, EXIT_CODE } from "../../cli/args/errors.ts";
 import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
 import { createProgram, runProgram } from "../../cli/program.ts";
@@ -12,8 +11,7 @@ interface Outcome {
   readonly error: unknown;
 }
 
-async function kelp(...commandLine: string[]): Promise<Outcome> {
-  const args = resolveAlias(commandLine);
+async function kelp(...args: string[]): Promise<Outcome> {
   let out = "";
   let err = "";
   const program = await createProgram(
@@ -53,10 +51,7 @@ describe("the command line", () => {
     [["help"], "Usage: kelp <command>"],
     [["-s", "--help"], "Usage: kelp status"],
     [["help", "up"], "Usage: kelp up"],
-    [["help", "quorum"], "Usage: kelp monitor ls"],
-    [["s3", "help", "mb"], "Usage: kelp bucket create"],
     [["bucket", "help", "ls"], "Usage: kelp bucket ls"],
-    [["token", "create", "-h"], "Usage: kelp host add"],
     [["up", "--help"], "Usage: kelp up"],
   ])("%j prints help in at most 80 columns", async (args, part) => {
     const { out, err, error } = await kelp(...args);
@@ -85,13 +80,12 @@ describe("the command line", () => {
 
   test.each([
     [["stauts"], "kelp: unknown command 'stauts'\n(Did you mean status?)"],
-    [["quorom"], "(Did you mean monitor ls?)"],
     [["--verson"], "kelp: unknown option '--verson'\n(Did you mean --version?)"],
     [["osd", "out"], "kelp: missing required argument 'osds'"],
     [["up", "now"], "kelp: too many arguments for 'up'"],
     [["pu"], "(run kelp --help for a list of commands)"],
     [["osd", "x"], "(run kelp osd --help for a list of commands)"],
-    [["quorum", "status", "--x"], "(run kelp monitor ls --help for usage)"],
+    [["monitor", "ls", "--x"], "(run kelp monitor ls --help for usage)"],
     [[], "Usage: kelp"],
   ])("%j is a usage error", async (args, message) => {
     const { out, err, error } = await kelp(...args);

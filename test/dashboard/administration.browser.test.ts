@@ -46,14 +46,22 @@ describeInBrowser("the administration pages", () => {
     (await json("pool", "ls", "--detail")).find((pool: { name: string }) => pool.name === name);
 
   test("lists and removes a webhook", async () => {
-    await cluster.kelp("webhook", "add", "thumbnails", "https://example.com/a", "--allow", "*");
+    await cluster.kelp(
+      "bucket",
+      "webhook",
+      "add",
+      "thumbnails",
+      "https://example.com/a",
+      "--allow",
+      "*",
+    );
     const page = await open("#/settings");
     await row(page, "arn:aws:sns:::thumbnails").waitFor();
     await expectPresentable(page, "webhooks");
     await button(page, "Remove thumbnails").click();
     await submit(page, "Remove webhook");
     await page.getByText("No webhooks").waitFor();
-    expect(await json("webhook", "ls")).toEqual([]);
+    expect(await json("bucket", "webhook", "ls")).toEqual([]);
   });
 
   test("adds and tests an alert destination", async () => {
@@ -179,7 +187,7 @@ describeInBrowser("the administration pages", () => {
 
   test("adds an API key, whose role read-only sees every page but no action", async () => {
     await cluster.kelp("user", "create", "viewer", "--role", "read-only");
-    await cluster.kelp("s3", "mb", "s3://viewed");
+    await cluster.kelp("bucket", "create", "s3://viewed");
     const admin = await open("#/users/viewer");
     await button(admin, "Add API key").click();
     await button(admin, "Copy secret key").waitFor();
@@ -349,7 +357,9 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Disable");
     await row(page, "Disabled").waitFor();
     await expectPresentable(page, "encryption");
-    expect(await json("kms", "ls")).toMatchObject([{ isEnabled: false, versionCount: 2 }]);
+    expect(await json("gateway", "kms", "ls")).toMatchObject([
+      { isEnabled: false, versionCount: 2 },
+    ]);
     await chooseAction(page, "acme:invoices", "Enable");
     await row(page, "Enabled").waitFor();
   });
@@ -371,7 +381,7 @@ describeInBrowser("the administration pages", () => {
     await button(page, `Undo epoch ${epoch}`).click();
     await dialogOf(page).getByText("Data to move").waitFor();
     await submit(page, "Undo");
-    expect(await cluster.kelp("epochs")).toMatch(/default@\S+ +undid epoch/);
+    expect(await cluster.kelp("map", "history")).toMatch(/default@\S+ +undid epoch/);
 
     await page.evaluate(`location.hash = "#/settings/history?all=1&to=${epoch - 1}"`);
     await link(page, `${epoch - 1}`).waitFor();

@@ -321,10 +321,18 @@ describeInBrowser("the Buckets page", () => {
   test("sets a bucket's lock, encryption, website and notifications", async () => {
     const Bucket = "site";
     await Promise.all([
-      cluster.kelp("kms", "create", "mine"),
-      cluster.kelp("kms", "create", "other:theirs"),
-      cluster.kelp("webhook", "add", "mine", "http://127.0.0.1:1/", "--allow", "default"),
-      cluster.kelp("webhook", "add", "theirs", "http://127.0.0.1:1/", "--allow", "other$*"),
+      cluster.kelp("gateway", "kms", "create", "mine"),
+      cluster.kelp("gateway", "kms", "create", "other:theirs"),
+      cluster.kelp("bucket", "webhook", "add", "mine", "http://127.0.0.1:1/", "--allow", "default"),
+      cluster.kelp(
+        "bucket",
+        "webhook",
+        "add",
+        "theirs",
+        "http://127.0.0.1:1/",
+        "--allow",
+        "other$*",
+      ),
       s3.createBucket({ Bucket }),
     ]);
     const RoutingRules = [

@@ -21,7 +21,7 @@ describeInBrowser("the dashboard", () => {
   test("Overview explains a failing health check, mutes it and logs that", async () => {
     const page = await open("#/overview");
     await page.getByRole("heading", { name: "Get started" }).waitFor();
-    await cluster.kelp("flag", "set", "noout");
+    await cluster.kelp("cluster", "flag", "set", "noout");
     const check = page.getByRole("article", { name: "osdmap_flags" });
     await check.getByText("kelp cluster flag unset").waitFor();
     await expectPresentable(page, "overview");
@@ -35,7 +35,7 @@ describeInBrowser("the dashboard", () => {
       .getByText(/muted health check/i)
       .waitFor();
 
-    await cluster.kelp("flag", "unset", "noout");
+    await cluster.kelp("cluster", "flag", "unset", "noout");
     await page.getByText("All health checks pass.").waitFor();
 
     const readBackground = () => page.evaluate("getComputedStyle(document.body).backgroundColor");
@@ -128,7 +128,7 @@ describeInBrowser("the dashboard", () => {
     const { rows } = await query<OsdDf>("osd", "df");
     await cluster.kelp("config", "set", "controller", "down-out-interval", "1s");
     // Recovery is paused, because it could finish before the page has shown it.
-    await cluster.kelp("flag", "set", "norecover", "nobackfill");
+    await cluster.kelp("cluster", "flag", "set", "norecover", "nobackfill");
 
     const victim = `osd.${rows.toSorted((left, right) => right.dataBytes - left.dataBytes)[0]?.osd}`;
     await chooseAction(page, victim, "Kill");
@@ -140,7 +140,7 @@ describeInBrowser("the dashboard", () => {
     await flows.waitFor();
     await expectPresentable(page, "cluster");
 
-    await cluster.kelp("flag", "unset", "norecover", "nobackfill");
+    await cluster.kelp("cluster", "flag", "unset", "norecover", "nobackfill");
     await page.getByText("All PGs are clean").waitFor();
     await flows.waitFor({ state: "detached" });
 
@@ -177,7 +177,7 @@ describeInBrowser("the dashboard", () => {
   test("Cluster adds a host, and removes its disk if the others can take the data", async () => {
     const page = await open("#/cluster/hosts", { expectedErrors: /status of 409.*removed-osd/ });
     const dialog = page.getByRole("dialog");
-    await cluster.kelp("balancer", "off");
+    await cluster.kelp("pg", "balancer", "off");
     await page.getByRole("button", { name: "Add host" }).click();
     await page.getByLabel("Name of the new host").fill("spare");
     await confirm(page, "Add");

@@ -25,7 +25,7 @@ describeInBrowser("the dashboard over HTTPS", () => {
   test("signs in through an OIDC provider on another site, and stores an object without a key", async () => {
     const redirectUri = `${new URL(cluster.info.dashboard).origin}/oidc/corp`;
     const options = [...(await startOidcProvider(redirectUri)), "--admin-group", "ops"];
-    expect(await cluster.kelp("oidc", "create", "corp", ...options)).toContain(redirectUri);
+    expect(await cluster.kelp("user", "oidc", "create", "corp", ...options)).toContain(redirectUri);
     const page = await open("", { user: null, expectedErrors: /status of 40[34]/ });
     // The provider's login page imports a font.
     await page.route(/^https:\/\/fonts\./, (route) => route.fulfill({ contentType: "text/css" }));
@@ -55,7 +55,7 @@ describeInBrowser("the dashboard over HTTPS", () => {
     await page.getByLabel("Upload files").setInputFiles(file);
     await page.getByRole("main").getByRole("link", { name: "a.txt" }).waitFor();
 
-    await cluster.kelp("oidc", "rm", "corp", "--yes");
+    await cluster.kelp("user", "oidc", "rm", "corp", "--yes");
     await page.getByText("Your session has ended").waitFor();
   });
 

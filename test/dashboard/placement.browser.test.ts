@@ -49,7 +49,7 @@ describeInBrowser("the Placement page", () => {
   };
 
   test("predicts where the live cluster puts PGs, without changing it", async () => {
-    await cluster.kelp("balancer", "off");
+    await cluster.kelp("pg", "balancer", "off");
     await cluster.kelp("pool", "create", "lab", "24", "--size", "2");
     await cluster.kelp("osd", "reweight", "1", "0.5");
     const before = await readUpSets();

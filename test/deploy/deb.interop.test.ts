@@ -53,7 +53,7 @@ describe.runIf(KELP_LONG && !checkNamespaceSupport())("as root", { timeout: TIME
     test("bootstraps a systemd service by default", async () => {
       await install("1.0.0");
       await shell(`kelp bootstrap --name host1 --address ${ADDRESS} --disk /mnt/disk1 --no-nbd --no-nfs
-        kelp s3 mb s3://photos; kelp s3 cp /etc/passwd s3://photos/`);
+        kelp bucket create s3://photos; kelp s3 cp /etc/passwd s3://photos/`);
       expect(await shell("systemctl is-enabled kelp")).toBe("enabled");
     });
 

@@ -68,11 +68,11 @@ test("no OSD stores plaintext, and the keys survive the loss of the monitors", a
   cleanUp(() => kelp.run("down"));
   const s3 = await up();
   await s3.createBucket({ Bucket });
-  await kelp.run("kms", "create", "photos");
-  await expect(kelp.run("kms", "rotate", "fotos")).rejects.toThrow("photos");
+  await kelp.run("gateway", "kms", "create", "photos");
+  await expect(kelp.run("gateway", "kms", "rotate", "fotos")).rejects.toThrow("photos");
   for (const object of OBJECTS) await upload(s3, object);
-  await kelp.run("kms", "rotate", "photos");
-  await kelp.run("kms", "disable", "photos");
+  await kelp.run("gateway", "kms", "rotate", "photos");
+  await kelp.run("gateway", "kms", "disable", "photos");
   await kelp.run("down");
 
   for (const osd of ["osd.0", "osd.1"]) {
@@ -85,15 +85,19 @@ test("no OSD stores plaintext, and the keys survive the loss of the monitors", a
   await rm(join(directory, "mon.1"), { recursive: true });
   await kelp.run("cluster", "recover", "--without-snapshot");
   const recovered = await up();
-  expect(await kelp.run("kms", "ls")).toMatch(/default +enabled +1 .*\nphotos +disabled +2 /);
-  await kelp.run("kms", "enable", "photos");
+  expect(await kelp.run("gateway", "kms", "ls")).toMatch(
+    /default +enabled +1 .*\nphotos +disabled +2 /,
+  );
+  await kelp.run("gateway", "kms", "enable", "photos");
   for (const { name, Body } of OBJECTS) {
     const stored = await (await recovered.getObject(name)).Body?.transformToByteArray();
     expect(Body.equals(stored ?? Buffer.of()), name.Key).toBe(true);
   }
 
   await kelp.run("object", "rm", "gateway.index", "keystore");
-  await expect(kelp.run("kms", "create", "other")).rejects.toThrow("key store is missing");
+  await expect(kelp.run("gateway", "kms", "create", "other")).rejects.toThrow(
+    "key store is missing",
+  );
   const put = () => recovered.putObject({ Bucket, Key: "new", Body: "x", ...MODES["SSE-S3"] });
   const wait = { timeout: 60_000 };
   await expect.poll(() => put().catch((error) => error.name), wait).toBe("InternalError");

@@ -2,7 +2,6 @@
 
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describeSettings } from "../../admin/view/settings.ts";
-import { MOVED_COMMANDS } from "../../cli/args/aliases.ts";
 import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
 import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
 import { createProgram } from "../../cli/program.ts";
@@ -45,13 +44,6 @@ export async function renderCliReference(): Promise<string> {
     "`--help` shows which of these a command accepts.",
     common.join("\n"),
     ...commands.flatMap((command) => renderCommand(command, ["kelp"], common)),
-    "## Former names",
-    "These names keep working, with the same arguments, output and exit codes.",
-    [
-      "| Former name | Command |",
-      "|---|---|",
-      ...Array.from(MOVED_COMMANDS, ([former, current]) => `| \`${former}\` | \`${current}\` |`),
-    ].join("\n"),
   ];
   return `${blocks.filter((block) => block !== "").join("\n\n")}\n`;
 }

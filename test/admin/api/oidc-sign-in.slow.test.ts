@@ -125,7 +125,7 @@ test("a provider without a role mapping admits only bound users", async () => {
   const { userOf } = await start({});
   await expect(userOf()).rejects.toMatchObject(DENIED);
   await cluster.out("user", "create", "bob", "--role", "read-only");
-  await cluster.out("oidc", "bind", "bob", "corp", "1");
+  await cluster.out("user", "oidc", "bind", "bob", "corp", "1");
   expect(await userOf()).toMatchObject({ name: "bob", role: "read-only", groups: [] });
 });
 
@@ -135,7 +135,7 @@ test("removing a provider ends its sessions", async () => {
   const token = await signIns.create("session", signIn);
   const verify = () => signIns.verify("session", token, { byId: () => signIn.user });
   expect(await verify()).toBeDefined();
-  await cluster.out("oidc", "rm", "corp", "--yes");
+  await cluster.out("user", "oidc", "rm", "corp", "--yes");
   expect(await verify()).toBeUndefined();
 });
 
@@ -145,7 +145,7 @@ test.each(["removed", "replaced"])(
     const { issuers, put, signIn } = await start();
     const verify = issuers.verify.bind(issuers);
     vi.spyOn(issuers, "verify").mockImplementation(async (...args) => {
-      if (change === "removed") await cluster.out("oidc", "rm", "corp", "--yes");
+      if (change === "removed") await cluster.out("user", "oidc", "rm", "corp", "--yes");
       else await put({ ...ROLES, adminGroups: [], replace: true });
       return await verify(...args);
     });
@@ -156,7 +156,7 @@ test.each(["removed", "replaced"])(
 
 test("no session is created after its provider's sessions have been ended", async () => {
   const signIn = await (await start()).signIn();
-  await cluster.out("oidc", "rm", "corp", "--yes");
+  await cluster.out("user", "oidc", "rm", "corp", "--yes");
   const signIns = new SignIns(cluster.client, cluster.keyring);
   await expect(signIns.create("session", signIn)).rejects.toMatchObject(DENIED);
 });
@@ -164,7 +164,7 @@ test("no session is created after its provider's sessions have been ended", asyn
 test("the client secret is neither listed nor readable by a gateway", async () => {
   await start({ clientSecret: "hidden" });
   const { data } = await cluster.client.getData(OIDC_PATH);
-  expect(`${Buffer.from(data)}${await cluster.out("oidc", "ls", "--json")}`).not.toMatch(
+  expect(`${Buffer.from(data)}${await cluster.out("user", "oidc", "ls", "--json")}`).not.toMatch(
     /hidden|sealed/,
   );
   expect(deriveRoleSecrets(cluster.keyring.clusterKey, "gateway").has("oidcSecrets")).toBe(false);
@@ -182,7 +182,7 @@ test("a rotation of the cluster key encrypts the client secret again", async () 
 
 test("an invalid provider changes nothing", async () => {
   const { issuer, put } = await start();
-  const before = await cluster.json("oidc", "ls");
+  const before = await cluster.json("user", "oidc", "ls");
   const keys = [createSigningKey("a").privateKey.export({ format: "jwk" })];
   for (const settings of [
     { issuer: `${issuer.url}/` },
@@ -196,5 +196,5 @@ test("an invalid provider changes nothing", async () => {
   }
   for (const name of ["corp", "twin"])
     await expect(put({ name })).rejects.toMatchObject({ code: "EXISTS" });
-  expect(await cluster.json("oidc", "ls")).toEqual(before);
+  expect(await cluster.json("user", "oidc", "ls")).toEqual(before);
 });

@@ -183,15 +183,15 @@ test("lists and removes a webhook, which only the CLI can add", async () => {
     paths.push(path);
     response.end();
   });
-  const add = ["webhook", "add", "hook", `${url}/hidden`, "--allow", "bob"];
+  const add = ["bucket", "webhook", "add", "hook", `${url}/hidden`, "--allow", "bob"];
   expect(await cluster.kelp(...add)).toBe("arn:aws:sns:::hook\n");
   await expect(cluster.kelp(...add)).rejects.toThrow("already exists");
-  await cluster.kelp("webhook", "test", "hook");
+  await cluster.kelp("bucket", "webhook", "test", "hook");
   expect(paths).toEqual(["/hidden"]);
   const listed = await request("GET", "/v1/webhooks");
   expect(json(listed)).toMatchObject([{ name: "hook", origin: url, owners: ["bob"] }]);
   expect(listed.text).not.toContain("hidden");
-  expect(JSON.parse(await cluster.kelp("webhook", "ls", "--json"))).toEqual(json(listed));
+  expect(JSON.parse(await cluster.kelp("bucket", "webhook", "ls", "--json"))).toEqual(json(listed));
   expect((await request("DELETE", "/v1/webhooks/hook")).status).toBe(204);
   expect(outcomeOf(await request("DELETE", "/v1/webhooks/hook"))).toBe("404 NOT_FOUND");
 });
@@ -349,7 +349,7 @@ test("reports buckets, usage, object locations, health and a gateway's metrics",
 test("a preview changes nothing, and each change is in the cluster log with its author", async () => {
   const command = { type: "flagSet", flags: ["noout"] };
   expect(json(await request("POST", "/v1/previews/command", command))).toMatchObject({ pgs: 0 });
-  expect(await cluster.kelp("flag", "ls", "--json")).not.toMatch(/"noout"(?!: ?false)/);
+  expect(await cluster.kelp("cluster", "flag", "ls", "--json")).not.toMatch(/"noout"(?!: ?false)/);
   const { epoch, isChanged } = json(await request("POST", "/v1/commands", command));
   const repeated = json(await request("POST", "/v1/commands", command));
   expect([isChanged, repeated.isChanged]).toEqual([true, false]);

@@ -129,7 +129,7 @@ test("reports a failure, and recovers even if the remote's bucket is gone", asyn
   await json(home, "remote rm vault --yes");
   expect((await run(home, "backup run")).exitCode).not.toBe(0);
   await waitForCheck(home.kelp, "BACKUP_STALE");
-  await away.kelp("s3", "rb", "s3://backups", "--force", "--yes");
+  await away.kelp("bucket", "rm", "s3://backups", "--force", "--yes");
   await createRemote(home);
   await followAdvice(home.kelp, "BACKUP_STALE");
   expect((await run(home, "log")).out).toContain("volume disk missing");

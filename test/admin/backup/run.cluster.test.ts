@@ -186,7 +186,7 @@ test("B21: unreadable master keys do not count as unchanged", () =>
   }));
 
 test("B21: a master key that is created during a run is saved by it", async () => {
-  scriptFileSystem("keys").prove.mockImplementation(() => json("kms create recent"));
+  scriptFileSystem("keys").prove.mockImplementation(() => json("gateway kms create recent"));
   await runAll();
   expect((await run("backup restore --state --dry-run")).out).toContain('"recent"');
 });

@@ -203,19 +203,19 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
     maxAttempts: 1,
     credentials: { accessKeyId, secretAccessKey },
   });
-  await kelp("balancer off");
+  await kelp("pg balancer off");
   await kelp("config set controller autoscaler off");
   await kelp("volume create w --size 32M");
   const { id: b } = await json("fs create b");
   // Otherwise the second OSD would get a second replica.
   for (const pool of ["gateway.index", "gateway.data", "volumes", "filesystems"])
     await kelp(`pool set ${pool} size 1 ${YES}`);
-  await kelp("flag set noin");
+  await kelp("cluster flag set noin");
   await kelp("osd add");
   await kelp("osd crush-reweight 0 100");
   await kelp("osd crush-reweight 1 0.0001");
   await kelp("osd in 1");
-  await kelp("flag unset noin");
+  await kelp("cluster flag unset noin");
   await kelp("health mute POOL_NO_REDUNDANCY --sticky");
   await waitForPlacement([]);
   await s3.createBucket({ Bucket: "striped" });
@@ -258,7 +258,7 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
 test("after losing a PG of each pool, check names what clients cannot read", {
   timeout: TIMEOUT_MS,
 }, async () => {
-  for (const pg of doomed) await kelp(`upmap set ${pg} 1`);
+  for (const pg of doomed) await kelp(`pg upmap set ${pg} 1`);
   await waitForPlacement(doomed);
   const dependents: Finding[] = [];
   for (const pg of doomed) dependents.push(...(await json(`check --pg ${pg}`)).findings);
@@ -326,7 +326,7 @@ test("lost catalogs and master keys are restored", { timeout: TIMEOUT_MS }, asyn
 test("health is OK once the damaged data is deleted and the loss accepted", {
   timeout: TIMEOUT_MS,
 }, async () => {
-  for (const name of ["sharded", "striped"]) await kelp(`s3 rb s3://${name} --force --yes`);
+  for (const name of ["sharded", "striped"]) await kelp(`bucket rm s3://${name} --force --yes`);
   for (const name of ["v", "w"]) await kelp(`volume rm ${name} ${YES}`);
   for (const name of ["a", "b"]) await kelp(`fs rm ${name} ${YES}`);
   for (const pool of ["volumes", "filesystems"])

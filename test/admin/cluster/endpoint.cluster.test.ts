@@ -38,14 +38,14 @@ async function get(url: string, options: https.RequestOptions = {}): Promise<str
 
 test("serves the name and its subdomains with the cluster's CA", async () => {
   writeFileSync(file, "hello");
-  await kelp("s3", "mb", "s3://photos");
+  await kelp("bucket", "create", "s3://photos");
   await kelp("s3", "cp", file, "s3://photos/a");
   const { s3Url, dashboardUrl } = (await json(`endpoint set --name ${NAME}`)).endpoint;
   expect(s3Url).toBe(cluster.info.s3.endpoint.replace("127.0.0.1", NAME));
   const { url } = await json("s3 share s3://photos/a");
   expect(new URL(url).origin).toBe(s3Url);
   await expect.poll(() => get(url)).toBe("200 hello");
-  expect((await json("s3 public s3://photos")).url).toBe(`${s3Url}/photos/`);
+  expect((await json("bucket public s3://photos")).url).toBe(`${s3Url}/photos/`);
   expect(await get(`${s3Url.replace("//", "//photos.")}/a`)).toBe("200 hello");
   expect(await json("env")).toMatchObject({
     AWS_ENDPOINT_URL: s3Url,

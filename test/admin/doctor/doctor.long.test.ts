@@ -165,7 +165,7 @@ test("finds stopped daemons, bad disks, bad credentials, and missing NTP", async
   rmSync(storeOf(2), { recursive: true });
   await installCredential(1, -1);
   await saveCredential(directoryOf(3), "osd.3", "damaged");
-  await kelp.out("flag", "set", "noout");
+  await kelp.out("cluster", "flag", "set", "noout");
   await waitForCheck((...args) => kelp.out(...args), "OSDMAP_FLAGS");
   const { problems, codes } = await doctor();
   expect(problems).toEqual([

@@ -32,7 +32,7 @@ test.runIf(KELP_LONG && checkNamespaceSupport() === undefined)(
     const banner = await host1.run(
       `kelp bootstrap --address ${net.host(1).address} --disk /mnt/disk1`,
     );
-    const { token } = await host1.json("kelp token create --roles osd");
+    const { token } = await host1.json("kelp host add --token-only --roles osd");
     writeFileSync(
       host2.pathOf("mnt/skew.cjs"),
       "const { now } = Date; Date.now = () => now() + 20000;",

@@ -111,7 +111,7 @@ test("recovers from extracts, with a lagging OSD, and then rejects the old monit
   );
   expect(await kelp("user", "ls", "--dir", dir)).toMatch(/^(?!.*bob).*alice/s);
   await kelp("user", "create", "bob", "--dir", dir);
-  expect(await kelp("epochs", "--dir", dir)).toContain("booted");
+  expect(await kelp("map", "history", "--dir", dir)).toContain("booted");
   await second.stop();
 
   await rm(monitorStore, { recursive: true });
@@ -222,7 +222,8 @@ test("repairs missing and corrupt incrementals from running and stopped OSDs", a
   const repair = (...args: string[]) =>
     kelp("cluster", "recover", "--repair-map", "--dir", dir, ...args);
   const readMap = () => withCluster({ dir }, ({ client }) => readLatestMap(client));
-  for (const action of ["set", "unset", "set"]) await kelp("flag", action, "noout", "--dir", dir);
+  for (const action of ["set", "unset", "set"])
+    await kelp("cluster", "flag", action, "noout", "--dir", dir);
   const { epoch: newest } = await readMap();
   const [missing, corrupt] = [epoch(newest - 2), epoch(newest - 1)];
   await withCluster({ dir }, async ({ client }) => {

@@ -39,7 +39,7 @@ async function startLoads(
   const loads: S3Load[] = [];
   for (const [index, ip] of ips.entries()) {
     const bucket = `load${index}`;
-    await site.host(1).run(`kelp s3 mb s3://${bucket}`);
+    await site.host(1).run(`kelp bucket create s3://${bucket}`);
     const load = new S3Load({ endpoints: [`https://${NAME}:9000`], ip, bucket, ca, credentials });
     onTestFinished(() => load.close());
     loads.push(load);

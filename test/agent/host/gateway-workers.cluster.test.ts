@@ -90,7 +90,7 @@ describe("gateway workers", OPTIONS, () => {
     const banner = await host.run(
       `kelp bootstrap --address ${ADDRESS} --no-nbd --no-nfs --disk /mnt/disk1`,
     );
-    await host.run("kelp config set gateway workers 3; kelp s3 mb s3://photos");
+    await host.run("kelp config set gateway workers 3; kelp bucket create s3://photos");
     access = {
       endpoints: [ENDPOINT],
       bucket: BUCKET.Bucket,

@@ -110,13 +110,13 @@ async function startAgent(ids: readonly number[], keyring = kelp.keyring): Promi
   return agent;
 }
 
-test("osd replace and osd rm spare another OSD's disk that is mounted in its place", async () => {
+test("disk replace and osd rm spare another OSD's disk that is mounted in its place", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3, 4]);
   await rename(diskOf(3), join(root, "unmounted"));
   await rename(diskOf(4), diskOf(3));
   await kelp.out("osd", "new", uuidOf(4), "--id", "4");
-  expect((await kelp.run("osd", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
+  expect((await kelp.run("disk", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
   await kelp.reportStats();
   const out = await kelp.out("osd", "rm", "3", "--drain");
   expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
@@ -259,13 +259,13 @@ test("host add grants the monitor role until three hosts have it, but never sile
   await addHost("storage", ["osd"]);
   expect(await grantsKey("host add")).toBe(true);
   for (const line of [
-    "token create",
+    "host add --token-only",
     "host add --json",
     "host add --uses 9",
     "host add --roles osd",
   ])
     expect(await grantsKey(line), line).toBe(false);
-  expect(await kelp.out("token", "create")).toMatch(/^kelp1_\S+\n$/);
+  expect(await kelp.out("host", "add", "--token-only")).toMatch(/^kelp1_\S+\n$/);
   await addHost("third", ["monitor"]);
   expect(await grantsKey("host add")).toBe(false);
 });
@@ -480,16 +480,16 @@ test("a disk on the host that health names evens out two hosts", async () => {
   });
 });
 
-test("osd replace restores an OSD that its agent no longer knows", async () => {
+test("disk replace restores an OSD that its agent no longer knows", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([]);
   await mkdir(diskOf(3));
   await kelp.out("osd", "down", "3");
-  await kelp.out("osd", "replace", "3", "--disk", diskOf(3), "--force");
+  await kelp.out("disk", "replace", "3", "--disk", diskOf(3), "--force");
   expect(readLayout(root)?.daemons).toMatchObject([{ name: "osd.3", disk: diskOf(3) }]);
 });
 
-test("O14: osd replace does not advise swapping a metadata disk that other OSDs use", async () => {
+test("O14: disk replace does not advise swapping a metadata disk that other OSDs use", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3]);
   const ssd = join(root, "ssd");
@@ -499,15 +499,15 @@ test("O14: osd replace does not advise swapping a metadata disk that other OSDs 
   await kelp.bootOsd(osdId(4), undefined, "h3");
   await kelp.out("osd", "down", "4");
   // The OSD has never run, so the metadata disk lacks its files, as a new one does.
-  const { text } = await kelp.json("osd", "replace", "4");
+  const { text } = await kelp.json("disk", "replace", "4");
   expect([text.includes(diskOf(4)), text.includes(ssd)]).toEqual([true, false]);
 });
 
-describe("osd replace", () => {
+describe("disk replace", () => {
   /** Temporary directories are not mount points. */
   const forcing = (...args: string[]) =>
     kelp.out(...args, ...(args[1] === "replace" ? ["--force"] : []));
-  const replace = (...args: string[]) => kelp.run("osd", "replace", "3", ...args);
+  const replace = (...args: string[]) => kelp.run("disk", "replace", "3", ...args);
   const uuidInMap = () => kelp.map.osds.get(osdId(3))?.uuid;
   const isStopped = () => readLayout(root)?.daemons[0]?.isStopped === true;
   let isReporting = true;
@@ -588,7 +588,7 @@ describe("osd replace", () => {
     await rename(diskOf(3), join(root, "new"));
     await rename(join(root, "old"), diskOf(3));
     expect(await replace("--force")).toMatchObject({ exitCode: 3 });
-    expect((await kelp.json("osd", "disks"))[3]).toMatchObject({ state: "unmounted" });
+    expect((await kelp.json("disk", "ls"))[3]).toMatchObject({ state: "unmounted" });
   });
 
   test("O14: stops a working disk only if confirmed, and if I/O continues", async () => {
@@ -639,10 +639,12 @@ describe("osd replace", () => {
     for (const option of ["--dry-run", "--yes"])
       expect(await replace("--disk", diskOf(4), option)).toMatchObject({ exitCode: 3 });
     check.mockResolvedValue({ type: "newDisk", bytes: 16 << 20 });
-    expect(await kelp.json("osd", "replace", "3", "--disk", diskOf(4), "--dry-run")).toMatchObject({
-      bytes: 8 << 20,
-      fullest: { osd: 3, utilization: 0.5 },
-    });
+    expect(await kelp.json("disk", "replace", "3", "--disk", diskOf(4), "--dry-run")).toMatchObject(
+      {
+        bytes: 8 << 20,
+        fullest: { osd: 3, utilization: 0.5 },
+      },
+    );
     expect([uuidInMap(), isStopped()]).toEqual([uuidOf(3), false]);
     check.mockResolvedValue({ type: "newDisk", bytes: 8 << 20 });
     expect(await replace("--disk", diskOf(4), "--force")).toMatchObject({ exitCode: 0 });
@@ -658,10 +660,10 @@ describe("osd replace", () => {
   test("O14: does not count on an OSD that has outlived its disk", async () => {
     reportState("failed");
     await kelp.out("osd", "down", "0");
-    expect(await kelp.run("osd", "replace", "0", "--yes")).toMatchObject({ exitCode: 3 });
+    expect(await kelp.run("disk", "replace", "0", "--yes")).toMatchObject({ exitCode: 3 });
     await kelp.out("osd", "down", "3");
     await expect
-      .poll(() => kelp.run("osd", "replace", "0", "--yes"))
+      .poll(() => kelp.run("disk", "replace", "0", "--yes"))
       .toMatchObject({ exitCode: 0 });
   });
 

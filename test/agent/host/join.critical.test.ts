@@ -165,11 +165,11 @@ describe("a join changes nothing", () => {
   });
 
   test("with a revoked token", async () => {
-    const { id, token } = JSON.parse((await kelp("token", "create", "--json")).out);
-    expect((await kelp("token", "ls")).out).toContain(`${id}  osd,gateway,nbd `);
-    expect(await kelp("token", "revoke", id)).toMatchObject({ exitCode: 0 });
+    const { id, token } = JSON.parse((await kelp("host", "add", "--token-only", "--json")).out);
+    expect((await kelp("host", "token", "ls")).out).toContain(`${id}  osd,gateway,nbd `);
+    expect(await kelp("host", "token", "revoke", id)).toMatchObject({ exitCode: 0 });
     await expectRefusal(/unknown, revoked/, token);
-    expect(await kelp("token", "revoke", token)).toMatchObject({ exitCode: 3 });
+    expect(await kelp("host", "token", "revoke", token)).toMatchObject({ exitCode: 3 });
   });
 
   test("with roles that the token does not grant", async () => {
@@ -350,7 +350,7 @@ test("a token admits no more hosts than its uses, and each can repeat its join",
 });
 
 test("a token with the monitor role has one use by default", async () => {
-  const { out } = await kelp("token", "create", "--roles", "monitor", "--json");
+  const { out } = await kelp("host", "add", "--token-only", "--roles", "monitor", "--json");
   expect(JSON.parse(out).usesLeft).toBe(1);
 });
 
@@ -371,7 +371,7 @@ test("a repeated join gets the same host and OSD", async () => {
 
 describe("a rejoin", () => {
   async function tokenFor(host: string, ...args: string[]): Promise<JoinToken> {
-    const { out, err } = await kelp("token", "create", "--host", host, ...args);
+    const { out, err } = await kelp("host", "add", "--token-only", "--host", host, ...args);
     return { ...assertDefined(parseToken(out.trim()), err), servers: [FIRST] };
   }
 
@@ -554,8 +554,10 @@ describe("a rejoin", () => {
     const replacement = { emptyDisks, force: true, isCheck: false };
     await expectRefused(token, { ...applicant, stores, replacement });
     expect(await grantOf(token, applicant)).toMatchObject({ osds: [{ osd }] });
-    expect((await kelp("token", "create", "--host", "unknown")).exitCode).not.toBe(0);
-    expect((await kelp("token", "create", "--host", "first", "--roles", "osd")).exitCode).toBe(2);
+    expect((await kelp("host", "add", "--token-only", "--host", "unknown")).exitCode).not.toBe(0);
+    expect(
+      (await kelp("host", "add", "--token-only", "--host", "first", "--roles", "osd")).exitCode,
+    ).toBe(2);
   });
 });
 

@@ -114,7 +114,7 @@ async function formCluster(count: number) {
   const { s3 } = await host(1).json(`kelp bootstrap --address ${addresses[0]} --disk /mnt/disk1`);
   for (let number = 2; number <= count; number++) {
     const { token } = await host(1).json(
-      `kelp token create --roles ${number > 3 ? "osd" : "monitor,osd,gateway"}`,
+      `kelp host add --token-only --roles ${number > 3 ? "osd" : "monitor,osd,gateway"}`,
     );
     await host(number).run(`kelp join ${token} --disk /mnt/disk1`);
   }
@@ -132,7 +132,7 @@ longTest(
     const first = host(1);
     const read = (number: number, path: string) => readFileSync(host(number).pathOf(path), "utf8");
     await first.run(
-      "kelp kms create payroll; kelp auth create alice --role admin --out /mnt/alice",
+      "kelp gateway kms create payroll; kelp auth create alice --role admin --out /mnt/alice",
     );
     await putEncryptedObjects(openS3(s3, await first.run("kelp auth ca")));
     const stolen = await Promise.all(
@@ -187,7 +187,7 @@ longTest(
   async () => {
     const { host, addresses, s3 } = await formCluster(3);
     const first = host(1);
-    await first.run("kelp kms create payroll; kelp volume create disk --size 1M");
+    await first.run("kelp gateway kms create payroll; kelp volume create disk --size 1M");
     await putEncryptedObjects(openS3(s3, await first.run("kelp auth ca")));
     host(3).kill();
     for (const name of ["second", "third"]) {

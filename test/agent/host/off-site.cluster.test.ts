@@ -52,7 +52,7 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     await Promise.all([second.start(join), third.start(join)]);
     await vault.run(`kelp user create main-site ${KEYS}; kelp auth ca > vault.pem`);
     await second.run(
-      "head -c 2M /dev/urandom > data; kelp s3 mb s3://photos; kelp volume create first --size 1M",
+      "head -c 2M /dev/urandom > data; kelp bucket create s3://photos; kelp volume create first --size 1M",
     );
     await second.follow("Set up backups");
     await vault.run(`kelp user create sender ${SENDER_KEYS}`);
@@ -95,7 +95,7 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
       `kelp s3 cp data s3://photos/four --access-key ${accessKey} --secret-key ${secretKey}`,
     );
     await vault.waitFor(`kelp s3 ls s3://photos ${SENDER_KEYS}`, "four");
-    await rebuilt.run("kelp import away/photos --as imported");
+    await rebuilt.run("kelp bucket import away/photos --as imported");
     for (const path of ["photos/one", "photos/three", "imported/two"])
       await rebuilt.run(`kelp s3 cp s3://${path} - | cmp - data`);
   },

@@ -29,7 +29,7 @@ test("the cluster survives the loss of its first rack", OPTIONS, async () => {
   ];
   await a.run(`kelp bootstrap ${optionsOf(1)}`);
   await a.run(
-    "kelp s3 mb s3://photos; echo early > /mnt/early; kelp s3 cp /mnt/early s3://photos/",
+    "kelp bucket create s3://photos; echo early > /mnt/early; kelp s3 cp /mnt/early s3://photos/",
   );
   for (const [at, machine] of [b, c, d].entries()) {
     const roles = machine === d ? "monitor,osd,gateway" : "monitor,osd";

@@ -34,7 +34,7 @@ async function bootstrap(): Promise<Machine> {
   const host = createHost(1);
   await host.run(`kelp bootstrap --address ${addressOf(1)} ${DISK} --no-nbd --no-nfs`);
   await host.run("cp /var/lib/kelp/key /mnt/kelp.key; echo kept > /mnt/file");
-  await host.run("kelp s3 mb s3://photos; kelp s3 cp /mnt/file s3://photos/file");
+  await host.run("kelp bucket create s3://photos; kelp s3 cp /mnt/file s3://photos/file");
   return host;
 }
 
@@ -54,7 +54,7 @@ const waitForObject = (host: Machine) =>
 const waitForThreeVoters = (host: Machine) =>
   waitForOutput(
     host,
-    "kelp quorum status --json",
+    "kelp monitor ls --json",
     (out) => out.match(/"mode": ?"(?:leader|follower)"/g)?.length === 3,
   );
 
@@ -150,7 +150,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
   test.runIf(KELP_LONG)("hosts that are lost during a key rotation complete it", async () => {
     const [first, second] = [await bootstrap(), createHost(2)];
     const token = async (options: string) =>
-      (await first.run(`kelp token create ${options}`)).trim();
+      (await first.run(`kelp host add --token-only ${options}`)).trim();
     await second.run(`kelp join ${await token("--roles gateway")} --address ${addressOf(2)}`);
     await first.run("kelp endpoint set --name s3.kelp.test");
     // The second host is not confirmed, so the rotation stops in its first stage.
@@ -159,7 +159,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     for (const host of [second, first]) await host.run("kelp down --yes; rm -r /var/lib/kelp");
 
     await first.run(`kelp cluster recover --key-file /mnt/new.key ${DISK} --no-nfs`);
-    expect((await first.try("kelp token create --host host2")).isSuccess).toBe(false);
+    expect((await first.try("kelp host add --token-only --host host2")).isSuccess).toBe(false);
     const joined = await second.run(
       `kelp join ${await token("--host host2 --roles gateway")} 2>&1`,
     );
@@ -176,7 +176,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     const first = await bootstrap();
     const [second, witness] = [createHost(2), createHost(3)];
     const token = async (options: string) =>
-      (await first.run(`kelp token create ${options}`)).trim();
+      (await first.run(`kelp host add --token-only ${options}`)).trim();
     await second.run(
       `kelp join ${await token("--roles monitor,osd")} --address ${addressOf(2)} ${DISK}`,
     );

@@ -46,7 +46,7 @@ interopTool(APACHE_TOOL)("--coordinator", () => {
     expect(existsSync(second.pathOf("var/lib/kelp"))).toBe(false);
     await second.run(`KELP_TOKEN=${token} kelp join --address ${addressOf(3)} --disk /mnt/disk1`);
 
-    await first.run("kelp s3 mb s3://photos; kelp s3 cp /etc/passwd s3://photos/");
+    await first.run("kelp bucket create s3://photos; kelp s3 cp /etc/passwd s3://photos/");
     expect(await second.run("kelp s3 ls s3://photos")).toContain("passwd");
     const { daemons } = await second.json("kelp restart --rolling --dry-run --force");
     expect(daemons.slice(0, 3)).toEqual(["controller.host1", "controller.host2", "osd.0"]);

@@ -92,10 +92,10 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
         kill -9 $!; while pgrep -f '^/opt/bin/node'; do sleep 0.1; done; [ ! -e /var/lib/kelp/host.json ]`);
       expect(await run(bootstrap)).toContain("--disk DIR --systemd");
       await run(
-        "kelp config set gateway access-log on; kelp s3 mb s3://photos; kelp s3 cp /etc/passwd s3://photos/",
+        "kelp config set gateway access-log on; kelp bucket create s3://photos; kelp s3 cp /etc/passwd s3://photos/",
       );
       await expect.poll(() => run("cat /var/log/kelp-gateway/*.log"), WAIT).toContain("PutObject");
-      expect(JSON.parse(await run("kelp token ls --json"))).toMatchObject([{ usesLeft: 2 }]);
+      expect(JSON.parse(await run("kelp host token ls --json"))).toMatchObject([{ usesLeft: 2 }]);
       const units = "/etc/systemd/system/kelp*";
       expect(await run(`systemd-analyze verify --recursive-errors=no ${units} 2>&1`)).toBe("");
       const analyze = "cd /etc/systemd/system; systemd-analyze security --offline=true";
@@ -322,7 +322,7 @@ describe.skipIf(checkNamespaceSupport())("an endpoint on port 443", { timeout: T
     });
 
     test("reports a busy port, keeps serving its own, and takes the port once it is free", async () => {
-      await run(`echo hello > /mnt/a; kelp s3 mb s3://photos; kelp s3 cp /mnt/a s3://photos/
+      await run(`echo hello > /mnt/a; kelp bucket create s3://photos; kelp s3 cp /mnt/a s3://photos/
         systemd-run --unit busy --socket-property ListenStream=0.0.0.0:443 sleep 1d
         kelp endpoint set --name ${name} --address ${FLOATING_IP}/24 --port 443`);
       await followAdvice(kelp, "ENDPOINT_PORT", {
@@ -337,7 +337,7 @@ describe.skipIf(checkNamespaceSupport())("an endpoint on port 443", { timeout: T
       for (const ip of [FLOATING_IP, ADDRESS])
         await expect.poll(() => get(url, ip), WAIT).toBe("hello");
       expect(JSON.parse(await kelp("env --json")).AWS_ENDPOINT_URL).toBe(`https://${name}`);
-      await kelp("s3 public s3://photos");
+      await kelp("bucket public s3://photos");
       expect(await get(`https://photos.${name}/a`)).toBe("hello");
     });
 
@@ -376,20 +376,20 @@ describe.skipIf(!KELP_LONG || checkNamespaceSupport())("disks", { timeout: TIMEO
     const device = await mountDisk("/mnt/disk1");
     for (const path of ["/mnt/disk2", "/mnt/disk3"]) await mountDisk(path);
     await run(`kelp bootstrap --name host1 --address ${ADDRESS} --erasure 2+1 --disk /mnt/disk* --metadata-disk /mnt/ssd --systemd
-      head -c 9M /dev/urandom > /mnt/file; kelp s3 mb s3://photos; kelp s3 cp /mnt/file s3://photos/`);
+      head -c 9M /dev/urandom > /mnt/file; kelp bucket create s3://photos; kelp s3 cp /mnt/file s3://photos/`);
     await waitFor("kelp osd ok-to-stop 0");
     // This is EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
     await run(`python3 -c 'import fcntl, os, struct
 fcntl.ioctl(os.open("/mnt/disk1", os.O_RDONLY), 0x8004587d, struct.pack("I", 2))'`);
     await waitFor(`kelp health --json | grep '/mnt/disk1.*${device}'`);
     await waitFor("umount /mnt/disk1");
-    await expect(run("kelp osd replace 0")).rejects.toMatchObject({ code: 3 });
+    await expect(run("kelp disk replace 0")).rejects.toMatchObject({ code: 3 });
     await mountDisk("/mnt/disk1");
-    await run("kelp osd replace 0");
+    await run("kelp disk replace 0");
     await waitFor("kelp osd ok-to-stop 1");
 
     await mountDisk("/mnt/disk4");
-    await run("kelp osd replace 1 --disk /mnt/disk4; umount /mnt/disk2");
+    await run("kelp disk replace 1 --disk /mnt/disk4; umount /mnt/disk2");
     // Only the two new disks remain to serve this read.
     await run("kelp osd stop 2; kelp s3 cp s3://photos/file /mnt/copy; cmp /mnt/file /mnt/copy");
     expect(await run("ls /mnt/ssd | wc -l")).toBe("3");

@@ -27,7 +27,7 @@ test("a witness lets two hosts tolerate the loss of one", OPTIONS, async () => {
   const options = "--no-nbd --no-nfs --disk /mnt/disk1";
   const { token } = await first.json(`kelp bootstrap --address ${addressOf(1)} ${options}`);
   await first.run(
-    "kelp s3 mb s3://photos; echo early > /mnt/early; kelp s3 cp /mnt/early s3://photos/",
+    "kelp bucket create s3://photos; echo early > /mnt/early; kelp s3 cp /mnt/early s3://photos/",
   );
   const values = { HOST: "a", DIR: "/mnt/disk2" };
   await followAdvice(kelp, "POOL_NO_REDUNDANCY", { values });

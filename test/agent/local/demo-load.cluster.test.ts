@@ -11,7 +11,7 @@ const POLL = { timeout: 90_000, interval: 500 };
 test("a restart deletes the bucket of an interrupted demo load", { timeout: 300_000 }, () =>
   withLocalKelp(async (kelp) => {
     await kelp.up("--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs");
-    await kelp.run("s3", "mb", "s3://kelp-demo");
+    await kelp.run("bucket", "create", "s3://kelp-demo");
     const before = await kelp.run("s3", "ls");
     await withLocalContext(kelp.directory, async (context) => {
       const start = () => runOperation(context, runDemoAction, { action: "start-load" });

@@ -67,9 +67,9 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     await kelp("config set gateway trusted-proxies 127.0.0.1");
     const gateway = await cluster.startGateway();
     await kelp("gateway class set ARCHIVE gateway.data");
-    await kelp(`webhook add fuzz ${receiver.url} --allow *`);
-    await kelp(`oidc create fuzz ${issuer.url} --client-id kelp --audience kelp`);
-    await kelp("oidc bind default fuzz app");
+    await kelp(`bucket webhook add fuzz ${receiver.url} --allow *`);
+    await kelp(`user oidc create fuzz ${issuer.url} --client-id kelp --audience kelp`);
+    await kelp("user oidc bind default fuzz app");
     await kelp("user create root --admin");
     const self = `http://${/127\.0\.0\.1:\d+/.exec(gateway.firstLine)}`;
     const keys = `--access-key=${user.accessKey} --secret-key=${user.secretKey.reveal()}`;

@@ -120,7 +120,7 @@ async function replaceAtAnotherAddress(site: Site, spare: Server): Promise<void>
 
   await host3.powerOn();
   await expect.poll(() => host3.run("systemctl is-active kelp || true"), WAIT).toBe("inactive");
-  const quorum = await host1.run("kelp quorum status --json");
+  const quorum = await host1.run("kelp monitor ls --json");
   expect(quorum).toContain(`${spare.net.address}:`);
   expect(quorum).not.toContain(`${host3.net.address}:`);
   await settle(site, "the old machine's return");

@@ -67,7 +67,7 @@ export class Site {
   async startClients(): Promise<void> {
     const [host1] = this.servers;
     // The previous release has no `kelp bucket create`.
-    await host1.run("kelp s3 mb s3://photos");
+    await host1.run("kelp bucket create s3://photos");
     await this.follow(
       host1,
       "kelp endpoint set --name s3.example.com --address 10.0.0.100/24",

@@ -186,7 +186,7 @@ async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string[
     kelp config set global default-history 2h
     kelp volume import archive/9M archive; kelp fs create archive --clients 10.0.0.0/24`),
   );
-  await vi.waitFor(() => host1.run("kelp s3 mb s3://archive"), WAIT);
+  await vi.waitFor(() => host1.run("kelp bucket create s3://archive"), WAIT);
   await host1.run("for file in archive/*; do kelp s3 cp $file s3://$file; done");
   await guest.run(`${mount(site, "archive")}; cp ${site.directory}/archive/* /mnt; sync`);
   await delay(SNAPSHOT_WAIT_MS);

@@ -72,9 +72,9 @@ describe.each(["bash", "zsh", "fish"] as const)("kelp completion %s", (shell) =>
       ["kelp pg ls --stuck un", ["unclean", "undersized"]],
       ["kelp pool rm ", ["images", "rbd"]],
       ["kelp crush rule create-r", ["create-replicated"]],
-      ["kelp flag set noou", ["noout"]],
-      ["kelp token create --li", ["--lifetime"]],
-      ["kelp s3 mb --obj", ["--object-lock"]],
+      ["kelp cluster flag set noou", ["noout"]],
+      ["kelp host add --token-only --li", ["--lifetime"]],
+      ["kelp bucket create --obj", ["--object-lock"]],
       ["kelp osd out --js", ["--json"]],
     ])("completes %j", async (line, args) => {
       expect((await complete(shell, line)).sort()).toEqual(args);

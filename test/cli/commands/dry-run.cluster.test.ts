@@ -106,7 +106,7 @@ function expectMoved(impact: Impact, before: Replicas, after: Replicas): void {
 test("the previews of osd out and osd add are within 5% of the bytes that then move", async () => {
   onTestFinished(async () => void (await spawnKelp("down")), 60_000);
   const { s3 } = await up();
-  await run("balancer", "off");
+  await run("pg", "balancer", "off");
   // A new snapshot would count as data that has moved.
   await run("config", "rm", "controller", "snapshot-pool");
   await storeObjects(s3);
@@ -125,6 +125,6 @@ test("the previews of osd out and osd add are within 5% of the bytes that then m
   expect((await json("osd", "add")).text).toBe("osd.4 added on h3");
   await expect.poll(() => json("osd", "ls", "up")).toContain(4);
   await waitForClean();
-  expect((await json("undo", "--dry-run")).text).toContain("osd.3 marked out");
+  expect((await json("map", "undo", "--dry-run")).text).toContain("osd.3 marked out");
   expectMoved(add, afterOut, await stopAndMeasure());
 });

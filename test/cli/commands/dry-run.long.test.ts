@@ -93,9 +93,9 @@ beforeAll(async () => {
     "osd out 4",
     "osd new --id 5",
     "pool create images 8",
-    "upmap pg-upmap 1.1 1 2 3",
+    "pg upmap pg-upmap 1.1 1 2 3",
     "crush rule create-replicated spare default host",
-    "flag set noscrub",
+    "cluster flag set noscrub",
   ]) {
     await kelp.out(...line.split(" "));
   }

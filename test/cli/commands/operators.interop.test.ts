@@ -87,7 +87,8 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
     await assertDefined(daemons.get(controller.name), controller.name).kill("SIGKILL");
     expect(kelp("osd", "out", "2", "--timeout", "60s")).toMatchObject({ status: 0, err: "" });
     const epochs = json<{ causes: { what: string }[]; controller: string }[]>(
-      "epochs",
+      "map",
+      "history",
       "-n",
       "100",
     );
@@ -107,7 +108,7 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
     for await (const chunk of follower.stdout) {
       output += chunk;
       // The first output is the existing log; after that the command is following.
-      if (!isFlagSet) expect(kelp("flag", "set", "noout").status).toBe(0);
+      if (!isFlagSet) expect(kelp("cluster", "flag", "set", "noout").status).toBe(0);
       isFlagSet = true;
       if (/ {2}info {3}set noout, by /.test(output)) follower.kill("SIGINT");
     }

@@ -12,11 +12,11 @@ describe("a controller command", () => {
   test("prints its epoch and records its author and request ID", async () => {
     cluster = await KelpCluster.start();
     // The first command may share an epoch with the cluster's initial changes.
-    await cluster.out("flag", "set", "noin");
-    const output = await cluster.out("flag", "set", "noout");
+    await cluster.out("cluster", "flag", "set", "noin");
+    const output = await cluster.out("cluster", "flag", "set", "noout");
     expect(output).toMatch(/^epoch \d+: set noout\n$/);
     const published = epoch(Number.parseInt(output.slice("epoch ".length), 10));
-    expect(await cluster.json("flag", "set", "noout")).toEqual({
+    expect(await cluster.json("cluster", "flag", "set", "noout")).toEqual({
       epoch: published,
       text: "noout is already set",
     });

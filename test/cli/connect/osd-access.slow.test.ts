@@ -14,7 +14,7 @@ describe("withOsds", () => {
   });
 
   test("provides the current map and propagates errors from the callback", async () => {
-    await cluster.out("flag", "set", "noout");
+    await cluster.out("cluster", "flag", "set", "noout");
     expect(await withOsds({}, async ({ map }) => map.flags)).toContain("noout");
     const failing = withOsds({}, async () => {
       throw new RangeError("callback failed");

@@ -140,7 +140,7 @@ describe("OSDs", () => {
   test("a dead one is not marked out", async () => {
     const { kelp, run, osd } = await FaultyCluster.start(4);
     await run("config set controller down-out-interval 1s");
-    await run("flag set noout");
+    await run("cluster flag set noout");
     await osd(3).kill();
     await followAdvice(kelp, "OSD_OUT_BRAKE");
     await osd(2).kill();
@@ -156,7 +156,7 @@ describe("OSDs", () => {
   test("maintenance was not ended", async () => {
     const { kelp, run } = await FaultyCluster.start(2);
     await run("host maintenance enter h1 --force");
-    await run("flag set noout noscrub");
+    await run("cluster flag set noout noscrub");
     await followAdvice(kelp, "HOST_IN_MAINTENANCE");
     await followAdvice(kelp, "OSDMAP_FLAGS");
   });
@@ -238,24 +238,24 @@ describe("OSDs", () => {
     await osd(0).kill();
     await skipTime(20_000);
     await put("b");
-    await run("flag set norecover");
+    await run("cluster flag set norecover");
     await osd(0).start();
     await skipTime(5_000);
     const failed = osds.slice(1, 3);
     for (const each of failed) await each.kill();
     await skipTime(20_000);
-    expect((await runInProcess(["osd", "replace", "1", "--yes"])).err).toContain("PG 1.0");
+    expect((await runInProcess(["disk", "replace", "1", "--yes"])).err).toContain("PG 1.0");
 
     for (const each of failed) await each.start();
-    await run("flag unset norecover");
+    await run("cluster flag unset norecover");
     await skipTime(20_000);
     // While it runs and holds data, nothing may suggest that its disk can be deleted.
-    expect(await runInProcess(["osd", "replace", "1", "--yes"])).toMatchObject({ exitCode: 3 });
+    expect(await runInProcess(["disk", "replace", "1", "--yes"])).toMatchObject({ exitCode: 3 });
     await osd(1).kill();
     await skipTime(20_000);
     expect((await waitForCheck(kelp, "OSD_DOWN")).details.join()).toContain("/mnt/disk");
-    expect(await runInProcess(["osd", "replace", "1"])).toMatchObject({ exitCode: 3 });
-    await run("osd replace 1 --yes");
+    expect(await runInProcess(["disk", "replace", "1"])).toMatchObject({ exitCode: 3 });
+    await run("disk replace 1 --yes");
     osd(1).disk = memoryDisk("/mnt/new");
     await osd(1).start();
     await skipTime(20_000);
@@ -294,7 +294,7 @@ describe("OSDs", () => {
 
   test("a disk is too full for recovery", async () => {
     const { kelp, run, osd, put } = await startWithPool(2);
-    await run("flag set norecover");
+    await run("cluster flag set norecover");
     await osd(1).kill();
     await waitForCheck(kelp, "OSD_DOWN");
     // A full OSD still replaces the objects that it has.
@@ -302,7 +302,7 @@ describe("OSDs", () => {
     osd(1).usedPercent = 96;
     await osd(1).start();
     await waitForCheck(kelp, "OSD_FULL");
-    await run("flag unset norecover");
+    await run("cluster flag unset norecover");
     const free = shareFix(() => (osd(1).usedPercent = 86));
     await Promise.all([
       followAdvice(kelp, "OSD_FULL", { shows: "96.0%", fix: free() }),
@@ -380,7 +380,7 @@ describe("PGs", () => {
 
   test("a store was repaired while scrubs are suspended", async () => {
     const { kelp, run, osd } = await startWithPool(2);
-    await run("flag set nodeep-scrub");
+    await run("cluster flag set nodeep-scrub");
     osd(1).fileRepairCount = 1;
     await osd(1).restart();
     await followAdvice(kelp, "PG_UNVERIFIED", {
@@ -414,14 +414,14 @@ describe("PGs", () => {
     const { kelp, run, osd, put } = started;
     await run("volume create first --size 4M");
     await skipTime(5_000);
-    await run("flag set norecover");
+    await run("cluster flag set norecover");
     await osd(1).kill();
     await waitForCheck(kelp, "OSD_DOWN");
     await put();
     await osd(1).start();
     await skipTime(5_000);
     await osd(0).kill();
-    await run("flag unset norecover");
+    await run("cluster flag unset norecover");
     return started;
   }
 

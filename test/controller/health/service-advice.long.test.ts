@@ -64,7 +64,7 @@ test("a webhook refuses connections", async () => {
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
   const s3 = new S3({ endpoint: `http://${address}`, region, forcePathStyle: true, credentials });
   onTestFinished(() => s3.destroy());
-  const TopicArn = (await run("webhook create audit http://127.0.0.1:1/ --allow *")).trim();
+  const TopicArn = (await run("bucket webhook create audit http://127.0.0.1:1/ --allow *")).trim();
   const Bucket = "photos";
   await s3.createBucket({ Bucket });
   await s3.putBucketNotificationConfiguration({

@@ -36,7 +36,7 @@ test("every write is notified, and nothing else, after kill -9 of an OSD and all
     if (!isDown) notified.add(`${key} ${versionId}`);
     response.writeHead(isDown ? 503 : 200).end();
   });
-  await cluster.kelp("webhook", "add", "hook", url, "--allow", "alice");
+  await cluster.kelp("bucket", "webhook", "add", "hook", url, "--allow", "alice");
   const [{ s3 }] = gateways;
   await s3.put("/bucket");
   await s3.put("/bucket?versioning", ENABLE_VERSIONING);

@@ -128,7 +128,7 @@ interopTool(PROMTOOL)("Prometheus", () => {
 
   test("the central configuration turns on the access log, which can be rotated", async () => {
     const path = join(kelp.info.dir, "log", "gateway.1.access.log");
-    await kelp.kelp("s3", "mb", "s3://photos");
+    await kelp.kelp("bucket", "create", "s3://photos");
     expect(() => read(path)).toThrow("ENOENT");
     await kelp.kelp("config", "set", "gateway", "access-log", "on");
     await kelp.kelp("s3", "cp", "README.md", "s3://photos/a");

@@ -95,7 +95,7 @@ async function startSuiteCluster() {
     const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
     await cluster.createUser(name, ...flags);
   }
-  for (const key of ["testkey-1", "testkey-2"]) await cluster.kelp("kms", "create", key);
+  for (const key of ["testkey-1", "testkey-2"]) await cluster.kelp("gateway", "kms", "create", key);
   await cluster.createPool({ name: "lukewarm", pgNum: 8 });
   for (const name of ["LUKEWARM", "FROZEN"])
     await cluster.kelp("gateway", "class", "set", name, name.toLowerCase());

@@ -41,9 +41,9 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
     skip(/^aws-cli\/2\.(?:\d|1[0-2])\./.test(version), "this AWS CLI ignores AWS_ENDPOINT_URL");
     const issuer = await startFakeIssuer();
     onTestFinished(issuer.close);
-    await cluster.kelp("oidc", "create", "k8s", issuer.url, "--audience", "kelp");
+    await cluster.kelp("user", "oidc", "create", "k8s", issuer.url, "--audience", "kelp");
     await cluster.kelp("user", "create", "app");
-    const role = await cluster.kelp("oidc", "bind", "app", "k8s", "app");
+    const role = await cluster.kelp("user", "oidc", "bind", "app", "k8s", "app");
     const output = await cluster.shell(
       "aws CLI",
       `echo ${await signToken(issuer.url)} > token

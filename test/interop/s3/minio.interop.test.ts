@@ -68,17 +68,16 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     const { Rules } = await kelp.getBucketLifecycleConfiguration({ Bucket });
     expect(Rules).toMatchObject([{ NoncurrentVersionExpiration: { NoncurrentDays: 90 } }]);
     const unchanged = { copied: 0, bytes: 0, stale: 0, omitted: 0 };
-    expect(JSON.parse(await cluster.kelp("import", "minio", "--json")).buckets).toMatchObject([
-      unchanged,
-      unchanged,
-    ]);
+    expect(
+      JSON.parse(await cluster.kelp("bucket", "import", "minio", "--json")).buckets,
+    ).toMatchObject([unchanged, unchanged]);
   });
 
   test("the search finds hidden objects, which then move with their versions", async () => {
     const photos = { Bucket: "photos" };
     await shell("mc mb --with-versioning minio/photos");
     for (const key of ["a/b", "a/b", "a/c/d", "a", "a", "a-b", "e/f"]) await put(key, photos);
-    const { stdout } = await shell("kelp import minio/photos --owner app --json");
+    const { stdout } = await shell("kelp bucket import minio/photos --owner app --json");
     expect(JSON.parse(stdout).buckets).toMatchObject([{ copied: 4, mayHideKeys: true }]);
     const [search, repair = "false"] = readScripts(5);
     const findHidden = async () => (await shell(`cd data; ${search}`)).stdout.match(/\S+$/gm);
@@ -197,7 +196,7 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     await expect(cluster.kelp("remote", "set", "minio", "--secret-key", "wrong")).rejects.toThrow(
       "SignatureDoesNotMatch",
     );
-    await expect(cluster.kelp("import", "minio/missing")).rejects.toMatchObject({
+    await expect(cluster.kelp("bucket", "import", "minio/missing")).rejects.toMatchObject({
       code: 1,
       stderr: expect.stringContaining("NoSuchBucket"),
     });

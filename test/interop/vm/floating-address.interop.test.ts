@@ -30,7 +30,7 @@ async function formCluster(site: Site): Promise<string> {
   await vi.waitFor(() => first.run(getDashboard), WAIT);
   await site.host(3).run(join);
   await first.run(
-    `kelp s3 mb s3://photos; kelp fs create shared --clients ${site.ipOf(60)} --no-root-squash`,
+    `kelp bucket create s3://photos; kelp fs create shared --clients ${site.ipOf(60)} --no-root-squash`,
   );
   return banner;
 }

@@ -114,7 +114,7 @@ describeWithGuest("the guide to virtual machines", () => {
     await waitForFiles(vm1, 10);
     expect(await shell("virsh list --all --name")).toBe("vm2");
     expect(await shell(`${remote} dumpxml vm1`)).toContain(`port='${new URL(server.url).port}'`);
-    expect(JSON.parse(await cluster.kelp("blocklist", "ls", "--json"))).toEqual([]);
+    expect(JSON.parse(await cluster.kelp("cluster", "blocklist", "ls", "--json"))).toEqual([]);
 
     // libvirt before 9.2 drops <reconnect>, and pauses the VM instead.
     const reconnects = (await shell(`${remote} dumpxml vm1`)).includes("<reconnect");

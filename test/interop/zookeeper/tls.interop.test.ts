@@ -206,7 +206,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
       return await daemon.waitForLine(/listening on/);
     };
     await kelp("cluster", "init");
-    await kelp("quorum", "status");
+    await kelp("monitor", "ls");
     for (const role of ["monitor", "osd", "gateway"])
       await kelp("auth", "create", role, "--role", role, "--out", path(`${role}.key`));
     await kelp("config", "set", "controller", "pool-default-size", "1");
@@ -220,7 +220,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
     const endpoint = ["--endpoint", /http:[^\s,]+/.exec(line)?.[0] ?? ""];
     const contents = "0123456789".repeat(20_000);
     writeFileSync(path("in"), contents);
-    const makeBucket = () => runInProcess(["s3", "mb", ...endpoint, "s3://bucket"]);
+    const makeBucket = () => runInProcess(["bucket", "create", ...endpoint, "s3://bucket"]);
     await expect.poll(makeBucket).toMatchObject({ exitCode: 0 });
     await kelp("s3", "cp", ...endpoint, path("in"), "s3://bucket/key");
     await kelp("s3", "cp", ...endpoint, "s3://bucket/key", path("out"));

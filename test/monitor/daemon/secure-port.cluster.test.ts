@@ -135,7 +135,7 @@ test("reports a revoked credential at once, and only the reason", async () => {
   const key = ["--key-file", path("osd.pem")];
   expect((await runInProcess(["status", "--coordinator", server, ...key])).err).toBe(expected);
   expect(performance.now() - startMs).toBeLessThan(5_000);
-  expect((await runInProcess(["quorum", "status", "-s", server, ...key])).err).toBe(expected);
+  expect((await runInProcess(["monitor", "ls", "-s", server, ...key])).err).toBe(expected);
 });
 
 test("refuses plaintext and oversized subjects, without a cluster key", async () => {
@@ -165,7 +165,7 @@ test("a monitor with only a secure port runs its controller and serves the CLI",
   const monitor = spawnKelp(["monitor", "--config", config]);
   cleanUp(() => monitor.kill());
   await monitor.waitForLine(/listening on 127\.0\.0\.1:\d+ \(TLS\)$/);
-  const quorum = () => runInProcess(["quorum", "status", "--config", config]);
+  const quorum = () => runInProcess(["monitor", "ls", "--config", config]);
   await expect.poll(quorum, SOON).toMatchObject({ exitCode: 0 });
   cleanUp(() => vi.unstubAllEnvs());
   vi.stubEnv("KELP_TLS", "always");

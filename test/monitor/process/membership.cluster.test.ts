@@ -164,7 +164,7 @@ test("grows from 1 to 3 to 5, shrinks to 3, replaces a dead member and removes t
   await monitors.start(4, [1, 2, 3]);
   await change(["rm", "mon.3"], [1, 2]);
   await change(add(4), [1, 2, 4]);
-  const status = await spawnKelp(["quorum", "status", "-s", member(1).address]).waitForExit();
+  const status = await spawnKelp(["monitor", "ls", "-s", member(1).address]).waitForExit();
   expect(status.stdout.match(/^mon\.\d/gm)).toEqual(["mon.1", "mon.2", "mon.4"]);
 
   // The writer must learn the other addresses, and mon.2 restarts with a stale zoo.cfg.

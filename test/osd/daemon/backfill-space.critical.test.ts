@@ -62,7 +62,7 @@ async function start({
     };
   };
   fixture.stores.set(TARGET, store);
-  await run("flag set nobackfill");
+  await run("cluster flag set nobackfill");
   const addOsd = async (id: number) => {
     await fixture.startOsd(osdId(id));
     await expect.poll(() => fixture.osds.get(osdId(id))?.osd.isUp, POLL).toBe(true);
@@ -87,7 +87,7 @@ async function start({
 
 test.each([false, true])("a PG waits until it fits (erasure coding: %s)", async (isErasure) => {
   const cluster = await start({ isErasure, otherPercent: () => 37 });
-  await cluster.run("flag unset nobackfill");
+  await cluster.run("cluster flag unset nobackfill");
   await cluster.untilRefused();
   expect(await cluster.countStored()).toBe(0);
   await cluster.write("new", 1);
@@ -106,7 +106,7 @@ test.each([false, true])(
     vi.spyOn(controller, "request").mockImplementation(async (message, options) =>
       message.type === "stats" ? new Promise(() => {}) : request(message, options),
     );
-    await cluster.run("flag unset nobackfill");
+    await cluster.run("cluster flag unset nobackfill");
     await cluster.untilRefused();
     expect(await cluster.countStored()).toBeLessThanOrEqual(46);
     await cluster.write("new", 1);
@@ -127,7 +127,7 @@ describe("a rebuild that cannot finish", () => {
     const countDown = () =>
       failed.filter((id) => !cluster.fixture.osds.get(TARGET)?.osd.map.osds.get(osdId(id))?.up);
     await expect.poll(countDown, POLL).toEqual(failed);
-    await cluster.run("flag unset nobackfill");
+    await cluster.run("cluster flag unset nobackfill");
     const isSettled = () => {
       const pgs = [...cluster.fixture.osds.values()].flatMap(({ osd }) => [...osd.pgs]);
       const primaries = pgs.flatMap(({ primary }) => primary ?? []);
@@ -159,7 +159,7 @@ describe("a PG whose holes exceed the disk", () => {
 
   test("waits only until its data fits", async () => {
     const cluster = await start({ holeBytes, otherPercent: () => 37 });
-    await cluster.run("flag unset nobackfill");
+    await cluster.run("cluster flag unset nobackfill");
     await cluster.untilRefused();
     expect(await cluster.countStored()).toBe(0);
     cluster.disk.otherPercent = () => 29;
@@ -168,7 +168,7 @@ describe("a PG whose holes exceed the disk", () => {
 
   test("fits once clients have turned data into holes", async () => {
     const cluster = await start({ holeBytes, otherPercent: () => 37 });
-    await cluster.run("flag unset nobackfill");
+    await cluster.run("cluster flag unset nobackfill");
     await cluster.untilRefused();
     for (let index = 0; index < PG_OBJECTS; index++)
       await cluster.write(`o${index}`, 1, OBJECT_BYTES + holeBytes);
@@ -178,7 +178,7 @@ describe("a PG whose holes exceed the disk", () => {
 
   test("resumes only if the rest of its data fits", async () => {
     const cluster = await start({ holeBytes, otherPercent: (stored) => (stored > 0 ? 45 : 0) });
-    await cluster.run("flag unset nobackfill");
+    await cluster.run("cluster flag unset nobackfill");
     await cluster.untilRefused();
     const stored = await cluster.countStored();
     cluster.disk.otherPercent = () => 32;
@@ -192,7 +192,7 @@ describe("a PG whose holes exceed the disk", () => {
     const cluster = await start({ holeBytes });
     for (const { osd } of cluster.fixture.osds.values())
       vi.spyOn(osd.map.features, "has").mockImplementation((name) => name !== "release-0-4");
-    await cluster.run("flag unset nobackfill");
+    await cluster.run("cluster flag unset nobackfill");
     await cluster.untilRefused();
     expect(await cluster.countStored()).toBe(0);
   });
@@ -202,7 +202,7 @@ test("a full target does not hold up a new disk", async () => {
   const cluster = await start({ otherPercent: () => 37 });
   await cluster.addOsd(4);
   await cluster.run("osd out 1 --force");
-  await cluster.run("flag unset nobackfill");
+  await cluster.run("cluster flag unset nobackfill");
   await expect
     .poll(() => cluster.countStored(cluster.fixture.stores.get(osdId(4))), POLL)
     .toBe(PG_OBJECTS);
@@ -214,7 +214,7 @@ test("an older primary, which never asks about space, gets no reservation", asyn
   const cluster = await start({ otherPercent: () => 37 });
   const check = vi.spyOn(Backfill.prototype, "checkSpace").mockResolvedValue(true);
   onTestFinished(() => check.mockRestore());
-  await cluster.run("flag unset nobackfill");
+  await cluster.run("cluster flag unset nobackfill");
   const hasTried = async () => check.mock.calls.length > 2 || (await cluster.countStored()) > 0;
   await expect.poll(hasTried, POLL).toBe(true);
   expect(await cluster.countStored()).toBe(0);
@@ -226,7 +226,7 @@ test("no push is refused before the feature is enabled", async () => {
   const cluster = await start({ otherPercent: (stored) => (stored > 0 ? 45 : 0) });
   const { features } = assertDefined(cluster.fixture.osds.get(TARGET), "the target").osd.map;
   vi.spyOn(features, "has").mockImplementation((name) => name !== "safe-recovery");
-  await cluster.run("flag unset nobackfill");
+  await cluster.run("cluster flag unset nobackfill");
   await expect.poll(cluster.countStored, POLL).toBeGreaterThan(46);
   cluster.disk.otherPercent = () => 0;
   await cluster.untilDone();

@@ -39,8 +39,8 @@ test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
   async (tls) => {
     onCleanup(() => kelp("down"));
     const s3 = await up(`${tls} --monitors 1 --osds 1 --no-nfs`);
-    await kelp("kms create payroll");
-    await kelp("webhook create audit https://example.com/ --allow *");
+    await kelp("gateway kms create payroll");
+    await kelp("bucket webhook create audit https://example.com/ --allow *");
     await putEncryptedObjects(s3);
     await kelp("volume create disk --size 1M");
     await kelp("volume grant disk iqn.2026-01.test:a");
@@ -64,9 +64,9 @@ test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
     rmSync(join(root, "cluster/key"));
     await kelp("cluster recover --key-file new.key");
     await expectEncryptedObjects(await up(tls));
-    expect(await kelp("webhook ls")).toContain("audit");
+    expect(await kelp("bucket webhook ls")).toContain("audit");
     // The switch adds a version, and --retire repeats the switch before it adds its own.
-    expect(JSON.parse(await kelp("kms ls --json"))).toMatchObject([
+    expect(JSON.parse(await kelp("gateway kms ls --json"))).toMatchObject([
       { versionCount: 4 },
       { versionCount: 4 },
     ]);

@@ -15,7 +15,7 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported 
   beforeAll(async () => {
     await cluster.out("pool", "create", "rbd", "32", "--application", "rbd");
     await cluster.out("osd", "out", "3");
-    await cluster.out("flag", "set", "noout");
+    await cluster.out("cluster", "flag", "set", "noout");
     await cluster.out("crush", "export", "--osdmap", join(folder, "osdmap"));
   });
 

@@ -71,12 +71,12 @@ describe("drain", () => {
 });
 
 describe("maintenance", () => {
-  test("is refused for a second host, and cannot be undone by kelp undo", async () => {
+  test("is refused for a second host, and cannot be undone by kelp map undo", async () => {
     await kelp.out("host", "maintenance", "enter", "h0");
     const { err } = await run("maintenance enter h1");
     expect(err).toContain("not ok to stop");
     expect(err).toMatch(/below\s+min_size/);
-    await kelp.run("undo", `${kelp.map.epoch}`);
+    await kelp.run("map", "undo", `${kelp.map.epoch}`);
     expect([...kelp.map.maintenance]).toEqual(["h0"]);
     await kelp.out("host", "maintenance", "exit", "h0");
     expect((await run("maintenance enter h1")).exitCode).toBe(0);

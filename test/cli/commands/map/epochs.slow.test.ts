@@ -12,7 +12,7 @@ const cluster = KelpCluster.use(beforeAll);
 let noout: number;
 beforeAll(async () => {
   for (const flag of ["nodown", "noout", "noin", "noup"]) {
-    const output = await cluster.out("flag", "set", flag);
+    const output = await cluster.out("cluster", "flag", "set", flag);
     if (flag === "noout") noout = Number(/^epoch (\d+): set noout\n$/.exec(output)?.[1]);
   }
 }, 30_000);
@@ -21,25 +21,25 @@ describe("kelp map history", () => {
   test("lists the latest epochs, or starts at --from", async () => {
     const [, first, second] =
       /^EPOCH {2}TIME \(UTC\) +AUTHOR +CHANGE\n +(\d+) {2}\d{4}-.* set noin\n +(\d+) {2}.* set noup\n$/.exec(
-        await cluster.out("epochs", "-n", "2"),
+        await cluster.out("map", "history", "-n", "2"),
       ) ?? [];
     expect([first, second]).toEqual([`${noout + 1}`, `${noout + 2}`]);
-    const from = await cluster.json("epochs", "--from", `${noout - 1}`, "-n", "2");
+    const from = await cluster.json("map", "history", "--from", `${noout - 1}`, "-n", "2");
     expect(from.map(({ epoch }: { epoch: number }) => epoch)).toEqual([noout - 1, noout]);
     expect(from[1].causes[0].what).toBe("set noout");
-    const [oldest] = await cluster.json("epochs", "--from", "0", "-n", "1");
+    const [oldest] = await cluster.json("map", "history", "--from", "0", "-n", "1");
     expect(oldest.epoch).toBe(1);
   });
 
   test("show prints one epoch in full", async () => {
-    const out = await cluster.out("epochs", "show", `${noout}`);
+    const out = await cluster.out("map", "history", "show", `${noout}`);
     expect(out).toContain("change  set noout (");
     expect(out).toContain("undo    retained (1 entry)\n\n+ flag noout\n    set true\n");
-    expect(await cluster.json("epochs", "show", `${noout}`)).toMatchObject({
+    expect(await cluster.json("map", "history", "show", `${noout}`)).toMatchObject({
       epoch: noout,
       rows: [{ what: "flag noout", isIntent: true, before: null, after: { set: true } }],
     });
-    const { err, exitCode } = await cluster.run("epochs", "show", "99");
+    const { err, exitCode } = await cluster.run("map", "history", "show", "99");
     expect(exitCode).toBe(3);
     expect(err).toContain(`cannot show epoch 99: the latest is ${noout + 2}`);
   });

@@ -8,7 +8,7 @@ import { KelpCluster } from "../../kelp-cluster.ts";
 const cluster = KelpCluster.use(beforeAll);
 
 test("kelp map prints the published epoch and digest", async () => {
-  await cluster.out("flag", "set", "noout");
+  await cluster.out("cluster", "flag", "set", "noout");
   expect(await cluster.out("map", "epoch")).toBe(`${cluster.map.epoch}\n`);
   const { epoch, digest } = await cluster.json("map", "epoch");
   expect(BigInt(`0x${digest}`)).toBe(cluster.map.digest);

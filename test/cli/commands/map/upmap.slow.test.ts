@@ -36,11 +36,11 @@ describe("kelp pg upmap", () => {
     for (const pg of pgs) {
       const upSet = upSetOf(pg);
       const other = [0, 1, 2, 3].find((osd) => !upSet.includes(osd));
-      await cluster.out("upmap", "pg-upmap-items", pg, `${upSet[0]}:${other}`);
+      await cluster.out("pg", "upmap", "pg-upmap-items", pg, `${upSet[0]}:${other}`);
     }
-    const listed = await cluster.json("upmap", "ls");
+    const listed = await cluster.json("pg", "upmap", "ls");
     expect(listed.items.map(({ pg }: { pg: string }) => pg)).toEqual(["1.0", "1.1"]);
-    for (const pg of pgs) await cluster.out("upmap", "rm", pg);
+    for (const pg of pgs) await cluster.out("pg", "upmap", "rm", pg);
   });
 
   test("rm removes only the named kind from a PG that has both", async () => {
@@ -49,35 +49,35 @@ describe("kelp pg upmap", () => {
     await cluster.out("pg", "upmap", "set", "1.0", ...[...rest, first].map(String));
     await cluster.out("pg", "upmap", "set-items", "1.0", `${first}:${other}`);
     expect((await cluster.run("pg", "upmap", "rm", "1.0")).exitCode).toBe(3);
-    await cluster.out("upmap", "rm-pg-upmap-items", "1.0");
-    expect(await cluster.json("upmap", "ls")).toMatchObject({
+    await cluster.out("pg", "upmap", "rm", "--only", "items", "1.0");
+    expect(await cluster.json("pg", "upmap", "ls")).toMatchObject({
       mappings: [{ pg: "1.0" }],
       items: [],
     });
-    await cluster.out("upmap", "rm-pg-upmap", "1.0");
-    expect(await cluster.json("upmap", "ls")).toEqual({ mappings: [], items: [] });
+    await cluster.out("pg", "upmap", "rm", "--only", "mapping", "1.0");
+    expect(await cluster.json("pg", "upmap", "ls")).toEqual({ mappings: [], items: [] });
   });
 
   test("sets and removes upmaps", async () => {
     const before = [...upSetOf()];
     const [first = -1] = before;
     const other = [0, 1, 2, 3].find((osd) => !before.includes(osd)) ?? -1;
-    await cluster.out("upmap", "pg-upmap-items", "1.0", `${first}:${other}`);
+    await cluster.out("pg", "upmap", "pg-upmap-items", "1.0", `${first}:${other}`);
     expect(upSetOf()).toContain(other);
-    expect(await cluster.out("upmap", "ls")).toBe(
+    expect(await cluster.out("pg", "upmap", "ls")).toBe(
       `PG   UPMAP\n1.0  osd.${first} -> osd.${other}\n`,
     );
-    await cluster.out("upmap", "rm", "1.0");
+    await cluster.out("pg", "upmap", "rm", "1.0");
     expect(upSetOf()).toEqual(before);
     const targetOsds = [other, ...before.slice(1)].map(String);
-    await cluster.out("upmap", "pg-upmap", "1.0", ...targetOsds);
-    expect(await cluster.json("upmap", "ls")).toEqual({
+    await cluster.out("pg", "upmap", "pg-upmap", "1.0", ...targetOsds);
+    expect(await cluster.json("pg", "upmap", "ls")).toEqual({
       mappings: [{ pg: "1.0", osds: targetOsds.map(Number) }],
       items: [],
     });
-    await cluster.out("upmap", "rm", "1.0");
+    await cluster.out("pg", "upmap", "rm", "1.0");
     expect(upSetOf()).toEqual(before);
-    const wrong = await cluster.run("upmap", "pg-upmap-items", "1.0", "3");
+    const wrong = await cluster.run("pg", "upmap", "pg-upmap-items", "1.0", "3");
     expect(wrong).toMatchObject({ exitCode: 2, err: expect.stringContaining("as 3:7") });
   });
 });

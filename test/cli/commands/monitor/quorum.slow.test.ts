@@ -34,7 +34,7 @@ async function startServers(...responses: string[]): Promise<string> {
   return servers.map(({ address }) => address).join(",");
 }
 
-const kelp = (...args: string[]) => runInProcess(["quorum", "status", ...args]);
+const kelp = (...args: string[]) => runInProcess(["monitor", "ls", ...args]);
 
 describe("kelp monitor ls", () => {
   test("lists the members and succeeds with a leader and a majority", async () => {

@@ -115,9 +115,9 @@ describe("kelp object", () => {
   });
 
   test("exits with 75 and the reason on a timeout", async () => {
-    await kelp.out("flag", "set", "pause");
+    await kelp.out("cluster", "flag", "set", "pause");
     const outcome = await kelp.run("object", "stat", "rbd", "hello", "--timeout", "200ms");
-    await kelp.out("flag", "unset", "pause");
+    await kelp.out("cluster", "flag", "unset", "pause");
     expect(outcome.exitCode).toBe(75);
     expect(outcome.err).toContain(
       "it was never sent: client I/O is paused (the pause flag is set)",

@@ -51,7 +51,7 @@ describe("pool ls", () => {
   });
 });
 
-describe("pool df", () => {
+describe("df --pools", () => {
   const GIB = 2 ** 30;
   const ROW = {
     pool: poolId(1),

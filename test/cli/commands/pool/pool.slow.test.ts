@@ -33,7 +33,7 @@ describe("kelp pool", () => {
     await cluster.out("pool", "application", "rbd", "s3", "--yes-i-really-mean-it");
     expect(await cluster.json("pool", "application", "rbd")).toEqual({ application: "s3" });
     await cluster.reportStats();
-    expect(await cluster.out("pool", "df")).toMatch(/\nrbd +1 +8 +8\.0 MiB +8 +24 MiB /);
+    expect(await cluster.out("df", "--pools")).toMatch(/\nrbd +1 +8 +8\.0 MiB +8 +24 MiB /);
     expect((await cluster.run("pool", "rename", "rbd", "images")).err).toContain("holds S3 data");
     expect(await cluster.out("pool", "rename", "rbd", "images", "--force")).toContain(
       '"rbd" to "images"',

@@ -41,7 +41,8 @@ afterEach(async () => {
   await gateway.close();
 });
 
-const s3 = (...args: string[]) => runInProcess(["s3", ...args]);
+/** Runs a subcommand of `kelp s3`, or a command line that starts with `bucket`. */
+const s3 = (...args: string[]) => runInProcess(args[0] === "bucket" ? args : ["s3", ...args]);
 const local = (name: string) => join(directory, name);
 const read = (name: string) => fs.readFileSync(local(name), "utf8");
 
@@ -92,7 +93,7 @@ describe("cp", () => {
   test("copies a tree up, across and down", async () => {
     const names = ["a b+c%20.TXT", "deep/er/grüße?.png", "empty"];
     for (const name of names) write(`in/${name}`, name === "empty" ? "" : name);
-    await succeed("mb", "other");
+    await succeed("bucket", "create", "other");
     expect(await json("cp", "-r", local("in"), "s3://bucket/up")).toMatchObject({ files: 3 });
     await putKeys("up-too/not-copied");
     await succeed("cp", "-r", "s3://bucket/up", "s3://other");
@@ -352,13 +353,13 @@ describe("listing and deleting", () => {
     expect(exitCode).toBe(1);
   });
 
-  test("rb --force deletes versions, delete markers and uploads", async () => {
+  test("bucket rm --force deletes versions, delete markers and uploads", async () => {
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
     await putKeys(...MANY.map(() => "key"), "\x01", "\x01");
     await succeed("rm", "s3://bucket/key");
     await startOnePartUpload(alice, "/bucket/unfinished");
-    expect((await s3("rb", "bucket")).err).toContain("Use --force");
-    expect(await json("rb", "--force", "-y", "bucket")).toMatchObject({ deleted: 1_103 });
+    expect((await s3("bucket", "rm", "bucket")).err).toContain("Use --force");
+    expect(await json("bucket", "rm", "--force", "-y", "bucket")).toMatchObject({ deleted: 1_103 });
     expect(proxy.count(/DELETE.*uploadId/)).toBe(1);
     expect(await json("ls")).toEqual([]);
   });
@@ -382,35 +383,38 @@ describe("sharing", () => {
       (await anyone.get("/bucket")).status,
       (await anyone.delete("/bucket/key")).status,
     ];
-    await succeed("public", "bucket", "--write");
+    await succeed("bucket", "public", "bucket", "--write");
     expect(await attempt()).toEqual([200, 200, 403, 403]);
-    await succeed("public", "bucket");
+    await succeed("bucket", "public", "bucket");
     expect(await attempt()).toEqual([200, 403, 403, 403]);
-    expect(await succeed("public", "bucket", "--off")).toBe("s3://bucket is private\n");
+    expect(await succeed("bucket", "public", "bucket", "--off")).toBe("s3://bucket is private\n");
     expect(await attempt()).toEqual([403, 403, 403, 403]);
     await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read" });
-    expect(await succeed("public", "bucket", "--off")).toContain("still public");
+    expect(await succeed("bucket", "public", "bucket", "--off")).toContain("still public");
   });
 });
 
 test("versioning changes only with --on or --off", async () => {
-  expect((await json("versioning", "bucket")).versioning).toBe("off");
-  expect((await json("versioning", "bucket", "--on")).versioning).toBe("enabled");
-  expect((await json("versioning", "bucket", "--off")).versioning).toBe("suspended");
+  expect((await json("bucket", "versioning", "bucket")).versioning).toBe("off");
+  expect((await json("bucket", "versioning", "bucket", "--on")).versioning).toBe("enabled");
+  expect((await json("bucket", "versioning", "bucket", "--off")).versioning).toBe("suspended");
 });
 
 test("policy prints, removes and restores a bucket policy", async () => {
-  await succeed("public", "bucket");
-  const [policy, file] = [await succeed("policy", "bucket"), join(directory, "policy.json")];
-  await succeed("policy", "bucket", "--off");
-  expect((await s3("policy", "bucket")).err).toContain("NoSuchBucketPolicy");
+  await succeed("bucket", "public", "bucket");
+  const [policy, file] = [
+    await succeed("bucket", "policy", "bucket"),
+    join(directory, "policy.json"),
+  ];
+  await succeed("bucket", "policy", "bucket", "--off");
+  expect((await s3("bucket", "policy", "bucket")).err).toContain("NoSuchBucketPolicy");
   fs.writeFileSync(file, policy);
-  await succeed("policy", "bucket", file);
-  expect(await succeed("policy", "bucket")).toBe(policy);
+  await succeed("bucket", "policy", "bucket", file);
+  expect(await succeed("bucket", "policy", "bucket")).toBe(policy);
 });
 
 test("lifecycle changes only the rule for its prefix", async () => {
-  const lifecycle = (...args: string[]) => json("lifecycle", "bucket", ...args);
+  const lifecycle = (...args: string[]) => json("bucket", "lifecycle", "bucket", ...args);
   await lifecycle("--class", "STANDARD_IA", "--class-days", "3");
   const transition = { storageClass: "STANDARD_IA", days: 3 };
   expect(await lifecycle()).toMatchObject([{ transitions: [transition, transition] }]);
@@ -431,7 +435,9 @@ describe("object lock", () => {
   test("lock asks before it enables object lock, and sets and removes the default", async () => {
     const args = ["lock", "bucket", ...GOVERNANCE, "--days", "30"];
     expect((await s3(...args)).err).toContain("can never be turned off");
-    expect((await s3("mb", "--object-lock", "bucket")).err).toContain("without object lock");
+    expect((await s3("bucket", "create", "--object-lock", "bucket")).err).toContain(
+      "without object lock",
+    );
     expect(await json("info", "bucket")).toEqual({
       bucket: "bucket",
       versioning: "off",
@@ -448,7 +454,7 @@ describe("object lock", () => {
   });
 
   test("lock and hold protect the version that they name", async () => {
-    await succeed("mb", "--object-lock", "locked");
+    await succeed("bucket", "create", "--object-lock", "locked");
     const url = "s3://locked/key";
     const id = (await alice.put("/locked/key", "old")).headers["x-amz-version-id"] ?? "";
     await alice.put("/locked/key", "new");
@@ -477,15 +483,17 @@ describe("object lock", () => {
     expect((await s3(...onOld("rm"))).err).toContain("does not exist");
   });
 
-  test("rb --force deletes what it can, and counts the locked versions", async () => {
+  test("bucket rm --force deletes what it can, and counts the locked versions", async () => {
     await succeed("lock", "bucket", CONFIRM);
     await putKeys("\x01", "a", "b", "c");
     for (const key of ["\x01", "b"])
       await succeed("lock", `bucket/${key}`, ...GOVERNANCE, "--days", "1");
-    const { err, exitCode } = await s3("rb", "--force", "-y", "bucket");
+    const { err, exitCode } = await s3("bucket", "rm", "--force", "-y", "bucket");
     expect(err).toMatch(/^kelp: object lock protects 2 versions, .*after deleting 2 objects/s);
     expect([exitCode, await listKeys()]).toEqual([1, ["\x01", "b"]]);
-    expect(await json("rb", "--force", "-y", "--bypass-governance", "bucket")).toMatchObject({
+    expect(
+      await json("bucket", "rm", "--force", "-y", "--bypass-governance", "bucket"),
+    ).toMatchObject({
       deleted: 2,
     });
   });
@@ -513,12 +521,14 @@ describe("encryption and storage classes", () => {
   });
 
   test("encrypt sets the default, and the ETag verifies an encrypted multipart object", async () => {
-    expect((await s3("encrypt", "bucket", "--kms-key", "none")).err).toContain("does not exist");
-    await succeed("encrypt", "bucket");
+    expect((await s3("bucket", "encrypt", "bucket", "--kms-key", "none")).err).toContain(
+      "does not exist",
+    );
+    await succeed("bucket", "encrypt", "bucket");
     expect(await succeed("info", "bucket")).toMatch(/Encryption +SSE-S3\n/);
     const upload = await startOnePartUpload(alice, "/bucket/key");
     await alice.post(upload.path, upload.completion);
-    await succeed("encrypt", "bucket", "--off");
+    await succeed("bucket", "encrypt", "bucket", "--off");
     expect((await json("info", "bucket")).encryption).toBeUndefined();
     expect((await json("info", "bucket/key")).encryption).toEqual({ mode: "SSE-S3" });
     await succeed("cp", "s3://bucket/key", local("out"));
@@ -545,7 +555,7 @@ describe("encryption and storage classes", () => {
 });
 
 test("website changes only the documents that it is given, and keeps routing rules", async () => {
-  expect(await succeed("website", "bucket")).toMatch(
+  expect(await succeed("bucket", "website", "bucket")).toMatch(
     /http:\/\/bucket\.s3-website\.localhost:\d+\//,
   );
   const rules =
@@ -553,12 +563,14 @@ test("website changes only the documents that it is given, and keeps routing rul
   const configure = (content: string) =>
     alice.put("/bucket?website", `<WebsiteConfiguration>${content}</WebsiteConfiguration>`);
   await configure(`<IndexDocument><Suffix>home.html</Suffix></IndexDocument>${rules}`);
-  await succeed("website", "bucket", "--error", "404.html");
+  await succeed("bucket", "website", "bucket", "--error", "404.html");
   expect((await alice.get("/bucket?website")).text).toContain(rules);
   expect(await succeed("info", "bucket")).toMatch(/home.html\n.*404.html\n +1 routing rule\n/);
   await configure("<RedirectAllRequestsTo><HostName>b.test</HostName></RedirectAllRequestsTo>");
-  expect((await s3("website", "bucket")).err).toContain("redirects all requests to b.test");
-  await succeed("website", "bucket", "--off");
+  expect((await s3("bucket", "website", "bucket")).err).toContain(
+    "redirects all requests to b.test",
+  );
+  await succeed("bucket", "website", "bucket", "--off");
   expect((await alice.get("/bucket?website")).status).toBe(404);
 });
 
@@ -566,16 +578,34 @@ test("notify adds, replaces and removes the selected rules", async () => {
   for (const name of ["one", "two"]) {
     await gateway.gateway.webhooks.add({ name, url: "http://127.0.0.1:1/", owners: ["*"] });
   }
-  await succeed("notify", "bucket", "one", "--prefix", "a+b c/");
-  await succeed("notify", "bucket", "one", "--prefix", "d/");
-  await succeed("notify", "bucket", "two", "--events", "s3:ObjectAcl:Put", "--suffix", ".jpg");
-  await succeed("notify", "bucket", "one", "--prefix", "a+b c/", "--events", "ObjectCreated:*");
-  await succeed("notify", "bucket", "--off", "--prefix", "d/");
+  await succeed("bucket", "notify", "bucket", "one", "--prefix", "a+b c/");
+  await succeed("bucket", "notify", "bucket", "one", "--prefix", "d/");
+  await succeed(
+    "bucket",
+    "notify",
+    "bucket",
+    "two",
+    "--events",
+    "s3:ObjectAcl:Put",
+    "--suffix",
+    ".jpg",
+  );
+  await succeed(
+    "bucket",
+    "notify",
+    "bucket",
+    "one",
+    "--prefix",
+    "a+b c/",
+    "--events",
+    "ObjectCreated:*",
+  );
+  await succeed("bucket", "notify", "bucket", "--off", "--prefix", "d/");
   expect((await json("info", "bucket")).notifications).toEqual([
     { webhook: "two", events: ["ObjectAcl:Put"], prefix: "", suffix: ".jpg" },
     { webhook: "one", events: ["ObjectCreated:*"], prefix: "a+b c/", suffix: "" },
   ]);
-  await succeed("notify", "bucket", "one", "--off");
+  await succeed("bucket", "notify", "bucket", "one", "--off");
   expect(await succeed("info", "bucket")).toMatch(
     /Notifications +\*.jpg -> two\n +ObjectAcl:Put\n$/,
   );
@@ -584,16 +614,16 @@ test("notify adds, replaces and removes the selected rules", async () => {
 test.each([
   ["ls /photos", 2, "Expected s3://BUCKET"],
   ["ls photos", 3, "NoSuchBucket"],
-  ["lifecycle bucket --days 1", 3, "--yes"],
-  ["lifecycle bucket --off", 3, "no lifecycle rule"],
-  ["policy bucket /dev/null", 3, "Malformed"],
+  ["bucket lifecycle bucket --days 1", 3, "--yes"],
+  ["bucket lifecycle bucket --off", 3, "no lifecycle rule"],
+  ["bucket policy bucket /dev/null", 3, "Malformed"],
   ["ls s3://bucket/none", 1, "no keys start with"],
   ["ls --secret-key wrong", 3, "SignatureDoesNotMatch"],
   ["ls --endpoint http://127.0.0.1:1", 75, "Check that the gateway is running"],
-  ["mb Bad_Name", 3, "lowercase letters"],
-  ["rb bucket --force", 3, "--yes"],
+  ["bucket create Bad_Name", 3, "lowercase letters"],
+  ["bucket rm bucket --force", 3, "--yes"],
   ["rm -r s3://bucket", 3, "--yes"],
-  ["rb s3://bucket/key --force", 2, "Expected a bucket"],
+  ["bucket rm s3://bucket/key --force", 2, "Expected a bucket"],
   ["rm s3://bucket", 2, "is a bucket"],
   ["rm s3://bucket/none", 3, "does not exist"],
   ["cat s3://bucket/none", 3, "NoSuchKey"],
@@ -605,7 +635,7 @@ test.each([
   ["cp -r s3://bucket/a s3://bucket/a/b", 2, "into itself"],
   ["share s3://bucket/none", 3, "Not Found"],
   ["share s3://bucket/key --expires 8d", 2, "Expected a duration"],
-  ["public nope", 3, "NoSuchBucket"],
+  ["bucket public nope", 3, "NoSuchBucket"],
   ["info nope", 3, "NoSuchBucket"],
   ["info bucket --version-id 1", 2, "needs an object"],
   ["cp s3://bucket/a b --sse", 2, "need a target that starts with s3://"],
@@ -614,10 +644,10 @@ test.each([
   ["lock bucket --mode governance --until 2100-01-01", 2, "only to objects"],
   ["lock bucket/key --mode governance --until 2100-13-01", 2, "Expected a date"],
   ["lock bucket/key --mode compliance --days 1", 3, "--yes"],
-  ["notify bucket", 2, "specify a webhook"],
-  ["notify bucket none", 3, "Webhook none does not exist"],
-  ["notify bucket none --events created", 2, "ObjectCreated:Put"],
-  ["notify bucket --off", 3, "no matching notification rule"],
+  ["bucket notify bucket", 2, "specify a webhook"],
+  ["bucket notify bucket none", 3, "Webhook none does not exist"],
+  ["bucket notify bucket none --events created", 2, "ObjectCreated:Put"],
+  ["bucket notify bucket --off", 3, "no matching notification rule"],
 ])("%s exits with %i", async (command, exitCode, message) => {
   const outcome = await s3(...command.split(" "));
   expect(outcome).toEqual({ out: "", err: expect.stringContaining(message), exitCode });

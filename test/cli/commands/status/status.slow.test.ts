@@ -26,10 +26,10 @@ describe("kelp status", () => {
 
 describe("kelp health", () => {
   test("shows, mutes and unmutes a check", { timeout: 30_000 }, async () => {
-    await cluster.out("flag", "set", "noout");
+    await cluster.out("cluster", "flag", "set", "noout");
     // Wait for the controller's next health evaluation.
     await vi.waitFor(async () => {
-      expect(await cluster.out("health")).toContain("flag unset noout");
+      expect(await cluster.out("health")).toContain("cluster flag unset noout");
     }, WITHIN);
     expect(await cluster.run("health", "--check")).toMatchObject({ exitCode: 0 });
     expect(process.exitCode).toBe(1);
@@ -40,8 +40,10 @@ describe("kelp health", () => {
     const muted = await cluster.json("health", "mute", "osdmap_flags", "--for", "1h", "--sticky");
     expect(muted.checks).toMatchObject([{ code: "OSDMAP_FLAGS", isMuted: true }]);
     expect(muted.incidents).toMatchObject([{ codes: ["OSDMAP_FLAGS"], isMuted: true }]);
-    expect(await cluster.out("health", "unmute", "OSDMAP_FLAGS")).toContain("flag unset noout");
-    await cluster.out("flag", "unset", "noout");
+    expect(await cluster.out("health", "unmute", "OSDMAP_FLAGS")).toContain(
+      "cluster flag unset noout",
+    );
+    await cluster.out("cluster", "flag", "unset", "noout");
   });
 
   test("confirms muting an inactive check", async () => {
@@ -67,7 +69,7 @@ describe("kelp health", () => {
 
 describe("kelp status --progress", () => {
   test("prints a JSON array", async () => {
-    expect(await cluster.json("progress")).toEqual(expect.any(Array));
+    expect(await cluster.json("status", "--progress")).toEqual(expect.any(Array));
   });
 });
 
