@@ -33,9 +33,9 @@ const DOCUMENTS = [
 /** Commander errors that also count for an incomplete command in inline code. */
 const UNKNOWN = ["unknownCommand", "unknownOption", "excessArguments"];
 
-/** These name the commands of earlier builds, or have strings that only resemble commands. */
+/** These are generated, name the commands of earlier builds, or have strings that resemble commands. */
 const OTHER_COMMANDS =
-  /^(?:CHANGELOG|cluster\/auth\/secrets|test\/docs\.|test\/cli\/commands\/completion|test\/campaigns\/upgrade\/)/;
+  /^(?:CHANGELOG|docs\/reference\/cli|cluster\/auth\/secrets|test\/docs\.|test\/cli\/commands\/completion|test\/campaigns\/upgrade\/)/;
 
 const tree = readTree();
 

@@ -233,7 +233,7 @@ export function requireRoom(map: OsdMap, { fullest, bytes }: Impact, drained: st
 async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Promise<void> {
   const reason = await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] });
   if (reason === undefined) return;
-  const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
+  const hint = `Run kelp disk rm ${osd} without --no-drain to migrate its data first.`;
   const isDown = (await context.map()).osds.get(osd)?.up === false;
   const reuse = ` To give it a new disk instead, run kelp disk replace ${osd}.`;
   throw errorWithHint("REJECTED", reason, isDown ? hint + reuse : hint);

@@ -72,7 +72,7 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
   // A new cluster has at most one host per OSD, and the options that created it must be accepted.
   const hosts = hostCount(layout);
   if (Math.min(options.hosts ?? hosts, osds) === hosts) return undefined;
-  return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp osd add --host to add a host`;
+  return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp disk add HOST to add a host`;
 }
 
 export function updateLayout(old: Layout, options: LayoutOptions): Layout {

@@ -300,7 +300,7 @@ export abstract class DaemonAgent<L extends Layout> {
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
     if (!entry.isStopped) {
-      return refuse(`osd.${osd} is running; use kelp osd rm ${osd} to remove it safely`);
+      return refuse(`osd.${osd} is running; use kelp disk rm ${osd} to remove it safely`);
     }
     // Delete the data before the layout entry. An interrupted removal can then be retried, and an
     // OSD that reuses the ID never finds old data.

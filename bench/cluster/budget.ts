@@ -32,7 +32,8 @@ const SUBJECTS: Readonly<Record<string, (sizes: Sizes) => Promise<Subject>>> = {
     const cluster = await startS3Cluster(3, pgNum);
     try {
       // Make osd.0 the primary of every PG, so that each process has one role.
-      for (const osd of ["1", "2"]) await cluster.kelp("osd", "primary-affinity", osd, "0");
+      for (const osd of ["1", "2"])
+        await cluster.kelp("osd", "set", osd, "--primary-affinity", "0");
       return cluster;
     } catch (error) {
       await cluster.close();

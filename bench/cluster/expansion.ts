@@ -67,14 +67,14 @@ async function measure(kelp: LocalKelp, sizes: Sizes, progress: Progress): Promi
 async function grow(kelp: LocalKelp, { addedOsds, quietMs }: Sizes, progress: Progress) {
   for (let count = 1; count <= addedOsds; count++) {
     progress(`adding OSD ${count} of ${addedOsds}`);
-    await kelp.run("osd", "add");
+    await kelp.run("disk", "add");
   }
   const startMs = performance.now();
   let [changedAtMs, lastEpoch] = [startMs, ""];
   while (performance.now() - changedAtMs < quietMs) {
     if (performance.now() - startMs > TIMEOUT_MS) throw new Error("the cluster did not settle");
     await delay(POLL_MS);
-    const epoch = await kelp.run("map", "epoch");
+    const epoch = `${JSON.parse(await kelp.run("cluster", "info", "--json")).epoch}`;
     const unclean = (await kelp.pgs()).filter(({ state }) => !state.includes("clean")).length;
     const { pgpNum, pgNumTarget } = await readDataPool(kelp);
     progress(`${pgpNum} of ${pgNumTarget} PGs placed, ${unclean} PGs not clean`);
@@ -86,7 +86,7 @@ async function grow(kelp: LocalKelp, { addedOsds, quietMs }: Sizes, progress: Pr
 /** Waits until compaction has stopped changing the size of any store. */
 async function readSettledUsage(kelp: LocalKelp, { quietMs }: Sizes): Promise<OsdDf> {
   for (let previous: number[] = []; ; await delay(quietMs / 3)) {
-    const df: OsdDf = JSON.parse(await kelp.run("osd", "df", "--json"));
+    const df: OsdDf = JSON.parse(await kelp.run("df", "--osds", "--json"));
     const usages = df.rows.map(storeUsage);
     if (usages.every((usage, at) => Math.abs(usage - (previous[at] ?? 0)) < usage / 100)) return df;
     previous = usages;

@@ -63,7 +63,7 @@ async function measureRecovery(sizes: Sizes, progress: Progress): Promise<Measur
       const runBoth = (ms: number) => Promise.all(workloads.map((each) => load.run(each, ms)));
       progress("measuring normal latency");
       const normal = await runBoth(sizes.normalMs);
-      const imbalance = measureImbalance(JSON.parse(await s3.kelp("osd", "df", "--json")));
+      const imbalance = measureImbalance(JSON.parse(await s3.kelp("df", "--osds", "--json")));
 
       progress("measuring latency during recovery");
       await s3.kelp("osd", "out", "0");

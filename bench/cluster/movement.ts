@@ -127,10 +127,8 @@ async function measureCluster(kelp: LocalKelp, progress: Progress): Promise<Meas
   const storedBytes = (await kelp.pgs()).reduce((sum, { bytes }) => sum + bytes, 0);
   const copiedBefore = await readCopiedBytes(kelp);
   progress("adding an OSD");
-  const preview: Impact = JSON.parse(
-    await kelp.run("osd", "add", "--host", "h0", "--dry-run", "--json"),
-  );
-  await kelp.run("osd", "add", "--host", "h0");
+  const preview: Impact = JSON.parse(await kelp.run("disk", "add", "h0", "--dry-run", "--json"));
+  await kelp.run("disk", "add", "h0");
   await waitUntilSettled(kelp);
   const copied = (await readCopiedBytes(kelp)) - copiedBefore;
   return [
@@ -154,7 +152,7 @@ async function measureCluster(kelp: LocalKelp, progress: Progress): Promise<Meas
 async function waitUntilSettled(kelp: LocalKelp): Promise<void> {
   for (let [attempt, previous] = [0, ""]; attempt < 60; attempt++) {
     await delay(5_000);
-    const epoch = await kelp.run("map", "epoch");
+    const epoch = `${JSON.parse(await kelp.run("cluster", "info", "--json")).epoch}`;
     if (epoch === previous && (await kelp.pgs()).every(({ state }) => state.includes("clean")))
       return;
     previous = epoch;

@@ -185,6 +185,19 @@ export async function executeOrPreview(
   await printMapChange(flags, result);
 }
 
+/** Previews several commands together, so that an invalid one is refused before any of them runs. */
+export async function runControllerCommands(
+  context: CommandContext,
+  flags: ControllerFlags,
+  commands: readonly ControllerCommand[],
+): Promise<void> {
+  if (commands.length > 1) {
+    const impact = await context.preview({ commands, force: flags.force });
+    if (flags.dryRun === true) return await printDryRun(flags, impact);
+  }
+  for (const command of commands) await executeOrPreview(context, flags, command);
+}
+
 /** If the command needs confirmation, the warning is reported instead of thrown. */
 async function previewCommand(
   context: OperationContext,

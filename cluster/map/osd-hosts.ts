@@ -25,7 +25,7 @@ export function isWorking(map: OsdMap, osd: OsdId): boolean {
 }
 
 /**
- * Returns the first host with the fewest working or starting OSDs, where `kelp osd add` and its
+ * Returns the first host with the fewest working or starting OSDs, where `kelp disk add` and its
  * preview put a new OSD. `osds` must be in the order of their IDs.
  */
 export function emptiestHost(

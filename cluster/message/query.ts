@@ -113,7 +113,7 @@ const ioRates = record({
 /** I/O rates per second. */
 export type IoRates = TypeOf<typeof ioRates>;
 
-/** One OSD in the output of `kelp osd df`. */
+/** One OSD in the output of `kelp df --osds`. */
 const osdDfRow = record({
   osd: osdIdCodec,
   host: str,

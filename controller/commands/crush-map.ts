@@ -100,7 +100,7 @@ export function crushSetDeviceClass(
     const classId = crush.itemClasses.get(osd);
     const current = classId === undefined ? undefined : crush.classNames.get(classId);
     if (current === undefined || current === deviceClass) continue;
-    const hint = `remove it first with "kelp crush rm-device-class"`;
+    const hint = `change it with "kelp osd set ${osd} --class ${deviceClass}"`;
     return rejected("IN_USE", `osd.${osd} already has class "${current}"; ${hint}`);
   }
   const description = `set device class of ${osdNames(osds)} to "${deviceClass}"`;

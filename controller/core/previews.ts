@@ -159,7 +159,7 @@ function withSplits(change: MapChange): MapChange {
 const PLACEHOLDER = "preview";
 
 /**
- * Adds and boots an OSD as `kelp osd add` does: with an ID above all others, without a device
+ * Adds and boots an OSD as `kelp disk add` does: with an ID above all others, without a device
  * class, and on the file system of the existing OSDs.
  */
 function addLocalOsd(

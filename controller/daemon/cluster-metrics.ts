@@ -1,6 +1,6 @@
 /**
  * Prometheus metrics of the whole cluster. Only the active controller reports them, from the same
- * queries that serve `kelp status`, `kelp osd df` and `kelp df`.
+ * queries that serve `kelp status`, `kelp df --osds` and `kelp df`.
  */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { ROLES } from "../../cluster/base/principal.ts";

@@ -147,19 +147,19 @@ export const HEALTH_CODES = {
     ...warning("The cluster is nearly full, and writes will stop soon", "capacity"),
     explanation:
       "One or more OSDs have exceeded the backfillfull ratio. They accept no backfill, so recovery may not finish.",
-    command: "kelp osd df",
+    command: "kelp df --osds",
   },
   OSD_NEARFULL: {
     ...warning("The cluster is nearly full", "capacity"),
     explanation:
       "One or more OSDs have exceeded the nearfull ratio. Add OSDs, delete data, or reweight them.",
-    command: "kelp osd df",
+    command: "kelp df --osds",
   },
   OSD_FULL: {
     ...error("The cluster is full, and writes are rejected", "capacity"),
     explanation:
       "One or more OSDs have exceeded the full ratio. Writes to the pools that use them are rejected.",
-    command: "kelp osd df",
+    command: "kelp df --osds",
   },
   CAPACITY_FORECAST: {
     ...warning("The cluster is filling up", "capacity"),
@@ -229,13 +229,13 @@ export const HEALTH_CODES = {
   TOO_FEW_OSDS: {
     ...warning("The cluster has too few disks", "redundancy"),
     explanation:
-      'There are fewer OSDs than the default pool size, so PGs will be undersized. Add one with "kelp osd add".',
+      'There are fewer OSDs than the default pool size, so PGs will be undersized. Add one with "kelp disk add".',
     command: "kelp osd tree",
   },
   TOO_MANY_PGS: {
     ...warning("Data is split into too many parts for these disks"),
     explanation:
-      'There are too many PGs per OSD, which costs memory and slows recovery. Delete pools, or add OSDs with "kelp osd add".',
+      'There are too many PGs per OSD, which costs memory and slows recovery. Delete pools, or add OSDs with "kelp disk add".',
     command: "kelp pool ls --detail",
   },
   POOL_TOO_FEW_PGS: {
@@ -254,7 +254,7 @@ export const HEALTH_CODES = {
     ...warning("A quota is reached, and writes are rejected", "quota"),
     explanation:
       "Writes to these pools are rejected because a quota is reached or one of their OSDs is full.",
-    command: "kelp osd df",
+    command: "kelp df --osds",
   },
   POOL_NEARFULL: {
     ...warning("A quota is nearly reached", "quota"),
@@ -331,12 +331,12 @@ export const HEALTH_CODES = {
     ...error("There is no space to rebuild missing copies", "capacity"),
     explanation:
       "Recovery is blocked because the target OSDs are full, so some objects remain degraded.",
-    command: "kelp osd df",
+    command: "kelp df --osds",
   },
   PG_BACKFILL_FULL: {
     ...warning("There is no space to move data", "capacity"),
     explanation: "Backfill is blocked because the target OSDs are too full.",
-    command: "kelp osd df",
+    command: "kelp df --osds",
   },
   OBJECT_UNFOUND: {
     ...warning("Some recent changes are on no running disk", "recovery"),

@@ -43,7 +43,8 @@ function* findObstacles(input: HealthInput): Generator<Obstacle> {
     if (countPgsInState(counts, "undersized") > 0) yield* findPlacementObstacle(input, pool);
   for (const flag of ["norecover", "nobackfill"] as const)
     if (map.flags.has(flag)) yield [`${flag} is set; unset it`, `kelp cluster flag unset ${flag}`];
-  if (states.some((state) => state & NO_SPACE)) yield [describeFullTargets(input), "kelp osd df"];
+  if (states.some((state) => state & NO_SPACE))
+    yield [describeFullTargets(input), "kelp df --osds"];
   const osds = membership.blockedMarkOuts.map(({ osd }) => osd);
   for (const { osd, reason } of membership.blockedMarkOuts.slice(0, 1))
     yield [`osd.${osd} stays in, as ${reason}; start it or mark it out`, suggestMarkOut(map, osds)];

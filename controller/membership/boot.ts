@@ -151,7 +151,7 @@ function updateLocation(
     return rejected(
       "MISMATCH",
       `osd.${osd} replaces a disk of host "${info.host}" but was started as host "${host}"; ` +
-        `start it with --host ${info.host}, or run "kelp crush rm osd.${osd}" first to move it`,
+        `start it with --host ${info.host}, or run "kelp crush add-host ${host}" and "kelp crush move osd.${osd} ${host}" first`,
     );
   }
   const location = placeOsd(pending.crush, { osd, host, deviceClass, bytes, isHostNew });

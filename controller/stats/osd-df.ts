@@ -1,4 +1,4 @@
-/** `osd df`: the usage and PG count of each OSD, compared with the average of the in OSDs. */
+/** `kelp df --osds`: the usage and PG count of each OSD, compared with the average of the in OSDs. */
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { fragmentShare } from "../../cluster/map/pool-info.ts";

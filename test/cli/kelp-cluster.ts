@@ -5,6 +5,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { vi } from "vitest";
+import { changeMap } from "../../admin/cluster/cluster.ts";
+import { perform } from "../../cli/connect/controller.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
@@ -98,7 +100,7 @@ export class KelpCluster {
     vi.stubEnv("KELP_COORDINATOR", address);
     vi.stubEnv("KELP_KEY_FILE", this.keyFile);
     for (let id = 0; id < osds; id++) {
-      await this.out("osd", "new", uuidOf(id), "--id", String(id));
+      await this.allocateOsd(id);
       await this.bootOsd(osdId(id));
     }
   }
@@ -148,6 +150,11 @@ export class KelpCluster {
   /** biome-ignore lint/suspicious/noExplicitAny: tests inspect arbitrary JSON output. */
   async json(...args: string[]): Promise<any> {
     return JSON.parse(await this.out(...args, "--json"));
+  }
+
+  /** Adds an OSD to the map, as a daemon does before its first boot. */
+  async allocateOsd(id: number, uuid = uuidOf(id)): Promise<void> {
+    await perform({}, changeMap, { command: { type: "osdNew", uuid, osd: osdId(id) } });
   }
 
   get map(): OsdMap {

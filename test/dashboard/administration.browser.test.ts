@@ -367,7 +367,7 @@ describeInBrowser("the administration pages", () => {
   test("shows a map change as it happens, and undoes it", async () => {
     const page = await open("#/settings/history");
     await page.getByRole("table").waitFor();
-    const { epoch } = await json("osd", "reweight", "1", "0.5");
+    const { epoch } = await json("osd", "set", "1", "--reweight", "0.5");
     await button(page, `Undo epoch ${epoch}`).waitFor();
     await expectPresentable(page, "history");
 

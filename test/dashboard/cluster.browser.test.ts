@@ -125,7 +125,7 @@ describeInBrowser("the dashboard", () => {
     await page.getByRole("button", { name: "Clear uploads" }).click();
     await page.getByRole("link", { name: "Cluster", exact: true }).click();
     await page.getByRole("article").getByText("1.0 MiB").first().waitFor();
-    const { rows } = await query<OsdDf>("osd", "df");
+    const { rows } = await query<OsdDf>("df", "--osds");
     await cluster.kelp("config", "set", "controller", "down-out-interval", "1s");
     // Recovery is paused, because it could finish before the page has shown it.
     await cluster.kelp("cluster", "flag", "set", "norecover", "nobackfill");
@@ -162,7 +162,7 @@ describeInBrowser("the dashboard", () => {
   });
 
   test("Cluster corrupts a replica and shows that scrub repaired it", async () => {
-    const { rows } = await query<OsdDf>("osd", "df");
+    const { rows } = await query<OsdDf>("df", "--osds");
     const victim = `osd.${rows.find(({ isUp }) => isUp)?.osd}`;
     // Otherwise the OSD would be marked out while it restarts.
     await cluster.kelp("config", "set", "controller", "down-out-interval", "10m");
@@ -199,7 +199,7 @@ describeInBrowser("the dashboard", () => {
     await expect.poll(() => cluster.kelp("osd", "safe-to-destroy", "4"), POLL).toBeDefined();
     await dialog.getByRole("button", { name: "Remove" }).click();
     await dialog.waitFor({ state: "detached" });
-    expect((await query<OsdDf>("osd", "df")).rows).toHaveLength(4);
+    expect((await query<OsdDf>("df", "--osds")).rows).toHaveLength(4);
   });
 
   test("Cluster guides a join and notices the new host, and offers no demo outside kelp up", async () => {
@@ -212,7 +212,7 @@ describeInBrowser("the dashboard", () => {
     await page.getByRole("link", { name: "Hosts and disks" }).click();
     await page.getByRole("button", { name: "Add host" }).click();
     await page.getByText("kelp host add").waitFor();
-    await cluster.kelp("osd", "add", "--host", "newcomer");
+    await cluster.kelp("disk", "add", "newcomer");
     const notices = page.getByRole("dialog").getByRole("status");
     await notices.getByText("newcomer").waitFor();
     expect(await notices.count()).toBe(1);

@@ -85,7 +85,7 @@ describeInBrowser("the quick start", () => {
     await cluster.kelp("osd", "kill", "1");
     await expectObjectsOverHttp();
     await waitUntilCleanOn(0, 2, 3);
-    await cluster.kelp("osd", "add", "--host", "spare");
+    await cluster.kelp("disk", "add", "spare");
     await waitUntilCleanOn(0, 2, 3, 4);
   });
 

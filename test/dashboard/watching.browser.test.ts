@@ -40,7 +40,7 @@ describeInBrowser("the Cluster page", () => {
   });
 
   test("groups a ninth OSD by host, and can still restart one", async () => {
-    await cluster.kelp("osd", "add", "--host", "h0");
+    await cluster.kelp("disk", "add", "h0");
     const page = await open("#/cluster");
     await page.getByRole("article", { name: "h0" }).waitFor();
     await page.getByLabel("OSD to manage").selectOption("7");

@@ -76,7 +76,9 @@ test.runIf(IS_LONG_RUN)(
         for (let step = 0; step < STEPS && !done.signal.aborted; step++) {
           const running = [...(await context.map()).osds].filter(([, { up }]) => up);
           const victim = drawVictim(prng, new Map(running.map(([osd, { host }]) => [osd, host])));
-          await kelp.run("osd", ...(victim === undefined ? ["add"] : ["kill", `${victim}`]));
+          await kelp.run(
+            ...(victim === undefined ? ["disk", "add"] : ["osd", "kill", `${victim}`]),
+          );
           await waitUntilHealthy(context, running.length + (victim === undefined ? 1 : -1));
         }
       });

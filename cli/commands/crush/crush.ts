@@ -11,16 +11,13 @@ import { usageError } from "../../../cluster/base/operation-error.ts";
 import { readNodeLabel } from "../../../cluster/runtime/kubernetes.ts";
 import { planHost } from "../../../controller/edit/crush-location.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
-import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
-import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
+import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { addForceOptions, withContext } from "../../connect/controller.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print, writeOut } from "../../output/output.ts";
-import { formatCrushTree } from "./crush-items.ts";
 import { registerCrushMap } from "./crush-map.ts";
-import { formatDiff, formatMovement } from "./diff.ts";
 import {
   deviceWeights,
   formatTestReport,
@@ -33,35 +30,26 @@ const DEFAULT_X: Range = { min: 0, max: 1023 };
 const MAP_FILE = "CRUSH map file, text or binary; - for standard input";
 
 export function registerCrush(program: Command): void {
-  const crush = subcommand(program, "crush", "show, edit and test CRUSH maps").description(
-    "Show and edit the cluster's CRUSH map. The compile, decompile, diff, test and tree " +
-      "commands work offline, on map files in crushtool's formats.",
+  const crush = subcommand(program, "crush", "edit and test CRUSH maps").description(
+    "Edit the cluster's CRUSH map, which kelp osd tree shows. For other edits, change the text " +
+      "from get-map and pass it to set-map. The convert and test commands work offline, on map " +
+      "files in crushtool's formats.",
   );
   registerCrushMap(crush);
   registerAddHost(crush);
-  registerConversions(crush);
+  registerConvert(crush);
   registerTest(crush);
-  registerViews(crush);
 }
 
-function registerConversions(crush: Command): void {
-  subcommand(crush, "compile", "compile a text map file to binary")
-    .argument("<text>", "text map file; - for standard input")
-    .requiredOption("-o, --outfn <file>", "output file")
-    .action((file, { outfn }) => {
-      const text = readInput(file).toString("utf8");
-      writeOutput(
-        outfn,
-        withFile(file, () => encodeBinary(compileText(text))),
-      );
-    });
-  subcommand(crush, "decompile", "decompile a map file to text")
+function registerConvert(crush: Command): void {
+  subcommand(crush, "convert", "convert a map file to binary or to text")
     .argument("<map>", MAP_FILE)
-    .option("-o, --outfn <file>", "output file (default: standard output)")
-    .action(async (file, { outfn }) => {
+    .option("-o, --outfn <file>", "output file (default: text on standard output)")
+    .option("--text", "write text instead of binary")
+    .action(async (file, { outfn, text }) => {
       const map = readMapFile(file);
       if (outfn === undefined) await writeOut(process.stdout, [printText(map)]);
-      else writeOutput(outfn, printText(map));
+      else writeOutput(outfn, text ? printText(map) : withFile(file, () => encodeBinary(map)));
     });
 }
 
@@ -135,31 +123,6 @@ function testOptions(flags: TestFlags): TestOptions {
 function toRange(only = -1, min = -1, max = -1): Range | undefined {
   if (only >= 0) return { min: only, max: only };
   return min >= 0 && max >= 0 ? { min, max } : undefined;
-}
-
-function registerViews(crush: Command): void {
-  subcommand(crush, "tree", "show the hierarchy of a map file")
-    .argument("<map>", MAP_FILE)
-    .option("--show-shadow", "include the shadow trees of device classes")
-    .action(async (file, { showShadow }) => {
-      const lines = formatCrushTree(readMapFile(file), { withShadows: showShadow ?? false });
-      await writeOut(process.stdout, lines);
-    });
-  subcommand(crush, "diff", "compare two map files")
-    .description("Show the differences between two map files. Prints nothing if they are equal.")
-    .argument("<before>", MAP_FILE)
-    .argument("<after>", MAP_FILE)
-    .option("--moved", "also count the replicas that move under each rule")
-    .option("--min-x <x>", "first input for --moved", parseInteger, DEFAULT_X.min)
-    .option("--max-x <x>", "last input for --moved", parseInteger, DEFAULT_X.max)
-    .option("--num-rep <n>", "number of replicas for --moved", parseReplicaCount, 3)
-    .action(async (before, after, { moved, minX, maxX, numRep }) => {
-      const [left, right] = [readMapFile(before), readMapFile(after)];
-      await writeOut(process.stdout, formatDiff(left, right));
-      if (!moved) return;
-      const x = { min: minX, max: maxX };
-      await writeOut(process.stdout, formatMovement(left, right, { x, numRep }));
-    });
 }
 
 function parseInteger(text: string): number {

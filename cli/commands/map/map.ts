@@ -1,12 +1,14 @@
 /** `kelp map`: prints the cluster map as JSON, with PG IDs as strings and weights as decimals. */
 import type { Command } from "@commander-js/extra-typings";
 import { listPools } from "../../../admin/view/pools.ts";
+import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntries } from "../../../cluster/map/pg-table.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
+import { writeOutput } from "../../args/map-file.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { printJson, printLine } from "../../output/output.ts";
@@ -88,15 +90,19 @@ export function registerMap(program: Command): void {
   const map = subcommand(program, "map", "show the cluster map and its history, or undo a change");
   registerHistory(map);
   registerUndo(map);
-  addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags) =>
-    withMap(flags, async ({ epoch, digest }) => {
-      const json = { epoch, digest: digest.toString(16).padStart(16, "0") };
-      await printLine(flags, json, `${epoch}`);
-    }),
-  );
-  addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON")).action((flags) =>
-    withMap(flags, async (osdMap) => {
-      await printJson(toMapJson(osdMap));
-    }),
-  );
+  addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON"))
+    .option("--osdmap <file>", "write it in Ceph's format instead, for osdmaptool from Ceph 16")
+    .action(({ osdmap: file, ...flags }) =>
+      withMap(flags, async (osdMap, { cluster }) => {
+        if (file === undefined) return await printJson(toMapJson(osdMap));
+        const bytes = encodeCephOsdMap(osdMap, { fsid: cluster.id });
+        writeOutput(file, bytes);
+        const { epoch } = osdMap;
+        await printLine(
+          flags,
+          { epoch, file, bytes: bytes.byteLength },
+          `epoch ${epoch}: wrote ${bytes.byteLength} bytes to ${file}`,
+        );
+      }),
+    );
 }

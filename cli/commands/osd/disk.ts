@@ -1,6 +1,6 @@
 /** `kelp disk`: manages OSDs by the host and mount point of their disks. */
 import { posix } from "node:path";
-import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { listDisks } from "../../../admin/cluster/disks.ts";
 import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
 import {
@@ -59,11 +59,6 @@ interrupted, the data keeps moving; repeat it to finish.`;
 
 const DISK = "HOST:PATH, or the disk's OSD, e.g. 3 or osd.3";
 
-export const METADATA_DISK_OPTION = [
-  "--metadata-disk <path>",
-  "SSD, or a directory on one, for the journal and metadata; OSDs can share it",
-] as const;
-
 interface DiskLocation {
   readonly host: string;
   readonly path: string;
@@ -80,7 +75,10 @@ export function registerDisk(program: Command): void {
     ),
   )
     .argument("[disk]", "/dev/NAME or HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
-    .option(...METADATA_DISK_OPTION)
+    .option(
+      "--metadata-disk <path>",
+      "SSD, or a directory on one, for the journal and metadata; OSDs can share it",
+    )
     .action((disk, { metadataDisk, ...flags }) => {
       const input = { host: disk?.host, disk: disk?.path, metadataDisk };
       return (hasDevices(input) ? addDevice : runAdd)(flags, input);
@@ -92,9 +90,14 @@ export function registerDisk(program: Command): void {
   )
     .argument("<disk>", DISK, parseDisk)
     .option("--reduce-redundancy", "fit the pools to the remaining disks, if they are too few")
+    .addOption(
+      new Option("--no-drain", "fail unless the data has already moved").conflicts(
+        "reduceRedundancy",
+      ),
+    )
     .addHelpText("after", REMOVE_HELP)
-    .action(async (disk, { reduceRedundancy, ...flags }) => {
-      const input = { osd: await resolveOsd(flags, disk), drain: true, reduceRedundancy };
+    .action(async (disk, { drain, reduceRedundancy, ...flags }) => {
+      const input = { osd: await resolveOsd(flags, disk), drain, reduceRedundancy };
       if (!flags.yes && !flags.dryRun) {
         const { bytes } = await performDryRun(flags, removeOsd, input);
         const name = typeof disk === "number" ? `osd.${disk}` : `${disk.host}:${disk.path}`;
@@ -199,7 +202,7 @@ function requireReplaceable(flags: ControllerFlags, id: number): Promise<void> {
   });
 }
 
-export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
+async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
   if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, addOsd, input));
   const consent = { confirm: flags.yes, confirmed: flags.confirmed };
   await print(flags, await perform(flags, addOsd, { ...input, ...consent }), ({ text }) => [
@@ -208,7 +211,7 @@ export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.
   if (input.disk) await withContext(flags, (context) => warnOfPlainDisks(context, input.host));
 }
 
-export async function runRemove(flags: ControllerFlags, input: Shape<typeof removeOsd.input>) {
+async function runRemove(flags: ControllerFlags, input: Shape<typeof removeOsd.input>) {
   if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, removeOsd, input));
   const result = await withInterrupt(flags, (context) => runOperation(context, removeOsd, input));
   await print(flags, result, ({ text }) => [`${text}\n`]);

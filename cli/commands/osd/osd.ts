@@ -1,21 +1,21 @@
 /** `kelp osd`: runs, inspects and manages OSDs. */
 
-import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "@commander-js/extra-typings";
-import { controlOsd, locateOsd, storeUsage, unknownOsdError } from "../../../admin/cluster/osds.ts";
+import { controlOsd, locateOsd, unknownOsdError } from "../../../admin/cluster/osds.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import type { OsdAction } from "../../../admin/view/schemas.ts";
-import { formatBytes, formatDecimalWeight, formatPercent } from "../../../cluster/base/format.ts";
+import { formatDecimalWeight } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { OsdDf, OsdDfRow } from "../../../cluster/message/query.ts";
+import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
-import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
@@ -23,22 +23,13 @@ import {
   executeOrPreview,
   perform,
   runControllerCommand,
+  runControllerCommands,
   withContext,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/coordinator.ts";
 import { print, printList } from "../../output/output.ts";
-import {
-  type Cell,
-  type Column,
-  formatFields,
-  formatTable,
-  numberColumn,
-  RIGHT,
-  type TableOptions,
-  tabulate,
-} from "../../output/table.ts";
+import { type Cell, formatFields, type TableOptions } from "../../output/table.ts";
 import { deviceClassOf } from "../crush/crush-items.ts";
-import { METADATA_DISK_OPTION, runAdd, runRemove } from "./disk.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
 import { matchesFilters, OSD_FILTERS, osdIds, osdStatus, STATUS_STYLE } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
@@ -47,14 +38,14 @@ const OSD = "OSD ID, e.g. 3 or osd.3";
 const OSDS = "OSD IDs, e.g. 3 or osd.3";
 
 export function registerOsd(program: Command): void {
-  const osd = subcommand(program, "osd", "run, inspect, add and remove OSDs").description(
-    "Run, inspect, add and remove object storage daemons (OSDs). To add, replace or remove a server's disks, use kelp disk.",
+  const osd = subcommand(program, "osd", "run, inspect and tune OSDs").description(
+    "Run, inspect and tune object storage daemons (OSDs). To add, replace or remove one, use kelp disk. For their usage, see kelp df --osds.",
   );
   registerOsdDirectory(osd);
   registerOsdAgent(osd);
-  registerOsdRemove(osd);
   registerListings(osd);
-  registerStateAndWeightCommands(osd);
+  registerStateCommands(osd);
+  registerSet(osd);
   registerLifecycle(osd);
   registerRatios(osd);
 }
@@ -86,12 +77,6 @@ function registerListings(osd: Command): void {
         await print(flags, report, formatOsdReport);
       }),
     );
-  addControllerOptions(subcommand(osd, "df", "show disk usage per OSD")).action((flags) =>
-    withContext(flags, async (context) => {
-      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
-      await print(flags, df, formatOsdDf);
-    }),
-  );
 }
 
 /** Subcommands whose only argument is a list of OSDs: name, controller command and summary. */
@@ -107,14 +92,7 @@ const OSD_CHECK_COMMANDS = [
   ["safe-to-destroy", "osdSafeToDestroy", "check that destroying OSDs does not reduce durability"],
 ] as const;
 
-/** Subcommands that require --yes: name, controller command and summary. */
-const DESTRUCTIVE_COMMANDS = [
-  ["destroy", "osdDestroy", "destroy an OSD, keeping its ID and CRUSH location"],
-  ["purge", "osdPurge", "remove an OSD from the cluster map and the CRUSH map"],
-  ["lost", "osdLost", "declare a down OSD's data permanently lost"],
-] as const;
-
-function registerStateAndWeightCommands(osd: Command): void {
+function registerStateCommands(osd: Command): void {
   for (const [name, type, summary] of OSD_LIST_COMMANDS) {
     (type === "osdDown" ? addChangeOptions : addForceOptions)(subcommand(osd, name, summary))
       .argument("<osds...>", OSDS, parseOsdList)
@@ -125,42 +103,65 @@ function registerStateAndWeightCommands(osd: Command): void {
       .argument("<osds...>", OSDS, parseOsdList)
       .action((osds, flags) => runControllerCommand(flags, { type, osds }));
   }
-  addForceOptions(subcommand(osd, "reweight", "set an OSD's reweight factor"))
-    .argument("<osd>", OSD, parseOsd)
-    .argument("<number>", "value from 0 to 1", parseNumber)
-    .action((osd, weight, flags) =>
-      runControllerCommand(flags, { type: "osdReweight", osd, weight }),
-    );
-  addChangeOptions(
-    subcommand(osd, "primary-affinity", "set how likely an OSD is to be chosen as primary"),
-  )
-    .argument("<osd>", OSD, parseOsd)
-    .argument("<number>", "value from 0 to 1", parseNumber)
-    .action((osd, affinity, flags) =>
-      runControllerCommand(flags, { type: "osdPrimaryAffinity", osd, affinity }),
-    );
-  addForceOptions(subcommand(osd, "crush-reweight", "set an OSD's CRUSH weight"))
-    .argument("<osd>", OSD, parseOsd)
-    .argument("<number>", "CRUSH weight, usually the size in TiB", parseNumber)
-    .action((osd, weight, flags) =>
-      runControllerCommand(flags, { type: "crushReweight", item: `osd.${osd}`, weight }),
-    );
+}
+
+function declareSet(osd: Command) {
+  return addForceOptions(subcommand(osd, "set", "change the weights or the device class of OSDs"))
+    .argument("<osds...>", OSDS, parseOsdList)
+    .option("--weight <n>", "CRUSH weight, usually the size in TiB", parseNumber)
+    .option("--reweight <n>", "share of its data that the OSD keeps, from 0 to 1", parseNumber)
+    .option("--primary-affinity <n>", "chance of being a primary, from 0 to 1", parseNumber)
+    .option("--class <name>", 'device class, e.g. ssd; "" removes it')
+    .addHelpText("after", "\nPrints one line per change, also with --json.");
+}
+
+function registerSet(osd: Command): void {
+  declareSet(osd).action((ids, flags) => {
+    const osds = [...new Set(ids)];
+    const weights = osds.flatMap((id) => planWeights(id, flags));
+    if (weights.length === 0 && flags.class === undefined)
+      throw usageError("nothing to change; pass an option such as --reweight or --class");
+    return withContext(flags, async (context) => {
+      const { crush } = await context.map();
+      const classes = flags.class === undefined ? [] : planClass(crush, osds, flags.class);
+      await runControllerCommands(context, flags, [...classes, ...weights]);
+    });
+  });
+}
+
+function planWeights(osd: OsdId, flags: FlagsOf<typeof declareSet>): ControllerCommand[] {
+  const { weight, reweight, primaryAffinity: affinity } = flags;
+  const commands: ControllerCommand[] = [];
+  if (weight !== undefined) commands.push({ type: "crushReweight", item: `osd.${osd}`, weight });
+  if (reweight !== undefined) commands.push({ type: "osdReweight", osd, weight: reweight });
+  if (affinity !== undefined) commands.push({ type: "osdPrimaryAffinity", osd, affinity });
+  return commands;
+}
+
+/** The controller never overwrites a class. Removing it first checks the rules that depend on it. */
+function planClass(crush: CrushMap, osds: OsdId[], deviceClass: string): ControllerCommand[] {
+  if (deviceClass === "") return [{ type: "crushRemoveDeviceClass", osds }];
+  const set = { type: "crushSetDeviceClass", osds, deviceClass } as const;
+  const others = osds.filter((osd) => (deviceClassOf(crush, osd) ?? deviceClass) !== deviceClass);
+  return others.length === 0 ? [set] : [{ type: "crushRemoveDeviceClass", osds: others }, set];
 }
 
 function registerLifecycle(osd: Command): void {
-  addChangeOptions(subcommand(osd, "new", "allocate an OSD ID for a store UUID"))
-    .argument("[uuid]", "store UUID (default: generated)")
-    .option("--id <osd>", "allocate this OSD ID", parseOsd)
-    .action((uuid, flags) =>
-      runControllerCommand(flags, { type: "osdNew", uuid: uuid ?? randomUUID(), osd: flags.id }),
+  const addCommand = (name: string, summary: string) =>
+    addConfirmOption(addChangeOptions(subcommand(osd, name, summary))).argument(
+      "<osd>",
+      OSD,
+      parseOsd,
     );
-  for (const [name, type, summary] of DESTRUCTIVE_COMMANDS) {
-    addConfirmOption(addChangeOptions(subcommand(osd, name, summary)))
-      .argument("<osd>", OSD, parseOsd)
-      .action((id, flags) =>
-        runControllerCommand(flags, { type, osd: id, confirm: flags.yes === true }),
-      );
-  }
+  addCommand("destroy", "give up a down OSD without waiting for its data to be rebuilt")
+    .option("--purge", "also free its ID and CRUSH location, which otherwise stay for a new store")
+    .action((id, flags) => {
+      const type = flags.purge ? "osdPurge" : "osdDestroy";
+      return runControllerCommand(flags, { type, osd: id, confirm: flags.yes === true });
+    });
+  addCommand("lost", "declare a down OSD's data permanently lost").action((id, flags) =>
+    runControllerCommand(flags, { type: "osdLost", osd: id, confirm: flags.yes === true }),
+  );
 }
 
 function registerRatios(osd: Command): void {
@@ -219,15 +220,6 @@ function registerOsdAgent(osd: Command): void {
   addCommand("stop", "shut down OSD processes gracefully");
   addCommand("kill", "kill OSD processes, simulating a crash");
   addCommand("start", "restart OSDs that were stopped or killed");
-  addConfirmOption(
-    addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster")),
-  )
-    .option("--host <name>", "CRUSH host, new or existing (default: has the fewest working OSDs)")
-    .option("--disk <path>", "empty directory on that host; not for kelp up")
-    .option(...METADATA_DISK_OPTION)
-    .action(({ host, disk, metadataDisk, ...flags }) =>
-      runAdd(flags, { host, disk, metadataDisk }),
-    );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
     .argument("<osd>", OSD, parseOsd)
     .addHelpText("after", CORRUPT_HELP)
@@ -238,88 +230,6 @@ function registerOsdAgent(osd: Command): void {
 
 function printResult(flags: MapFlags, result: { readonly text: string }): Promise<void> {
   return print(flags, result, ({ text }) => [`${text}\n`]);
-}
-
-function registerOsdRemove(osd: Command): void {
-  addChangeOptions(subcommand(osd, "rm", "permanently remove an OSD that is safe to destroy"))
-    .argument("<osd>", OSD, parseOsd)
-    .option("--drain", "first mark the OSD out and wait for its data to migrate")
-    .option("--reduce-redundancy", "with --drain, fit the pools to the remaining OSDs")
-    .addHelpText(
-      "after",
-      "\nIf an agent runs the OSD, this also kills the process and deletes its data.",
-    )
-    .action((id, { drain, reduceRedundancy, ...flags }) =>
-      runRemove(flags, { osd: id, drain, reduceRedundancy }),
-    );
-}
-
-const COLUMNS: readonly Column[] = [
-  { title: "ID", ...RIGHT },
-  { title: "CLASS" },
-  { title: "WEIGHT", ...RIGHT },
-  { title: "REWT", ...RIGHT },
-  { title: "SIZE", ...RIGHT },
-  { title: "USED", ...RIGHT },
-  { title: "DATA", ...RIGHT },
-  { title: "%USED", ...RIGHT },
-  { title: "VAR", ...RIGHT },
-  { title: "PGS", ...RIGHT },
-  { title: "STATUS" },
-];
-const UNKNOWN = "-";
-
-export function formatOsdDf(df: OsdDf, options: TableOptions = {}): string[] {
-  const { rows, totalBytes, usedBytes, utilization, minVariance, maxVariance, deviation } = df;
-  const sum: Cell[] = [
-    "",
-    "",
-    "",
-    "TOTAL",
-    formatBytes(totalBytes),
-    formatBytes(usedBytes),
-    formatBytes(rows.reduce((bytes, row) => bytes + storeUsage(row), 0)),
-    formatPercent(utilization),
-  ];
-  const spread = [
-    `MIN/MAX VAR: ${minVariance.toFixed(2)}/${maxVariance.toFixed(2)}`,
-    `STDDEV: ${(deviation * 100).toFixed(2)}`,
-  ];
-  return [
-    ...formatTable(COLUMNS, [...rows.map(formatRow), sum], options),
-    `${spread.join("  ")}\n`,
-    ...formatMetadataDevices(rows, options),
-  ];
-}
-
-function formatMetadataDevices(rows: readonly OsdDfRow[], options: TableOptions): string[] {
-  const devices = rows.flatMap(({ osd, metadata }) => (metadata ? { osd, ...metadata } : []));
-  const table = tabulate(devices, options, [
-    numberColumn("ID", ({ osd }) => osd),
-    numberColumn("SIZE", ({ totalBytes }) => formatBytes(totalBytes)),
-    numberColumn("USED", ({ usedBytes }) => formatBytes(usedBytes)),
-    numberColumn("%USED", ({ usedBytes, totalBytes }) => formatPercent(usedBytes / totalBytes)),
-  ]);
-  return devices.length === 0 ? [] : ["\n", "Metadata devices:\n", ...table];
-}
-
-function formatRow(row: OsdDfRow): Cell[] {
-  // `isHeard` is true once the OSD has reported its statistics to the controller.
-  const { totalBytes, usedBytes, isHeard, isUp } = row;
-  const ifReported = (text: string): string => (isHeard ? text : UNKNOWN);
-  return [
-    String(row.osd),
-    row.deviceClass,
-    row.crushWeight.toFixed(3),
-    row.reweight.toFixed(3),
-    ifReported(formatBytes(totalBytes)),
-    ifReported(formatBytes(usedBytes)),
-    ifReported(formatBytes(storeUsage(row))),
-    ifReported(formatPercent(row.utilization)),
-    ifReported(row.variance.toFixed(2)),
-    String(row.pgCount),
-    isUp ? { text: "up", style: "good" } : { text: "down", style: "bad" },
-  ];
 }
 
 interface OsdReport extends OsdInfo {
@@ -365,7 +275,7 @@ export function formatOsdReport(report: OsdReport, options: TableOptions = {}): 
   const fields: [string, Cell][] = [
     ["osd", String(report.osd)],
     ["status", { text: `${report.status}, ${report.in ? "in" : "out"}`, style }],
-    ["location", position === "" ? "none (set one with kelp crush add)" : position],
+    ["location", position === "" ? "none (an OSD gets one when it starts)" : position],
     ["class", report.deviceClass],
     ["crush weight", formatDecimalWeight(report.crushWeight)],
     ["reweight", formatDecimalWeight(report.reweight)],

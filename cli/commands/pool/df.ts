@@ -1,5 +1,5 @@
 /** `kelp df`: the parts of the disk usage, and the buckets, volumes and folders that use the space. */
-import type { Command } from "@commander-js/extra-typings";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { getSpace, type SpaceAccount } from "../../../admin/space/account.ts";
 import { scanSpace } from "../../../admin/space/scan.ts";
@@ -32,6 +32,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { formatOsdDf } from "../osd/osd-df.ts";
 import { formatPoolDf } from "./pool-list.ts";
 
 export function registerDf(program: Command): void {
@@ -39,11 +40,14 @@ export function registerDf(program: Command): void {
     .argument("[target]", "scan s3://BUCKET[/PREFIX] or fs:NAME[/PATH] by folder")
     .option("--scan", "measure every bucket, volume and file system, however long that takes")
     .option("--pools", "show only the usage and available space of each pool")
+    .addOption(new Option("--osds", "show only the usage of each OSD").conflicts("pools"))
     .action(async (target, flags) => {
       const isScan = flags.scan || target !== undefined;
-      if (isScan && flags.pools) throw usageError("--pools cannot be combined with a scan");
+      if (isScan && (flags.pools || flags.osds))
+        throw usageError("--pools and --osds cannot be combined with a scan");
       if (isScan) await showScan(target, flags);
       else if (flags.pools) await showPools(flags);
+      else if (flags.osds) await showOsds(flags);
       else await print(flags, await perform(flags, getSpace, {}), formatAccount);
     });
 }
@@ -53,6 +57,13 @@ async function showPools(flags: ControllerFlags): Promise<void> {
     context.request({ type: "queryPoolDf" }, "poolDf"),
   );
   await print(flags, rows, formatPoolDf);
+}
+
+async function showOsds(flags: ControllerFlags): Promise<void> {
+  const { df } = await withContext(flags, (context) =>
+    context.request({ type: "queryOsdDf" }, "osdDf"),
+  );
+  await print(flags, df, formatOsdDf);
 }
 
 async function showScan(target: string | undefined, flags: ControllerFlags): Promise<void> {

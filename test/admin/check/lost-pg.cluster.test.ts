@@ -211,9 +211,9 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
   for (const pool of ["gateway.index", "gateway.data", "volumes", "filesystems"])
     await kelp(`pool set ${pool} size 1 ${YES}`);
   await kelp("cluster flag set noin");
-  await kelp("osd add");
-  await kelp("osd crush-reweight 0 100");
-  await kelp("osd crush-reweight 1 0.0001");
+  await kelp("disk add");
+  await kelp("osd set 0 --weight 100");
+  await kelp("osd set 1 --weight 0.0001");
   await kelp("osd in 1");
   await kelp("cluster flag unset noin");
   await kelp("health mute POOL_NO_REDUNDANCY --sticky");
@@ -272,7 +272,7 @@ test("after losing a PG of each pool, check names what clients cannot read", {
   const atStake = listCovered((await json(`check --pg ${doomed.at(-1)}`)).findings);
   expect(atStake).toEqual(listCovered(dependents).filter((id) => /^(?:sharded|striped)/.test(id)));
   await kelp(`osd lost 1 ${YES}`);
-  await kelp(`osd purge 1 ${YES}`);
+  await kelp(`osd destroy 1 --purge ${YES}`);
   for (const pg of doomed) await kelp(`pg recreate ${pg} ${YES}`);
   await waitForPlacement([]);
   expect(await readHealth()).toContain("PG_LOST");

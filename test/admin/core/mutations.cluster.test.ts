@@ -1,5 +1,3 @@
-/** Runs every mutation as a command, and then sends the same input to its route (invariant A2). */
-import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -148,9 +146,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
   "demo.run": ["", { input: { action: "stop-load" } }],
-  "osd.add": ["osd add --host default", { stub: { text: "added" }, refusal: 409 }],
+  "osd.add": ["disk add default", { stub: { text: "added" }, refusal: 409 }],
   "osd.replace": ["disk replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
-  "osd.remove": ["osd rm 0", { stub: { text: "removed" }, refusal: 409 }],
+  "osd.remove": ["disk rm 0 --yes", { stub: { text: "removed" }, refusal: 409 }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
   // This needs a joined host. See set-address.cluster.test.ts.
@@ -283,7 +281,7 @@ test.each(Object.entries(CASES))(
     onTestFinished(() => run.mockRestore());
     if (options.stub) run.mockResolvedValue(options.stub);
     // An OSD without data, for which the stubbed drain need not wait. New pools would count it.
-    if (name === "host.drain") await kelp(`osd new ${randomUUID()} --id 9`);
+    if (name === "host.drain") await kelp("osd mkfs --dir ~/osd --osd 9");
     if (name === "host.drain.cancel") await kelp("osd out 0 --force");
     const after = (await readLog()).at(-1)?.number ?? 0;
     let { input } = options;

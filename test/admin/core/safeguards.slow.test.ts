@@ -143,7 +143,9 @@ test("the admin API cannot lower redundancy, directly or indirectly", async () =
   await cluster.out("pool", "set", pool.name, "rule", "auto");
   const drain = { host: `${cluster.map.osds.get(osdId(0))?.host}`, reduceRedundancy: true };
   await expect(callApi(drainHost, drain)).rejects.toMatchObject(DENIED);
-  const reweighted = JSON.parse(await cluster.out("osd", "reweight", "0", "0.9", "--json"));
+  const reweighted = JSON.parse(
+    await cluster.out("osd", "set", "0", "--reweight", "0.9", "--json"),
+  );
   await send({ type: "undo", epoch: reweighted.epoch });
   expect(cluster.map.reweights).toEqual(reweights);
 });

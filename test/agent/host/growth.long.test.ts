@@ -2,19 +2,18 @@ import { beforeEach, expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { followAdvice } from "../../harness/health-advice.ts";
-import { uuidOf } from "../../harness/uuid-of.ts";
 
 const kelp = KelpCluster.use(beforeEach);
 const run = (...args: string[]) => kelp.out(...args);
 
 async function addHosts(): Promise<void> {
   for (const id of [0, 1, 2]) {
-    await run("osd", "new", uuidOf(id), "--id", `${id}`);
+    await kelp.allocateOsd(id);
     await kelp.bootOsd(osdId(id));
   }
 }
 
-test.each(["host drain h2", "osd rm 2 --drain"])(
+test.each(["host drain h2", "disk rm 2 --yes"])(
   "%s needs --reduce-redundancy on three hosts",
   async (line) => {
     const args = [...line.split(" "), "--dry-run"];

@@ -110,15 +110,15 @@ async function startAgent(ids: readonly number[], keyring = kelp.keyring): Promi
   return agent;
 }
 
-test("disk replace and osd rm spare another OSD's disk that is mounted in its place", async () => {
+test("disk replace and disk rm spare another OSD's disk that is mounted in its place", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3, 4]);
   await rename(diskOf(3), join(root, "unmounted"));
   await rename(diskOf(4), diskOf(3));
-  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
+  await kelp.allocateOsd(4);
   expect((await kelp.run("disk", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
   await kelp.reportStats();
-  const out = await kelp.out("osd", "rm", "3", "--drain");
+  const out = await kelp.out("disk", "rm", "3", "--yes");
   expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
   expect(out).toContain("no data was deleted");
 });
@@ -270,12 +270,12 @@ test("host add grants the monitor role until three hosts have it, but never sile
   expect(await grantsKey("host add")).toBe(false);
 });
 
-test("osd rm has the agent delete an OSD that has never booted", async () => {
+test("disk rm has the agent delete an OSD that has never booted", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3, 4]);
-  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
+  await kelp.allocateOsd(4);
   await kelp.reportStats();
-  expect(await kelp.out("osd", "rm", "4")).toBe(
+  expect(await kelp.out("disk", "rm", "4", "--no-drain", "--yes")).toBe(
     "osd.4 removed; its deleted files can be recovered until you wipe the disk\n",
   );
   expect(readdirSync(diskOf(4))).toEqual([]);
@@ -320,7 +320,7 @@ test("a host's OSD creates no store on an empty mount point", async () => {
   expect(readdirSync(diskOf(3))).toEqual([]);
 });
 
-test("OSDs share a metadata disk, and osd rm works if either disk has failed", async () => {
+test("OSDs share a metadata disk, and disk rm works if either disk has failed", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3]);
   const ssd = join(root, "ssd");
@@ -328,7 +328,7 @@ test("OSDs share a metadata disk, and osd rm works if either disk has failed", a
   const add = async (osd: number, metadataDisk: string) =>
     (
       await kelp.run(
-        "osd",
+        "disk",
         "add",
         "--host",
         "h3",
@@ -343,13 +343,13 @@ test("OSDs share a metadata disk, and osd rm works if either disk has failed", a
   expect([await add(4, ssd), await add(5, ssd), readdirSync(ssd).length]).toEqual([0, 0, 2]);
   await rename(diskOf(4), join(root, "failed"));
   await kelp.reportStats();
-  await kelp.out("osd", "rm", "4");
+  await kelp.out("disk", "rm", "4", "--no-drain", "--yes");
   expect(readdirSync(ssd)).toEqual([`osd-${(await readIdentity(diskOf(5)))?.uuid}`]);
   // A link to itself makes every access fail.
   await rename(ssd, join(root, "failed-ssd"));
   await symlink(ssd, ssd);
   await kelp.reportStats();
-  await kelp.out("osd", "rm", "5");
+  await kelp.out("disk", "rm", "5", "--no-drain", "--yes");
   expect(readdirSync(diskOf(5))).toEqual([]);
 });
 
@@ -463,7 +463,7 @@ test("a disk on the host that health names evens out two hosts", async () => {
   await startAgent([3]);
   await run("osd", "out", "1", "2", "3");
   for (const id of [4, 5]) {
-    await run("osd", "new", uuidOf(id));
+    await kelp.allocateOsd(id);
     await kelp.bootOsd(osdId(id), undefined, "h0");
   }
   await run("pool", "create", "images", "8");
@@ -494,7 +494,7 @@ test("O14: disk replace does not advise swapping a metadata disk that other OSDs
   await startAgent([3]);
   const ssd = join(root, "ssd");
   for (const directory of [diskOf(4), ssd]) await mkdir(directory);
-  await kelp.out("osd", "add", "--host", "h3", "--disk", diskOf(4), "--metadata-disk", ssd);
+  await kelp.out("disk", "add", `h3:${diskOf(4)}`, "--metadata-disk", ssd);
   await recordOsd(diskOf(4), await claimDirectory(diskOf(4), CLUSTER_ID), osdId(4));
   await kelp.bootOsd(osdId(4), undefined, "h3");
   await kelp.out("osd", "down", "4");
@@ -632,7 +632,7 @@ describe("disk replace", () => {
     const check = vi.spyOn(replacement, "checkReplacement");
     onTestFinished(() => check.mockRestore());
     await mkdir(diskOf(4));
-    for (const osd of [0, 1, 2, 3]) await kelp.out("osd", "crush-reweight", `${osd}`, "0.0002");
+    for (const osd of [0, 1, 2, 3]) await kelp.out("osd", "set", `${osd}`, "--weight", "0.0002");
     await kelp.out("osd", "down", "3");
     await expect.poll(() => replace("--dry-run")).toMatchObject({ exitCode: 0 });
     check.mockResolvedValue({ type: "newDisk", bytes: 8 << 20 });

@@ -211,7 +211,7 @@ async function addAndRemoveStorageHost(guide: Guide): Promise<void> {
   await timed("add host5", () => guide.follow("Add a host without the cluster key"));
   expect(existsSync(host.pathOf("var/lib/kelp/key"))).toBe(false);
   await guide.expectRefusal(5, "kelp status", /has no cluster key/);
-  await guide.expectRefusal(2, "kelp osd add --host host5 --disk /mnt", /overlaps disk/);
+  await guide.expectRefusal(2, "kelp disk add host5:/mnt", /overlaps disk/);
   const added = await guide.follow("Manage a host without the key");
   const [, osd] = /osd\.(\d+) added on host5/.exec(added) ?? [];
   await guide.host(3).run(`kelp osd kill ${osd}`);

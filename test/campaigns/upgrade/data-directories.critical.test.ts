@@ -39,7 +39,7 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
     const upgraded = await start();
     if (archive !== OLDEST) {
       await verifyLaterData(upgraded);
-      upgraded.kelp("osd", "primary-affinity", "2", "0");
+      upgraded.kelp("osd", "set", "2", "--primary-affinity", "0");
     }
     if (!archive.startsWith("0.1.0")) {
       await waitFor("all features are enabled", () => {
@@ -50,8 +50,8 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
       await verifyHistoryData(upgraded);
     }
     for (const osd of [0, 1]) {
-      upgraded.kelp("osd", "primary-affinity", `${osd}`, "1");
-      upgraded.kelp("osd", "primary-affinity", `${1 - osd}`, "0");
+      upgraded.kelp("osd", "set", `${osd}`, "--primary-affinity", "1");
+      upgraded.kelp("osd", "set", `${1 - osd}`, "--primary-affinity", "0");
       await verifySampleData(upgraded.s3);
       await verifyServiceData(upgraded, "original");
     }

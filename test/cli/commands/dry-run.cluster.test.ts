@@ -103,7 +103,7 @@ function expectMoved(impact: Impact, before: Replicas, after: Replicas): void {
   expect(Math.abs(impact.bytes / bytes - 1)).toBeLessThan(0.05);
 }
 
-test("the previews of osd out and osd add are within 5% of the bytes that then move", async () => {
+test("the previews of osd out and disk add are within 5% of the bytes that then move", async () => {
   onTestFinished(async () => void (await spawnKelp("down")), 60_000);
   const { s3 } = await up();
   await run("pg", "balancer", "off");
@@ -120,9 +120,9 @@ test("the previews of osd out and osd add are within 5% of the bytes that then m
   expectMoved(out, initial, afterOut);
 
   await up();
-  const add: Impact = await json("osd", "add", "--dry-run");
+  const add: Impact = await json("disk", "add", "--dry-run");
   expect(add.text).toBe("osd.4 booted on h3 and marked in");
-  expect((await json("osd", "add")).text).toBe("osd.4 added on h3");
+  expect((await json("disk", "add")).text).toBe("osd.4 added on h3");
   await expect.poll(() => json("osd", "ls", "up")).toContain(4);
   await waitForClean();
   expect((await json("map", "undo", "--dry-run")).text).toContain("osd.3 marked out");

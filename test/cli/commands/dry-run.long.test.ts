@@ -16,14 +16,14 @@ const GROUPS = ["osd", "pool", "disk", "crush", "cluster flag", "cluster blockli
 
 /** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
 const WITHOUT_DRY_RUN = {
-  osd: "run mkfs fsck extract corrupt start tree ls info df ok-to-stop safe-to-destroy",
+  osd: "run mkfs fsck extract corrupt start tree ls info ok-to-stop safe-to-destroy",
   pool: "ls info",
   disk: "enable-encryption erase ls",
-  crush: "ls get-map export compile decompile test tree diff",
-  "crush rule": "ls info",
+  crush: "get-map convert test",
+  "crush rule": "ls",
   "cluster flag": "ls",
   "cluster blocklist": "ls",
-  map: "dump epoch",
+  map: "dump",
   "map history": "info",
   "pg upmap": "ls",
   "pg balancer": "on off status",
@@ -35,19 +35,13 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "osd in": "4",
   "osd out": "0",
   "osd down": "0",
-  "osd reweight": "0 0.5",
-  "osd primary-affinity": "0 0",
-  "osd crush-reweight": "0 0",
-  "osd new": "",
-  "osd add": "--host h9",
+  "osd set": "0 --reweight 0.5 --class ssd",
   "osd kill": "0 1",
   "osd stop": "0",
-  "osd rm": "0 --drain",
   "disk add": "h9",
   "disk replace": "0",
   "disk rm": "h0:osd.0",
   "osd destroy": "4",
-  "osd purge": "4",
   "osd lost": "4",
   "osd set-ratios": "--full 0.99",
   "pool create": "other 8 --size 1",
@@ -58,20 +52,9 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "pool application": "images s3",
   "crush add-bucket": "r1 rack default",
   "crush add-host": "h0 --zone a",
-  "crush rename": "h0 other",
-  "crush swap": "h0 h1",
-  "crush add": "5 0 h0",
   "crush move": "osd.0 h1",
-  "crush link": "osd.4 h1",
-  "crush unlink": "osd.0 h0",
-  "crush rm": "osd.0",
-  "crush reweight": "h0 0",
-  "crush set-device-class": "hdd 0",
-  "crush rm-device-class": "0",
   "crush rule create-replicated": "other default host",
-  "crush rule create-erasure": "other default host",
   "crush rule rm": "spare",
-  "crush tunables": "optimal",
   "crush set-map": "MAP_FILE",
   "pg upmap set": "1.0 0 1 2",
   "pg upmap set-items": "1.1 1:0",
@@ -91,7 +74,6 @@ beforeAll(async () => {
   for (const line of [
     "osd down 4",
     "osd out 4",
-    "osd new --id 5",
     "pool create images 8",
     "pg upmap pg-upmap 1.1 1 2 3",
     "crush rule create-replicated spare default host",
@@ -161,9 +143,9 @@ test("a dry run shows the movement and the PGs that would block", async () => {
 });
 
 test("a dry run reports a missing confirmation, but fails without a required --force", async () => {
-  const { confirmation } = await kelp.json("osd", "purge", "4", "--dry-run");
+  const { confirmation } = await kelp.json("osd", "destroy", "4", "--purge", "--dry-run");
   expect(confirmation).toMatch(/cannot be undone/);
-  const unsafe = ["crush", "reweight", "default", "0"];
+  const unsafe = ["osd", "set", "0,1,2,3", "--weight", "0"];
   expect(await kelp.run(...unsafe, "--dry-run")).toEqual(await kelp.run(...unsafe));
   // PG 1.1 keeps its OSDs because of its upmap.
   expect((await kelp.json(...unsafe, "--dry-run", "--force")).belowMinSizeCount).toBe(7);

@@ -33,7 +33,7 @@ describe("a controller command", () => {
     expect(rejected).toMatchObject({ out: "", exitCode: EXIT_CODE.rejected });
     expect(rejected.err).toMatch(/^kelp: osd\.7 does not exist/);
     await cluster.out("crush", "add-bucket", "row1", "row");
-    const misspelled = await cluster.run("crush", "rename", "row11", "row2");
+    const misspelled = await cluster.run("crush", "add-bucket", "r1", "rack", "row11");
     expect(misspelled.err).toContain("\n  Did you mean row1?\n");
   });
 
@@ -43,7 +43,7 @@ describe("a controller command", () => {
     expect(command).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
     expect(command.err).toContain("no controller is registered");
     expect(command.err).toContain("check kelp map history before you repeat it");
-    const query = await cluster.run("osd", "df", "--timeout", "300ms");
+    const query = await cluster.run("df", "--osds", "--timeout", "300ms");
     expect(query.exitCode).toBe(EXIT_CODE.noResponse);
     expect(query.err).not.toContain("repeat");
   });

@@ -113,7 +113,7 @@ test("an existing class must be removed before another is set", () => {
   const { map } = runCommand(MAP, setClass("ssd", 0));
   expect(runRejected(map, setClass("hdd", 1, 0))).toEqual({
     code: "IN_USE",
-    message: 'osd.0 already has class "ssd"; remove it first with "kelp crush rm-device-class"',
+    message: 'osd.0 already has class "ssd"; change it with "kelp osd set 0 --class hdd"',
   });
   const { map: free, description } = runCommand(map, removeClass(0, 1));
   expect(description).toBe("removed device class of osd.0, osd.1");

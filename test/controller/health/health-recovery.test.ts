@@ -37,7 +37,7 @@ test.each<[string, GivenHealth, RegExp]>([
     { map: { ...MAP, flags: new Set(["nobackfill"]) } },
     /kelp cluster flag unset nobackfill/,
   ],
-  ["full OSDs", inState("active", "degraded", "backfill_toofull"), /kelp osd df/],
+  ["full OSDs", inState("active", "degraded", "backfill_toofull"), /kelp df --osds/],
   ["unfound objects", inState("active", "recovery_unfound"), /kelp health --detail/],
 ])("RECOVERY_BLOCKED names %s", (_, given, pattern) => {
   const check = findCheck(given);

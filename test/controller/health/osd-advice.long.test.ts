@@ -134,7 +134,7 @@ describe("OSDs", () => {
       values: { OSD: "2" },
     });
     await run("config set controller pool-default-size 4");
-    await followAdvice(kelp, "TOO_FEW_OSDS", { shows: "osd.2", fix: "kelp osd add" });
+    await followAdvice(kelp, "TOO_FEW_OSDS", { shows: "osd.2", fix: "kelp disk add" });
   });
 
   test("a dead one is not marked out", async () => {
@@ -352,8 +352,8 @@ describe("PGs", () => {
     await followAdvice(kelp, "RECOVERY_BLOCKED", {
       shows: /osd\.1 +down/,
       async fix() {
-        expect(await run("osd add --dry-run")).toContain(" on h1");
-        expect(await run("osd add")).toContain(" on h1");
+        expect(await run("disk add --dry-run")).toContain(" on h1");
+        expect(await run("disk add")).toContain(" on h1");
       },
     });
   });
@@ -482,7 +482,7 @@ describe("pools", () => {
     const shows = /wide .* 128 /;
     await followAdvice(kelp, "POOL_TOO_MANY_PGS", {
       shows,
-      fix: () => followAdvice(kelp, "TOO_MANY_PGS", { shows, fix: "kelp osd add" }),
+      fix: () => followAdvice(kelp, "TOO_MANY_PGS", { shows, fix: "kelp disk add" }),
     });
   });
 });

@@ -151,7 +151,7 @@ interopTool(PROMTOOL)("Prometheus", () => {
   });
 
   test("an added OSD appears, and a killed one stays as down and raises its alert", async () => {
-    await kelp.kelp("osd", "add");
+    await kelp.kelp("disk", "add");
     await expect.poll(daemonsThatAre("up"), POLL).toContain("osd.3");
     await kelp.kelp("osd", "kill", "1");
     await expect

@@ -66,7 +66,7 @@ async function start({
   const addOsd = async (id: number) => {
     await fixture.startOsd(osdId(id));
     await expect.poll(() => fixture.osds.get(osdId(id))?.osd.isUp, POLL).toBe(true);
-    await run(`crush reweight osd.${id} 0.001`);
+    await run(`osd set ${id} --weight 0.001`);
   };
   await addOsd(TARGET);
   await run("osd out 0 --force");

@@ -55,7 +55,7 @@ export class OsdFixture {
 
   async startOsd(id: OsdId, overrides: Partial<OsdOptions> = {}): Promise<void> {
     const uuid = uuidOf(id);
-    await this.cluster.out("osd", "new", uuid, "--id", `${id}`);
+    await this.cluster.allocateOsd(id, uuid);
     const store = this.stores.get(id) ?? (await createMemoryObjectStore());
     this.stores.set(id, store);
     const client = this.#openCoordinator();

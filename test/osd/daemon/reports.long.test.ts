@@ -13,7 +13,7 @@ test("a change of a PG's state is reported without waiting for the periodic repo
   await fixture.startOsd(osdId(0), { clock });
   const patience = { timeout: 20_000 };
   await expect
-    .poll(async () => (await kelp.json("osd", "df")).rows[0].isHeard, patience)
+    .poll(async () => (await kelp.json("df", "--osds")).rows[0].isHeard, patience)
     .toBe(true);
   await kelp.out("pool", "create", "data", "4", "--size", "1", "--yes");
   await expect

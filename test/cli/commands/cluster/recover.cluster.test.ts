@@ -106,7 +106,7 @@ test("every object survives the loss of all three monitors", async ({ annotate }
   await causeSnapshot();
 
   await withCluster({ dir }, ({ client }) => client.create("/unsaved"));
-  await json("osd", "reweight", "1", "0.9");
+  await json("osd", "set", "1", "--reweight", "0.9");
   await json("pool", "create", "late", "4");
   // The write completes only after the OSDs have stored the epochs above.
   await json("object", "put", "late", "key", join(dir, "key"));
@@ -140,7 +140,7 @@ test("every object survives the loss of all three monitors", async ({ annotate }
   const after = await json("cluster", "info");
   expect(after.id).toBe(before.id);
   expect(after.epoch).toBeGreaterThan(before.epoch);
-  expect((await json("osd", "df")).rows[1].reweight).toBeCloseTo(0.9);
+  expect((await json("df", "--osds")).rows[1].reweight).toBeCloseTo(0.9);
   expect(await kelp("object", "get", "late", "key", "-")).toHaveLength(65);
   await causeSnapshot();
 }, 600_000);

@@ -184,10 +184,10 @@ test("a credential without host names cannot serve HTTPS", async () => {
 });
 
 test("issues and revokes the credential of an added OSD", { timeout: TIMEOUT_MS }, async () => {
-  await kelp("osd", "add");
+  await kelp("disk", "add");
   expect(await listCredentials()).toContain("osd.2");
   // The pools have grown to three replicas.
-  await kelp("osd", "rm", "2", "--drain", "--reduce-redundancy");
+  await kelp("disk", "rm", "2", "--yes", "--reduce-redundancy");
   expect(await listCredentials()).not.toContain("osd.2");
   expect(existsSync(join(directory, "tls", "osd.2.pem"))).toBe(false);
 });

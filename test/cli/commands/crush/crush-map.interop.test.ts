@@ -1,4 +1,4 @@
-/** Checks the output of `kelp crush export` with Ceph's osdmaptool. */
+/** Checks the output of `kelp map dump` with Ceph's osdmaptool. */
 
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported 
     await cluster.out("pool", "create", "rbd", "32", "--application", "rbd");
     await cluster.out("osd", "out", "3");
     await cluster.out("cluster", "flag", "set", "noout");
-    await cluster.out("crush", "export", "--osdmap", join(folder, "osdmap"));
+    await cluster.out("map", "dump", "--osdmap", join(folder, "osdmap"));
   });
 
   const osdmaptool = (...args: string[]): string =>

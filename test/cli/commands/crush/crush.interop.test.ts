@@ -92,11 +92,11 @@ withCrushtool("compared with crushtool", () => {
 
     test("compiles and decompiles to the same bytes, or is rejected by both", async () => {
       const { accepted } = compileWithCrushtool(text);
-      const ours = await kelp("compile", path("map.txt"), "-o", path("ours"));
+      const ours = await kelp("convert", path("map.txt"), "-o", path("ours"));
       expect(ours.failed).toBe(!accepted);
       if (!accepted) return;
       expect(readFileSync(path("ours")).equals(readFileSync(path("map")))).toBe(true);
-      const { out } = await kelp("decompile", path("ours"));
+      const { out } = await kelp("convert", path("ours"));
       expect(out).toBe(crushtool("-d", "map").out);
     });
 

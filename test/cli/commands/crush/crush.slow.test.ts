@@ -14,7 +14,6 @@ const folder = useTemporaryDirectory(beforeEach);
 beforeEach(() => {
   writeFileSync(join(folder, "map.txt"), SAMPLE);
   writeFileSync(join(folder, "map.bin"), encodeBinary(compileText(SAMPLE)));
-  writeFileSync(join(folder, "other.txt"), SAMPLE.replace("weight 1.5", "weight 1.0"));
   writeFileSync(join(folder, "bad.txt"), "device 0 osd.0\ndevice 0 osd.1\n");
   writeFileSync(join(folder, "bad.bin"), Uint8Array.of(0, 0, 1, 0, 9));
 });
@@ -28,34 +27,33 @@ async function crush(...args: string[]): Promise<Outcome> {
 
 const SUCCESS = { err: "", exitCode: 0 };
 
-describe("kelp crush compile and decompile", () => {
+describe("kelp crush convert", () => {
   test("round-trip through files", async () => {
-    expect(await crush("compile", "map.txt", "-o", "new.bin")).toEqual({ ...SUCCESS, out: "" });
+    expect(await crush("convert", "map.txt", "-o", "new.bin")).toEqual({ ...SUCCESS, out: "" });
     expect(readFileSync(join(folder, "new.bin"))).toEqual(readFileSync(join(folder, "map.bin")));
-    await crush("decompile", "new.bin", "--outfn", "new.txt");
+    await crush("convert", "new.bin", "--outfn", "new.txt", "--text");
     expect(readFileSync(join(folder, "new.txt"), "utf8")).toBe(printText(compileText(SAMPLE)));
   });
 
-  test("decompile prints to stdout by default and accepts text input", async () => {
+  test("prints text to stdout by default and accepts text input", async () => {
     const out = printText(compileText(SAMPLE));
-    expect(await crush("decompile", "map.bin")).toEqual({ ...SUCCESS, out });
-    expect(await crush("decompile", "map.txt")).toEqual({ ...SUCCESS, out });
+    expect(await crush("convert", "map.bin")).toEqual({ ...SUCCESS, out });
+    expect(await crush("convert", "map.txt")).toEqual({ ...SUCCESS, out });
   });
 
   test.each([
     [
-      ["compile", "bad.txt", "-o", "x.bin"],
+      ["convert", "bad.txt", "-o", "x.bin"],
       1,
       "kelp: bad.txt: line 2, column 8: device 0 is already defined\n",
     ],
     [
-      ["decompile", "bad.bin"],
+      ["convert", "bad.bin"],
       1,
       "kelp: bad.bin: at byte 4: a number takes 4 bytes, but only 1 are left\n",
     ],
-    [["decompile", "none.bin"], 1, "kelp: none.bin: ENOENT: no such file or directory"],
-    [["compile", "map.txt"], 2, "kelp: required option '-o, --outfn <file>' not specified"],
-    [["compile", "map.txt", "-o", "no/where/x.bin"], 1, "ENOENT"],
+    [["convert", "none.bin"], 1, "kelp: none.bin: ENOENT: no such file or directory"],
+    [["convert", "map.txt", "-o", "no/where/x.bin"], 1, "ENOENT"],
   ])("%j fails with the file name or position", async (args, exitCode, message) => {
     const outcome = await crush(...args);
     expect(outcome).toMatchObject({ exitCode, out: "" });
@@ -107,21 +105,5 @@ describe("kelp crush test", () => {
     const { err, exitCode } = await crush(...args);
     expect(exitCode).toBe(2);
     expect(unwrap(err)).toContain(message);
-  });
-});
-
-describe("kelp crush tree and diff", () => {
-  test("tree shows a table, with shadow trees on request", async () => {
-    const { out } = await crush("tree", "map.bin");
-    expect(out.split("\n")).toHaveLength(9);
-    expect((await crush("tree", "map.bin", "--show-shadow")).out).toContain("default~ssd");
-  });
-
-  test("diff reports differences and data movement", async () => {
-    expect(await crush("diff", "map.txt", "map.bin")).toEqual({ ...SUCCESS, out: "" });
-    const range = ["--moved", "--min-x", "0", "--max-x", "99", "--num-rep", "2"];
-    const { out } = await crush("diff", "map.txt", "other.txt", ...range);
-    expect(out).toMatch(/^bucket -1 default: b weight 2\.500 -> 2\.000\n/);
-    expect(out).toMatch(/\nrule 1 \(fast\): \d+ of 200 replicas move \(\d+\.\d\d %\)\n$/);
   });
 });

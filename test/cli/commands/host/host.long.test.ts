@@ -86,7 +86,7 @@ describe("maintenance", () => {
     for (const osd of [1, 2, 3]) {
       await kelp.out("osd", "down", `${osd}`);
       await kelp.reportStats();
-      await kelp.out("osd", "purge", `${osd}`, "--yes");
+      await kelp.out("osd", "destroy", `${osd}`, "--purge", "--yes");
     }
     const { exitCode, err } = await run("maintenance enter h0");
     expect([exitCode, err, kelp.map.maintenance.size]).toEqual([

@@ -7,17 +7,11 @@ import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeAll);
 
-test("kelp map prints the published epoch and digest", async () => {
+test("kelp map dump prints the published epoch and digest", async () => {
   await cluster.out("cluster", "flag", "set", "noout");
-  expect(await cluster.out("map", "epoch")).toBe(`${cluster.map.epoch}\n`);
-  const { epoch, digest } = await cluster.json("map", "epoch");
-  expect(BigInt(`0x${digest}`)).toBe(cluster.map.digest);
-  expect(await cluster.json("map", "dump")).toMatchObject({
-    epoch,
-    digest,
-    osds: [],
-    flags: ["noout"],
-  });
+  const dumped = await cluster.json("map", "dump");
+  expect(BigInt(`0x${dumped.digest}`)).toBe(cluster.map.digest);
+  expect(dumped).toMatchObject({ epoch: cluster.map.epoch, osds: [], flags: ["noout"] });
 });
 
 test("the JSON map uses names and decimal weights", () => {

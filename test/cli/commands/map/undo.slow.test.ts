@@ -1,6 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
-import { uuidOf } from "../../../harness/uuid-of.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 1 });
@@ -25,7 +24,7 @@ test("each undo goes one command further back, and an undo can be redone", async
 
 test("undo skips boots and commands that cannot be undone", async () => {
   const { epoch } = await kelp.json("cluster", "flag", "set", "noout");
-  await kelp.out("osd", "new", uuidOf(1), "--id", "1");
+  await kelp.allocateOsd(1);
   await kelp.bootOsd(osdId(1));
   await kelp.out("pool", "create", "images", "1");
   await kelp.out("osd", "down", "0");

@@ -12,7 +12,6 @@ import {
 } from "../../../../cluster/message/osd-op.ts";
 import { FakeCluster, handlerOf, POOL } from "../../../client/fake-osds.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
-import { uuidOf } from "../../../harness/uuid-of.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeAll);
@@ -22,7 +21,7 @@ let subscription: MapSubscription;
 
 /** Boots three fake OSDs that listen on real sockets and follow the cluster map. */
 beforeAll(async () => {
-  for (const id of [0, 1, 2]) await kelp.out("osd", "new", uuidOf(id), "--id", String(id));
+  for (const id of [0, 1, 2]) await kelp.allocateOsd(id);
   fakeOsds = new FakeCluster(kelp.map);
   subscription = new MapSubscription({
     client: kelp.client,

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { buildOsdReport, formatOsdDf, formatOsdReport } from "../../../../cli/commands/osd/osd.ts";
+import { buildOsdReport, formatOsdReport } from "../../../../cli/commands/osd/osd.ts";
+import { formatOsdDf } from "../../../../cli/commands/osd/osd-df.ts";
 import {
   matchesFilters,
   type OsdFilter,
@@ -112,12 +113,12 @@ describe("osd info", () => {
     `);
   });
 
-  test("suggests kelp crush add for an OSD without a CRUSH location", () => {
+  test("explains a missing CRUSH location", () => {
     const crush = unlinkItem(MAP.crush, { item: "osd.0", parent: "host0" });
     const report = assertDefined(buildOsdReport({ ...MAP, crush }, osdId(0)), "osd.0");
     expect(report.location).toEqual([]);
     expect(formatOsdReport(report)[2]).toBe(
-      "location          none (set one with kelp crush add)\n",
+      "location          none (an OSD gets one when it starts)\n",
     );
   });
 
@@ -151,7 +152,7 @@ const ROW: OsdDfRow = {
   isHeard: true,
 };
 
-test("osd df fits 80 columns and shows dashes for OSDs without statistics", () => {
+test("df --osds fits 80 columns and shows dashes for OSDs without statistics", () => {
   const unreported = { ...ROW, osd: osdId(123), isHeard: false, isUp: false, reweight: 0 };
   const lines = formatOsdDf({
     rows: [

@@ -26,7 +26,7 @@ test("the host's agent kills, stops, starts and adds OSDs", async () => {
   expect(await kelp.json("osd", "start", "1")).toEqual({ osd: 1, text: "osd.1 started" });
   const text = "osd.1 stopped; restart it with kelp osd start 1";
   expect(await kelp.json("osd", "stop", "1")).toEqual({ osd: 1, text });
-  expect(await kelp.out("osd", "add", "--host", "h5")).toBe("osd.2 added on h5\n");
+  expect(await kelp.out("disk", "add", "h5")).toBe("osd.2 added on h5\n");
   expect((await kelp.run("osd", "kill", "9")).err).toMatch(/osd\.9 does not exist/);
 });
 
@@ -47,15 +47,15 @@ test("explains what to do if no agent is running", async () => {
     exitCode: 3,
     err: expect.stringMatching(/no agent is running on h1/),
   });
-  expect((await kelp.run("osd", "add")).err).toMatch(/cannot choose a host/);
+  expect((await kelp.run("disk", "add")).err).toMatch(/cannot choose a host/);
 });
 
 test("add and its dry run both choose a host that has no OSDs", async () => {
   await startAgent();
   await kelp.out("osd", "down", "2");
-  await kelp.out("osd", "purge", "2", "--yes");
+  await kelp.out("osd", "destroy", "2", "--purge", "--yes");
   await kelp.reportStats();
   await expect.poll(async () => (await kelp.run("osd", "start", "0")).exitCode).toBe(0);
-  expect((await kelp.json("osd", "add", "--dry-run")).text).toMatch(/^osd\.2 booted on h2 /);
-  expect(await kelp.out("osd", "add")).toBe("osd.2 added on h2\n");
+  expect((await kelp.json("disk", "add", "--dry-run")).text).toMatch(/^osd\.2 booted on h2 /);
+  expect(await kelp.out("disk", "add")).toBe("osd.2 added on h2\n");
 });

@@ -17,24 +17,28 @@ const kelp = KelpCluster.use(beforeEach, { osds: 4 });
 
 const osds = async (): Promise<number[]> => await kelp.json("osd", "ls");
 
-describe("kelp osd rm without an agent", () => {
+describe("kelp disk rm without an agent", () => {
   test("rejects a running OSD and purges a down one", async () => {
-    expect((await kelp.run("osd", "rm", "3")).err).toMatch(
+    expect((await kelp.run("disk", "rm", "3", "--no-drain", "--yes")).err).toMatch(
       /is running on h3, which has no agent; stop/,
     );
     await kelp.out("osd", "down", "3");
-    expect(await kelp.out("osd", "rm", "3")).toMatch(/delete its data directory on h3/);
+    expect(await kelp.out("disk", "rm", "3", "--no-drain", "--yes")).toMatch(
+      /delete its data directory on h3/,
+    );
     expect(await osds()).toEqual([0, 1, 2]);
-    expect((await kelp.run("osd", "rm", "3")).err).toMatch(/osd\.3 does not exist/);
+    expect((await kelp.run("disk", "rm", "3", "--no-drain", "--yes")).err).toMatch(
+      /osd\.3 does not exist/,
+    );
   });
 
-  test("rejects an OSD that holds data, and --drain fails if PGs would become undersized", async () => {
+  test("rejects an OSD that holds data, and a drain fails if PGs would become undersized", async () => {
     await kelp.out("pool", "create", "images", "8");
     await kelp.reportStats();
-    const { exitCode, err } = await kelp.run("osd", "rm", "3");
-    expect([exitCode, err]).toEqual([3, expect.stringMatching(/not safe[\s\S]*--drain/)]);
+    const { exitCode, err } = await kelp.run("disk", "rm", "3", "--no-drain", "--yes");
+    expect([exitCode, err]).toEqual([3, expect.stringMatching(/not safe[\s\S]*--no-drain/)]);
     await kelp.out("osd", "out", "0");
-    expect((await kelp.run("osd", "rm", "3", "--drain")).err).toMatch(
+    expect((await kelp.run("disk", "rm", "3", "--yes")).err).toMatch(
       /8 PGs would become undersized/,
     );
     expect(await osds()).toEqual([0, 1, 2, 3]);
@@ -43,7 +47,7 @@ describe("kelp osd rm without an agent", () => {
   test("marking the OSD in cancels the drain", async () => {
     await kelp.out("pool", "create", "images", "8");
     await kelp.reportStats();
-    const removing = kelp.run("osd", "rm", "3", "--drain");
+    const removing = kelp.run("disk", "rm", "3", "--yes");
     const weight = async () => (await readLatestMap(kelp.client)).reweights.get(osdId(3))?.weight;
     await expect.poll(weight).toBe(0);
     await kelp.out("osd", "in", "3");
@@ -68,7 +72,7 @@ test("with an agent, kills the process and deletes the directory", async () => {
   kelp.onStop(() => agent.close());
 
   await expect.poll(async () => (await kelp.run("osd", "kill", "0")).exitCode).toBe(0);
-  expect(await kelp.out("osd", "rm", "1", "--drain")).toBe(
+  expect(await kelp.out("disk", "rm", "1", "--yes")).toBe(
     "osd.1 removed; its deleted files can be recovered until you wipe the disk\n",
   );
   expect(killedOsds).toEqual(["osd.0", "osd.1"]);

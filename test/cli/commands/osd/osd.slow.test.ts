@@ -35,10 +35,10 @@ describe("kelp osd", () => {
       host: "h1",
     });
     expect(await cluster.run("osd", "info", "9")).toMatchObject({ exitCode: 3 });
-    expect(await cluster.out("osd", "df")).toContain(
+    expect(await cluster.out("df", "--osds")).toContain(
       " 1  ssd     0.010  1.000  10 GiB  1.0 GiB   0 B  10.0%  1.00    0  up\n",
     );
-    expect((await cluster.json("osd", "df")).rows).toHaveLength(3);
+    expect((await cluster.json("df", "--osds")).rows).toHaveLength(3);
   });
 
   test("marks and reweights OSDs given as 3 or osd.3", async () => {
@@ -46,14 +46,16 @@ describe("kelp osd", () => {
       /^epoch \d+: osd\.0, osd\.1 marked out\n$/,
     );
     expect(await cluster.out("osd", "in", "0,1")).toMatch(/osd\.0, osd\.1 marked in\n$/);
-    expect(await cluster.out("osd", "reweight", "0", "0.5")).toContain("reweighted osd.0 to 0.5");
-    expect(await cluster.out("osd", "primary-affinity", "0", "0")).toContain("osd.0 to 0");
-    expect(await cluster.out("osd", "crush-reweight", "0", "2")).toContain(
+    expect(await cluster.out("osd", "set", "0", "--reweight", "0.5")).toContain(
+      "reweighted osd.0 to 0.5",
+    );
+    expect(await cluster.out("osd", "set", "0", "--primary-affinity", "0")).toContain("osd.0 to 0");
+    expect(await cluster.out("osd", "set", "0", "--weight", "2")).toContain(
       'CRUSH weight of "osd.0" to 2.000',
     );
     expect(await cluster.out("osd", "tree")).toContain("osd.0     up       0.50000  0.00000\n");
     expect(await cluster.out("osd", "in", "0", "1", "2")).toContain("are already in");
-    await cluster.out("osd", "reweight", "0", "1");
+    await cluster.out("osd", "set", "0", "--reweight", "1");
   });
 
   test("ok-to-stop and safe-to-destroy report through the exit code", async () => {
@@ -66,19 +68,37 @@ describe("kelp osd", () => {
     expect(await cluster.run("osd", "ok-to-stop", "8")).toMatchObject({ exitCode: 3, out: "" });
   });
 
-  test("new, destroy and purge manage IDs and require confirmation", async () => {
-    expect((await cluster.json("osd", "new")).found).toEqual({ osd: 3 });
-    expect(await cluster.out("osd", "new", "cafe", "--id", "5")).toContain("added osd.5");
-    const result = await cluster.run("osd", "purge", "5");
+  test("set changes several properties, or none if one is invalid", async () => {
+    const { epoch } = cluster.map;
+    for (const invalid of [
+      ["--class", "no class"],
+      ["--class", "nvme", "--reweight", "2"],
+    ])
+      expect(await cluster.run("osd", "set", "1", ...invalid)).toMatchObject({ exitCode: 3 });
+    expect(cluster.map.epoch).toBe(epoch);
+    await cluster.out("osd", "set", "1", "2", "--class", "ssd", "--primary-affinity", "0.5");
+    for (const osd of ["1", "2"])
+      expect(await cluster.json("osd", "info", osd)).toMatchObject({
+        deviceClass: "ssd",
+        primaryAffinity: 0.5,
+      });
+    await cluster.out("osd", "set", "2", "--class", "");
+    expect(await cluster.json("osd", "info", "2")).toMatchObject({ deviceClass: "" });
+  });
+
+  test("destroy keeps the ID unless it purges, and requires confirmation", async () => {
+    for (const id of [3, 5]) await cluster.allocateOsd(id);
+    const result = await cluster.run("osd", "destroy", "5", "--purge");
     expect(result).toMatchObject({ exitCode: 3, out: "" });
     expect(result.err).toContain("Add --yes to proceed");
     expect(await cluster.out("osd", "destroy", "3", "--yes")).toContain("destroyed osd.3");
-    expect(await cluster.out("osd", "purge", "5", "--yes")).toContain("purged osd.5");
+    expect(await cluster.out("osd", "destroy", "5", "--purge", "--yes")).toContain("purged osd.5");
+    expect(await cluster.json("osd", "ls")).toEqual([0, 1, 2, 3]);
     expect((await cluster.run("osd", "lost", "3")).err).toContain("has never been up");
     expect((await cluster.run("osd", "destroy", "0")).err).toContain(
       "is up and cannot be destroyed",
     );
-    await cluster.out("osd", "purge", "3", "--yes");
+    await cluster.out("osd", "destroy", "3", "--purge", "--yes");
   });
 
   test("set-ratios shows and sets the full ratios", async () => {
@@ -104,7 +124,8 @@ describe("kelp osd", () => {
     [["osd", "out"], "missing required argument 'osds'"],
     [["osd", "out", "x"], "Expected an OSD ID such as 3 or osd.3."],
     [["osd", "tree", "upp"], "Allowed choices are up, down, in, out, destroyed"],
-    [["osd", "reweight", "1", "-1"], "Expected a non-negative number"],
+    [["osd", "set", "1", "--reweight", "-1"], "Expected a non-negative number"],
+    [["osd", "set", "1"], "nothing to change"],
     [["osd", "tre"], "Did you mean tree?"],
   ])("%j is a usage error", async (args, message) => {
     const { err, exitCode } = await cluster.run(...args);
