@@ -122,7 +122,7 @@ export function repairReplica(
       await delay(INCONSISTENT_MS, undefined, { signal });
     }
     if ((await scrub(osds, pg, "deep-scrub", signal)).includes(object)) {
-      await log(`deep scrub could not repair ${what}; see kelp pg inconsistent ${formatPgId(pg)}`);
+      await log(`deep scrub could not repair ${what}; see kelp pg info ${formatPgId(pg)}`);
     } else if (isCorrupt) await log(`deep scrub repaired ${what}`);
     else await log(`${what} needs no repair; a client may have read, replaced or deleted it`);
   });

@@ -325,7 +325,7 @@ export const HEALTH_CODES = {
     ...warning("The regular check for disk errors is overdue"),
     explanation:
       'Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then raise that interval or run "kelp config set osd scrub-bandwidth-max SIZE". If clients keep the disks busy, raise background-share.',
-    command: "kelp config info osd",
+    command: "kelp config get osd",
   },
   PG_RECOVERY_FULL: {
     ...error("There is no space to rebuild missing copies", "capacity"),

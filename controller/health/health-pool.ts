@@ -140,13 +140,10 @@ function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   const fullOsds = findFullOsds(map, "full");
   const suggestQuota: PoolText = (id, { name, quotaBytes, quotaObjects }) => {
     const { bytes = 0, objects = 0 } = pgs.pools.get(id)?.sums ?? {};
-    const options = [
-      ...(ratio(bytes, quotaBytes) >= QUOTA_NEARFULL ? ["--bytes SIZE"] : []),
-      ...(ratio(objects, quotaObjects) >= QUOTA_NEARFULL ? ["--objects COUNT"] : []),
-    ];
-    return options.length > 0
-      ? `kelp pool set-quota ${name} ${options.join(" ")}`
-      : "kelp df --pools";
+    const [byteRatio, objectRatio] = [ratio(bytes, quotaBytes), ratio(objects, quotaObjects)];
+    if (Math.max(byteRatio, objectRatio) < QUOTA_NEARFULL) return "kelp df --pools";
+    const quota = byteRatio >= objectRatio ? "quota_bytes SIZE" : "quota_objects COUNT";
+    return `kelp pool set ${name} ${quota}`;
   };
   const describeFull: PoolText = (id, { name }) => {
     if (map.pools.get(id)?.isQuotaFull === true) {

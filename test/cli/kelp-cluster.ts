@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { vi } from "vitest";
 import { changeMap } from "../../admin/cluster/cluster.ts";
+import type { Shape } from "../../admin/view/json-schema.ts";
 import { perform } from "../../cli/connect/controller.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -154,7 +155,12 @@ export class KelpCluster {
 
   /** Adds an OSD to the map, as a daemon does before its first boot. */
   async allocateOsd(id: number, uuid = uuidOf(id)): Promise<void> {
-    await perform({}, changeMap, { command: { type: "osdNew", uuid, osd: osdId(id) } });
+    await this.changeMap({ type: "osdNew", uuid, osd: osdId(id) });
+  }
+
+  /** Sends a controller command that only daemons and the admin API send. */
+  async changeMap(command: Shape<typeof changeMap.input>["command"]): Promise<void> {
+    await perform({}, changeMap, { command });
   }
 
   get map(): OsdMap {

@@ -66,12 +66,12 @@ describeInBrowser("activity", () => {
   });
 
   test("the loss of the record harms nothing, and recording goes on", async () => {
-    const stat = () => kelp(`object stat gateway.index ${LOAD_OBJECT}`).catch(() => undefined);
-    await expect.poll(stat, POLL).toBeDefined();
+    const read = () => kelp(`object get gateway.index ${LOAD_OBJECT}`).catch(() => undefined);
+    await expect.poll(read, POLL).toBeDefined();
     await kelp("check");
     await kelp(`object rm gateway.index ${LOAD_OBJECT}`);
     await kelp("top --at now");
-    await expect.poll(stat, POLL).toBeDefined();
+    await expect.poll(read, POLL).toBeDefined();
     await kelp("check");
   });
 });

@@ -177,7 +177,7 @@ describeInBrowser("the dashboard", () => {
   test("Cluster adds a host, and removes its disk if the others can take the data", async () => {
     const page = await open("#/cluster/hosts", { expectedErrors: /status of 409.*removed-osd/ });
     const dialog = page.getByRole("dialog");
-    await cluster.kelp("pg", "balancer", "off");
+    await cluster.kelp("config", "set", "controller", "balancer", "off");
     await page.getByRole("button", { name: "Add host" }).click();
     await page.getByLabel("Name of the new host").fill("spare");
     await confirm(page, "Add");

@@ -49,7 +49,7 @@ describeInBrowser("the Placement page", () => {
   };
 
   test("predicts where the live cluster puts PGs, without changing it", async () => {
-    await cluster.kelp("pg", "balancer", "off");
+    await cluster.kelp("config", "set", "controller", "balancer", "off");
     await cluster.kelp("pool", "create", "lab", "24", "--size", "2");
     await cluster.kelp("osd", "set", "1", "--reweight", "0.5");
     const before = await readUpSets();

@@ -11,7 +11,7 @@ describeInBrowser("the Cluster page", () => {
 
   test("follows a failure under the demo load without scrolling", async () => {
     await cluster.kelp("config", "set", "controller", "down-out-interval", "10m");
-    await cluster.kelp("pg", "balancer", "off");
+    await cluster.kelp("config", "set", "controller", "balancer", "off");
     const page = await open("#/cluster");
     await page.setViewportSize(VIEWPORT);
     const click = (name: string) => page.getByRole("button", { name, exact: true }).click();

@@ -93,7 +93,7 @@ ${NOTICE}
 kelp config set osd backfills-max 3      # all OSDs
 kelp config set osd.3 backfills-max 4    # one OSD
 kelp config rm osd.3 backfills-max
-kelp config info osd.3                   # effective values and their sources
+kelp config get osd.3                    # effective values and their sources
 kelp config ls
 \`\`\`
 

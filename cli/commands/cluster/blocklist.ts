@@ -1,7 +1,6 @@
 /** `kelp cluster blocklist`: manages the list of clients that OSDs reject. */
 import type { Command } from "@commander-js/extra-typings";
 import { formatDuration } from "../../../cluster/base/format.ts";
-import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
@@ -9,19 +8,9 @@ import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
 export function registerBlocklist(parent: Command): void {
-  const blocklist = subcommand(parent, "blocklist", "block or unblock clients").description(
-    "Manage the list of client addresses whose requests OSDs reject.",
+  const blocklist = subcommand(parent, "blocklist", "list or unblock fenced clients").description(
+    "List or unblock the clients whose requests OSDs reject, because they have lost a volume or file system to another client.",
   );
-  addChangeOptions(subcommand(blocklist, "add", "add a client to the blocklist"))
-    .argument("<address>", "client address, as seen by the OSDs")
-    .option(
-      "--for <duration>",
-      "how long to block the client, e.g. 10m (default: 1h)",
-      parseDuration,
-    )
-    .action((address, flags) =>
-      runControllerCommand(flags, { type: "blocklistAdd", address, durationMs: flags.for }),
-    );
   addChangeOptions(subcommand(blocklist, "rm", "remove a client from the blocklist"))
     .argument("<address>", "client address, as shown by kelp cluster blocklist ls")
     .action((address, flags) => runControllerCommand(flags, { type: "blocklistRemove", address }));

@@ -103,24 +103,20 @@ function registerChanges(config: Command): void {
 }
 
 function registerViews(config: Command): void {
-  addQueryOptions(subcommand(config, "get", "print the effective value of a setting"))
-    .argument("<who>", SCOPE_HELP)
-    .argument("<name>", NAME_HELP, parseSettingName)
-    .action((who, name, flags) =>
-      withCluster(flags, async ({ client }) => {
-        const settings = resolveSettings(requireTable(who), await listCentralConfig(client), who);
-        const setting = settings.find((entry) => entry.name === name);
-        if (setting === undefined) throw unknownSettingError(name);
-        await printLine(flags, { who, ...setting }, setting.value);
-      }),
-    );
   addQueryOptions(
-    subcommand(config, "info", "show all stored settings, or a daemon's effective settings"),
+    subcommand(config, "get", "show all stored settings, or a daemon's effective settings"),
   )
     .argument("[who]", SCOPE_HELP)
-    .action((who, flags) =>
+    .argument("[name]", "print only the effective value of this setting", parseSettingName)
+    .action((who, name, flags) =>
       withCluster(flags, async ({ client }) => {
         const entries = await listCentralConfig(client);
+        if (who !== undefined && name !== undefined) {
+          const settings = resolveSettings(requireTable(who), entries, who);
+          const setting = settings.find((entry) => entry.name === name);
+          if (setting === undefined) throw unknownSettingError(name);
+          return await printLine(flags, { who, ...setting }, setting.value);
+        }
         if (who === undefined || who === GLOBAL) {
           const selected = entries.filter((entry) => who === undefined || entry.who === who);
           await print(flags, selected, formatEntries);

@@ -3,9 +3,6 @@ import { Argument, type Command } from "@commander-js/extra-typings";
 import { MAP_FLAGS, type MapFlag } from "../../../cluster/map/osd-map.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
-import { print } from "../../output/output.ts";
-import { type Cell, formatTable } from "../../output/table.ts";
 
 const FLAG_EFFECTS: Readonly<Record<MapFlag, string>> = {
   pause: "block client reads and writes",
@@ -20,32 +17,26 @@ const FLAG_EFFECTS: Readonly<Record<MapFlag, string>> = {
   "nodeep-scrub": "suspend deep scrubbing",
 };
 
+const FLAGS_HELP = `
+Flags:
+${MAP_FLAGS.map((name) => `  ${name.padEnd(12)}  ${FLAG_EFFECTS[name]}`).join("\n")}`;
+
 export function registerFlag(parent: Command): void {
   const flag = subcommand(parent, "flag", "set or clear cluster flags such as noout").description(
-    "Set or clear cluster-wide flags that suspend I/O or automatic actions.",
+    "Set or clear cluster-wide flags that suspend I/O or automatic actions. kelp health shows those that are set.",
   );
   const flagsArgument = () => new Argument("<flags...>", "flag names").choices(MAP_FLAGS);
   addChangeOptions(subcommand(flag, "set", "set cluster flags"))
     .addArgument(flagsArgument())
+    .addHelpText("after", FLAGS_HELP)
     .action((flags, options) =>
       runControllerCommand(options, { type: "flagSet", flags: [...new Set(flags)] }),
     );
   addChangeOptions(subcommand(flag, "unset", "clear cluster flags"))
     .alias("rm")
     .addArgument(flagsArgument())
+    .addHelpText("after", FLAGS_HELP)
     .action((flags, options) =>
       runControllerCommand(options, { type: "flagUnset", flags: [...new Set(flags)] }),
     );
-  addQueryOptions(subcommand(flag, "ls", "list all flags and show which are set")).action(
-    (options) =>
-      withMap(options, async ({ flags }) => {
-        const columns = [{ title: "FLAG" }, { title: "SET" }, { title: "EFFECT" }];
-        const rows = MAP_FLAGS.map((name) => [name, setCell(flags.has(name)), FLAG_EFFECTS[name]]);
-        await print(options, [...flags], (_, terminal) => formatTable(columns, rows, terminal));
-      }),
-  );
-}
-
-function setCell(isSet: boolean): Cell {
-  return isSet ? { text: "set", style: "warning" } : "-";
 }

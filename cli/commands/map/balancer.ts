@@ -1,7 +1,6 @@
-/** `kelp pg balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
+/** `kelp pg balancer`: reports the balancer's settings and the PG distribution. */
 
 import type { Command } from "@commander-js/extra-typings";
-import { setSetting } from "../../../admin/s3/config.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { CONFIG_TABLES, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
@@ -16,8 +15,7 @@ import {
   type RuleConstraints,
 } from "../../../cluster/map/rule-constraints.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { perform } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/coordinator.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import {
   formatFields,
@@ -149,19 +147,13 @@ const PAUSING_FLAGS = ["norebalance", "nobackfill"] as const;
 const SHOWN_SETTINGS = [SETTING, "balancer-interval", "max-misplaced-ratio"];
 
 export function registerBalancer(parent: Command): void {
-  const balancer = subcommand(parent, "balancer", "control the PG balancer").description(
-    "Control the balancer, which evens out the number of PGs per OSD using upmaps.",
-  );
-  const addToggle = (state: "on" | "off", summary: string) =>
-    addQueryOptions(subcommand(balancer, state, summary)).action((flags) =>
-      setBalancer(state, flags),
-    );
-  addToggle("on", "enable the balancer");
-  addToggle("off", "disable the balancer; existing upmaps are kept");
   addQueryOptions(
-    subcommand(balancer, "status", "show the balancer state and each pool's PG distribution"),
+    subcommand(parent, "balancer", "show the balancer's state and each pool's PG distribution"),
   )
-    .alias("info")
+    .description(
+      "Show the state of the balancer, which evens out the number of PGs per OSD using upmaps. " +
+        "To disable it, run kelp config set controller balancer off.",
+    )
     .addHelpText(
       "after",
       "\nBY CRUSH and WITH UPMAPS show how far the emptiest and the fullest OSD are from\n" +
@@ -184,13 +176,4 @@ export function registerBalancer(parent: Command): void {
         ]);
       }),
     );
-}
-
-async function setBalancer(state: "on" | "off", flags: MapFlags): Promise<void> {
-  const entry = { who: DAEMON_TYPE, name: SETTING, text: state };
-  const { covered: overrides } = await perform(flags, setSetting, entry);
-  await print(flags, { balancer: state, covered: overrides }, () => [
-    `the balancer is ${state}\n`,
-    ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
-  ]);
 }

@@ -5,11 +5,9 @@ import { guardVolumeData } from "../../../admin/volumes/volumes.ts";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { ListCursor, ListedObject, ListedPage } from "../../../client/list-page.ts";
 import type { OperationResult } from "../../../client/pg-queue.ts";
-import { locate, type ObjectLocation } from "../../../client/routing.ts";
 import { readObject, writeObject } from "../../../client/whole-object.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
-import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
-import { type OsdId, osdId, type PoolId } from "../../../cluster/base/ids.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { erasureProfileOf } from "../../../cluster/map/pool-info.ts";
@@ -21,7 +19,6 @@ import {
 } from "../../../cluster/message/osd-op.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, type ControllerFlags, withOsds } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -32,8 +29,7 @@ import {
   writeOutAsync,
 } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
-import { buildPgMapping, type MappingStage, type PgMapping } from "../pg/pg-mapping.ts";
+import { formatTable } from "../../output/table.ts";
 import { requirePool } from "../pool/pool-list.ts";
 import {
   fileTarget,
@@ -113,12 +109,12 @@ export function registerObject(program: Command): void {
   const object = subcommand(
     program,
     "object",
-    "put, get, list and locate raw objects in a pool",
+    "put, get, list and remove raw objects in a pool",
   ).description(
-    "Put, get, list, remove and locate raw objects in a pool. For S3 objects, use kelp s3.",
+    "Put, get, list and remove raw objects in a pool. kelp pg map locates one. For S3 objects, use kelp s3.",
   );
   registerTransfers(object);
-  registerQueries(object);
+  registerList(object);
   addObjectCommand(object, "rm", "remove an object").action((pool, name, flags) =>
     withObjects(flags, pool, async (objects, map) => {
       guardVolumeData(map, objects.pool, name);
@@ -257,7 +253,7 @@ async function withProgress<T>(
   }
 }
 
-function registerQueries(object: Command): void {
+function registerList(object: Command): void {
   addOsdOptions(subcommand(object, "ls", "list the objects in a pool, unsorted"))
     .argument("<pool>", POOL)
     .action((pool, flags) =>
@@ -265,33 +261,6 @@ function registerQueries(object: Command): void {
         if (flags.json !== true) return await pageOut(formatListing(objects));
         await writeOutAsync(process.stdout, formatJsonArray(listPages(objects)));
         await writeOut(process.stdout, ["\n"]);
-      }),
-    );
-  addObjectCommand(object, "info", "print an object's size and version").action(
-    (pool, name, flags) =>
-      withObjects(flags, pool, async (objects) => {
-        const [stat] = (await objects.execute(name, [{ type: "stat" }])).results;
-        if (stat?.type !== "stat") throw new Error("expected the result of a stat step");
-        const { size } = stat;
-        const version = formatVersion(stat.version);
-        await print(flags, { pool, object: name, size, version }, () =>
-          formatFields([
-            ["object", `${pool}/${name}`],
-            ["size", `${formatBytes(size)} (${size} bytes)`],
-            ["version", version],
-          ]),
-        );
-      }),
-  );
-  addQueryOptions(subcommand(object, "locate", "explain how an object maps to its OSDs"))
-    .argument("<pool>", POOL)
-    .argument("<name>", `${NAME}; it need not exist`)
-    .action((pool, name, flags) =>
-      withMap(flags, async (map) => {
-        const { pool: id, pgNum } = requirePool(map, pool);
-        const location = assertDefined(locate(map, id, name), `the location of ${pool}/${name}`);
-        const report = buildLocationReport(map, location);
-        await print(flags, report, () => formatLocation(report, pgNum, terminalOptions()));
       }),
     );
 }
@@ -319,92 +288,4 @@ async function* listPages(objects: ObjectClient): AsyncGenerator<readonly Listed
     yield page.objects;
     ({ cursor } = page);
   } while (cursor !== undefined);
-}
-
-interface LocatedOsd {
-  readonly osd: OsdId;
-  readonly role: "primary" | "replica" | "fragment";
-  readonly host: string;
-  readonly address: string;
-}
-
-interface ObjectLocationReport extends PgMapping {
-  /** The acting set, primary first. */
-  readonly osds: readonly LocatedOsd[];
-}
-
-export function buildLocationReport(
-  map: OsdMap,
-  { name, hash, pg }: ObjectLocation,
-): ObjectLocationReport {
-  const mapping = buildPgMapping(map, pg, { name, hash, pg });
-  const { osds, primary } = mapping.acting;
-  const secondary = erasureProfileOf(map, pg.pool) ? "fragment" : "replica";
-  const located = osds.flatMap((id): LocatedOsd[] => {
-    const osd = id === null ? undefined : osdId(id);
-    const info = osd === undefined ? undefined : map.osds.get(osd);
-    if (osd === undefined || info === undefined) return [];
-    const { host, address } = info;
-    return [{ osd, role: osd === primary ? "primary" : secondary, host, address }];
-  });
-  return { ...mapping, osds: located.sort((left, right) => rank(left) - rank(right)) };
-}
-
-function rank({ role }: LocatedOsd): number {
-  return role === "primary" ? 0 : 1;
-}
-
-export function formatLocation(
-  report: ObjectLocationReport,
-  pgNum: number,
-  options: TableOptions,
-): string[] {
-  const steps = explainMapping(report, pgNum).map((text, index): Cell[] => [`${index + 1}.`, text]);
-  const columns = [{ title: "" }, { title: "" }];
-  return [
-    ...formatTable(columns, steps, { ...options, omitHeader: true }),
-    "\n",
-    ...formatOsdTable(report, options),
-  ];
-}
-
-function explainMapping(report: ObjectLocationReport, pgNum: number): string[] {
-  const { object = "", hash = 0, pg, pool, rule, epoch, raw, upmap, up, acting } = report;
-  const pgs = formatQuantity(pgNum, "PG");
-  const byRule = rule === null ? "No CRUSH rule matches the pool" : `CRUSH rule "${rule}"`;
-  return [
-    `The name ${JSON.stringify(object)} hashes to 0x${hash.toString(16).padStart(8, "0")}.`,
-    `Pool ${pool} has ${pgs} (placement groups); the hash's low bits select ${pg}.`,
-    rule === null
-      ? `${byRule}, so the PG is unmapped.`
-      : `${byRule} maps that PG to ${formatOsds(raw)}.`,
-    ...explainStage(raw, upmap, "After upmaps"),
-    ...explainStage(upmap, up, "The up set, primary first"),
-    ...explainStage(up, acting, "The acting set during backfill"),
-    acting.primary === null
-      ? `The PG has no primary in epoch ${formatCount(epoch)}: reads and writes block.`
-      : `Clients send reads and writes to the primary, osd.${acting.primary}.`,
-  ];
-}
-
-/** Describes a mapping stage, or returns nothing if the stage had no effect. */
-function explainStage(before: MappingStage, after: MappingStage, what: string): string[] {
-  const isSame = formatOsds(before) === formatOsds(after) && before.primary === after.primary;
-  if (isSame && after.remarks.length === 0) return [];
-  const why = after.remarks.length === 0 ? "" : ` (${after.remarks.join("; ")})`;
-  return [`${what}: ${formatOsds(after)}${why}.`];
-}
-
-function formatOsds({ osds }: MappingStage): string {
-  const names = osds.flatMap((osd) => (osd === null ? [] : [`osd.${osd}`]));
-  const last = names.pop();
-  if (last === undefined) return "no OSDs";
-  return names.length === 0 ? last : `${names.join(", ")} and ${last}`;
-}
-
-const COLUMNS = [{ title: "OSD" }, { title: "ROLE" }, { title: "HOST" }, { title: "ADDRESS" }];
-
-function formatOsdTable({ osds }: ObjectLocationReport, options: TableOptions): string[] {
-  const rows = osds.map(({ osd, role, host, address }) => [`osd.${osd}`, role, host, address]);
-  return formatTable(COLUMNS, rows, options);
 }

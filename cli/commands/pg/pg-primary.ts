@@ -3,6 +3,7 @@ import type { Command } from "@commander-js/extra-typings";
 import { changeMap, checkPg, commandPg } from "../../../admin/cluster/cluster.ts";
 import { formatPosition } from "../../../admin/view/fragments.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { type ErasureProfile, formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { erasureProfileOf } from "../../../cluster/map/pool-info.ts";
@@ -107,11 +108,13 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
     fields.push(["", `and ${pg.unfound.length - UNFOUND_SHOWN} more; use --json to list all`]);
   }
   if (pg.unfound.length > 0) fields.push(["next step", adviseOnUnfound(pg)]);
-  if (pg.inconsistent.length > 0) {
-    const what = `${pg.inconsistent.length} objects; see kelp pg inconsistent ${pg.pg}`;
-    fields.push(["inconsistent", what]);
-  }
-  return formatFields(fields, options);
+  if (pg.inconsistent.length === 0) return formatFields(fields, options);
+  fields.push(["inconsistent", formatQuantity(pg.inconsistent.length, "object")]);
+  return [
+    ...formatFields(fields, options),
+    "\n",
+    ...formatInconsistencies(pg.inconsistent, options),
+  ];
 }
 
 function adviseOnUnfound({ pg, state, mightHaveUnfound = [] }: PgDescription): string {
@@ -149,13 +152,9 @@ const COLUMNS = [
 const DIGEST_SHOWN = 8;
 
 export function formatInconsistencies(
-  pg: string,
   objects: readonly InconsistentObject[],
   options: TableOptions = {},
 ): string[] {
-  if (objects.length === 0) {
-    return [`the last scrub of PG ${pg} found no inconsistent objects\n`];
-  }
   const rows = objects.flatMap(({ object, copies }) =>
     copies.map(({ osd, state, version = "", size, digest = "", data = "" }, index): Cell[] => [
       index === 0 ? object : "",
@@ -176,26 +175,22 @@ function osdNames(osds: readonly number[]): string {
 const PG = "PG ID, e.g. 1.2f";
 
 export function registerPgPrimaryCommands(pg: Command): void {
-  addPgCommand(pg, "info", "show a PG's state as reported by its primary")
+  addPgCommand(pg, "info", "show a PG's state, and its unfound and inconsistent objects")
     .alias("query")
     .action(async (id, flags) => {
       await print(flags, await queryPg(id, flags), formatPgQuery);
     });
-  addPgCommand(pg, "inconsistent", "list inconsistent objects that have not been repaired").action(
-    async (id, flags) => {
-      const { inconsistent, pg: name } = await queryPg(id, flags);
-      await print(flags, inconsistent, (objects, options) =>
-        formatInconsistencies(name, objects, options),
-      );
-    },
+  addPgCommand(pg, "scrub", "compare the objects of a PG across its OSDs")
+    .option("--deep", "also compare the data, not only the metadata")
+    .option("--no-repair", "with --deep, mark the PG inconsistent instead of repairing it")
+    .action((id, { deep, repair, ...flags }) => {
+      if (deep) return sendToPrimary(id, repair ? "deep-scrub" : "deep-scrub-no-repair", flags);
+      if (!repair) throw usageError("--no-repair requires --deep");
+      return sendToPrimary(id, "scrub", flags);
+    });
+  addPgCommand(pg, "repair", "deep-scrub and repair; the newest copy wins if replicas tie").action(
+    (id, flags) => sendToPrimary(id, "repair", flags),
   );
-  addScrubCommand(pg, "scrub", "compare object metadata across a PG's OSDs");
-  addPgCommand(pg, "deep-scrub", "compare object metadata and data across a PG's OSDs")
-    .option("--no-repair", "mark the PG inconsistent instead of repairing corrupt replicas")
-    .action((id, flags) =>
-      sendToPrimary(id, flags.repair ? "deep-scrub" : "deep-scrub-no-repair", flags),
-    );
-  addScrubCommand(pg, "repair", "deep-scrub and repair; the newest copy wins if replicas tie");
   // The equivalent of `ceph pg <pgid> mark_unfound_lost revert|delete`.
   addConfirmOption(addPgCommand(pg, "give-up-unfound", "revert or delete a PG's unfound objects"))
     .option("--delete", "delete the objects even if an older version exists")
@@ -222,10 +217,6 @@ export function registerPgPrimaryCommands(pg: Command): void {
 
 function addPgCommand(pg: Command, name: string, summary: string) {
   return addOsdOptions(subcommand(pg, name, summary)).argument("<pg>", PG, parsePg);
-}
-
-function addScrubCommand(pg: Command, name: PgCommand, summary: string): void {
-  addPgCommand(pg, name, summary).action((id, flags) => sendToPrimary(id, name, flags));
 }
 
 async function sendToPrimary(pg: PgId, command: PgCommand, flags: ControllerFlags): Promise<void> {

@@ -58,7 +58,7 @@ const PG = "PG ID, e.g. 1.2f";
 export function registerPg(program: Command): void {
   const pg = subcommand(program, "pg", "inspect, scrub and repair placement groups");
   registerMap(pg);
-  registerListings(pg);
+  registerList(pg);
   registerPgPrimaryCommands(pg);
   registerUpmap(pg);
   registerBalancer(pg);
@@ -69,10 +69,6 @@ export function registerPg(program: Command): void {
       const confirm = flags.yes === true;
       return runControllerCommand(flags, { type: "pgRecreate", pg: id, confirm });
     });
-  addChangeOptions(subcommand(pg, "clear-temp", "remove a PG's pg_temp entry"))
-    .argument("<pg>", PG, parsePg)
-    .addHelpText("after", "\nThe primary requests a new pg_temp entry if it still needs one.")
-    .action((id, flags) => runControllerCommand(flags, { type: "pgTempClear", pg: id }));
 }
 
 function registerMap(pg: Command): void {
@@ -106,22 +102,12 @@ function registerMap(pg: Command): void {
     });
 }
 
-function registerListings(pg: Command): void {
+function registerList(pg: Command): void {
   declareList(pg).action((flags) =>
     withContext(flags, async (context) => {
       const filter = await buildPgFilter(flags, () => context.map());
       await streamOut(formatListing(context, filter, flags), flags);
     }),
-  );
-  addControllerOptions(
-    subcommand(pg, "dump", "list all PGs; with --json, add pool and OSD statistics"),
-  ).action((flags) =>
-    withContext(flags, (context) =>
-      streamOut(
-        flags.json === true ? dump(context) : formatListing(context, ALL_PGS, flags),
-        flags,
-      ),
-    ),
   );
 }
 
@@ -142,8 +128,6 @@ async function streamOut(chunks: AsyncIterable<string>, { json }: ControllerFlag
   else await pageOut(chunks);
 }
 
-const ALL_PGS: PgFilter = { states: 0, unknown: false };
-
 /** Streams the listing page by page, so memory use is bounded even for JSON. */
 async function* formatListing(
   context: CommandContext,
@@ -160,15 +144,6 @@ async function* formatListing(
     yield formatPgs(rows, { ...terminalOptions(), stuck, omitHeader: !isFirst }).join("");
     isFirst = false;
   }
-}
-
-async function* dump(context: CommandContext): AsyncGenerator<string> {
-  const { status } = await context.request({ type: "queryStatus" }, "status");
-  const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
-  const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
-  yield `{"epoch":${status.epoch},"pools":${JSON.stringify(rows)},"osds":${JSON.stringify(df)},"pgs":`;
-  yield* formatJsonArray(listPages(context, ALL_PGS), toPgJson);
-  yield "}\n";
 }
 
 async function* listPages(

@@ -24,7 +24,7 @@ import {
 } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { formatImpactLines } from "../../output/impact.ts";
-import { print, printLine, printList, terminalOptions } from "../../output/output.ts";
+import { print, printList, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPools, requirePool } from "./pool-list.ts";
 
@@ -39,12 +39,19 @@ interface PoolSetting {
   /** How to change a read-only setting. */
   readonly advice?: string;
   /** Undefined for a read-only setting. */
-  parse?(text: string): Fields<"poolSet"> | { readonly scaling: Fields<"poolScale"> };
+  parse?(
+    text: string,
+  ): Fields<"poolSet"> | { readonly scaling: Fields<"poolScale"> } | { readonly newName: string };
   read(pool: PoolEntry): string | number | boolean | undefined;
 }
 
 /** The settings of `kelp pool info` and `set`, under their Ceph names. */
 export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
+  name: {
+    description: "name of the pool",
+    parse: (text) => ({ newName: text }),
+    read: ({ name }) => name,
+  },
   size: {
     description: "number of replicas, or auto to follow the hardware",
     parse: (text) => (text === "auto" ? { rule: text } : { size: parseCount(text) }),
@@ -162,7 +169,7 @@ export function registerPool(program: Command): void {
   const pool = subcommand(program, "pool", "create, configure and delete pools");
   registerListings(pool);
   registerCreate(pool);
-  registerDeleteAndRename(pool);
+  registerDelete(pool);
   registerSettings(pool);
 }
 
@@ -246,7 +253,7 @@ function registerCreate(pool: Command): void {
     });
 }
 
-function registerDeleteAndRename(pool: Command): void {
+function registerDelete(pool: Command): void {
   addConfirmOption(addForceOptions(subcommand(pool, "rm", "delete a pool and all its objects")))
     .argument("<pool>", POOL)
     .argument("[again]", "pool name again, as in Ceph")
@@ -257,10 +264,6 @@ function registerDeleteAndRename(pool: Command): void {
         await executeOrPreview(context, flags, { type: "poolDelete", name, nameAgain, confirm });
       });
     });
-  addForceOptions(subcommand(pool, "rename", "rename a pool"))
-    .argument("<pool>", POOL)
-    .argument("<name>", "new name")
-    .action((from, to, flags) => runControllerCommand(flags, { type: "poolRename", from, to }));
 }
 
 function registerSettings(pool: Command): void {
@@ -275,39 +278,12 @@ function registerSettings(pool: Command): void {
         const { advice = "it follows pg_num" } = requirePoolSetting(setting);
         throw usageError(`${setting} is read-only; ${advice}`);
       }
+      if ("newName" in change)
+        return runControllerCommand(flags, { type: "poolRename", from: name, to: change.newName });
       if ("scaling" in change) {
         return runControllerCommand(flags, { type: "poolScale", ...change.scaling, name });
       }
       const confirm = flags.yes === true;
       return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });
-    });
-  addChangeOptions(subcommand(pool, "set-quota", "set a pool's quota"))
-    .argument("<pool>", POOL)
-    .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
-    .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
-    .action((name, flags) => {
-      const { bytes: quotaBytes, objects: quotaObjects } = flags;
-      if (quotaBytes === undefined && quotaObjects === undefined) {
-        throw usageError("specify a limit with --bytes or --objects");
-      }
-      const change = { quotaBytes, quotaObjects, name, confirm: false };
-      return runControllerCommand(flags, { type: "poolSet", ...change });
-    });
-  addConfirmOption(
-    addChangeOptions(
-      subcommand(pool, "application", "show or set the application that uses a pool"),
-    ),
-  )
-    .argument("<pool>", POOL)
-    .argument("[application]", "application name, e.g. s3")
-    .action((name, application, flags) => {
-      const confirm = flags.yes === true;
-      if (application !== undefined) {
-        return runControllerCommand(flags, { type: "poolSet", application, name, confirm });
-      }
-      return withMap(flags, async (map) => {
-        const found = requirePool(map, name);
-        await printLine(flags, { application: found.application }, found.application || "-");
-      });
     });
 }

@@ -244,9 +244,7 @@ export class ScrubScheduler {
     await writer.updateInfo({ lastScrub });
     if (countScrubErrors(found) === 0) return;
     const summary = `${countScrubErrors(found)} inconsistent objects`;
-    host.log.error(
-      `PG ${local.name}: ${summary}; run kelp pg inconsistent ${local.name} to list them`,
-    );
+    host.log.error(`PG ${local.name}: ${summary}; run kelp pg info ${local.name} to list them`);
   }
 
   /** Makes the objects that a scrub found corrupt on every replica unfound, as a read would. */

@@ -349,7 +349,7 @@ test("reports buckets, usage, object locations, health and a gateway's metrics",
 test("a preview changes nothing, and each change is in the cluster log with its author", async () => {
   const command = { type: "flagSet", flags: ["noout"] };
   expect(json(await request("POST", "/v1/previews/command", command))).toMatchObject({ pgs: 0 });
-  expect(await cluster.kelp("cluster", "flag", "ls", "--json")).not.toMatch(/"noout"(?!: ?false)/);
+  expect(JSON.parse(await cluster.kelp("map", "dump")).flags).not.toContain("noout");
   const { epoch, isChanged } = json(await request("POST", "/v1/commands", command));
   const repeated = json(await request("POST", "/v1/commands", command));
   expect([isChanged, repeated.isChanged]).toEqual([true, false]);

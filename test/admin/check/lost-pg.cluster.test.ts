@@ -203,7 +203,7 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
     maxAttempts: 1,
     credentials: { accessKeyId, secretAccessKey },
   });
-  await kelp("pg balancer off");
+  await kelp("config set controller balancer off");
   await kelp("config set controller autoscaler off");
   await kelp("volume create w --size 32M");
   const { id: b } = await json("fs create b");

@@ -193,7 +193,7 @@ async function deepScrubAll(cluster: MixedCluster, build: string): Promise<void>
   for (const pg of pgs) {
     const probe = () => {
       // A change of the acting set cancels the request.
-      cluster.run(build, `pg deep-scrub ${pg} --no-repair`);
+      cluster.run(build, `pg scrub ${pg} --deep --no-repair`);
       const info = cluster.query<PgInfo>(build, `pg info ${pg}`);
       return info.lastScrub.deepMs >= startMs && info;
     };

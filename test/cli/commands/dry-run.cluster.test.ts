@@ -106,7 +106,7 @@ function expectMoved(impact: Impact, before: Replicas, after: Replicas): void {
 test("the previews of osd out and disk add are within 5% of the bytes that then move", async () => {
   onTestFinished(async () => void (await spawnKelp("down")), 60_000);
   const { s3 } = await up();
-  await run("pg", "balancer", "off");
+  await run("config", "set", "controller", "balancer", "off");
   // A new snapshot would count as data that has moved.
   await run("config", "rm", "controller", "snapshot-pool");
   await storeObjects(s3);

@@ -21,13 +21,10 @@ const WITHOUT_DRY_RUN = {
   disk: "enable-encryption erase ls",
   crush: "get-map convert test",
   "crush rule": "ls",
-  "cluster flag": "ls",
   "cluster blocklist": "ls",
   map: "dump",
   "map history": "info",
-  "pg upmap": "ls",
-  "pg balancer": "on off status",
-  pg: "map ls dump info inconsistent scrub deep-scrub repair give-up-unfound",
+  pg: "map ls info balancer scrub repair give-up-unfound",
 };
 
 /** Valid arguments for every command that changes the map. osd.4 is down, out and empty. */
@@ -46,10 +43,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "osd set-ratios": "--full 0.99",
   "pool create": "other 8 --size 1",
   "pool rm": "images",
-  "pool rename": "images other",
   "pool set": "images size 2",
-  "pool set-quota": "images --objects 5",
-  "pool application": "images s3",
   "crush add-bucket": "r1 rack default",
   "crush add-host": "h0 --zone a",
   "crush move": "osd.0 h1",
@@ -57,14 +51,11 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "crush rule rm": "spare",
   "crush set-map": "MAP_FILE",
   "pg upmap set": "1.0 0 1 2",
-  "pg upmap set-items": "1.1 1:0",
   "pg upmap rm": "1.1",
   "cluster flag set": "noout",
   "cluster flag unset": "noscrub",
-  "cluster blocklist add": "client.1",
   "cluster blocklist rm": "client.1",
   "pg recreate": "1.0",
-  "pg clear-temp": "1.0",
   "map undo": "",
 };
 
@@ -75,7 +66,7 @@ beforeAll(async () => {
     "osd down 4",
     "osd out 4",
     "pool create images 8",
-    "pg upmap pg-upmap 1.1 1 2 3",
+    "pg upmap set 1.1 1 2 3",
     "crush rule create-replicated spare default host",
     "cluster flag set noscrub",
   ]) {

@@ -8,7 +8,7 @@ const cluster = KelpCluster.use(beforeAll);
 describe("withOsds", () => {
   test("exits with 75 and advice if no OSD responds in time", async () => {
     await cluster.out("pool", "create", "data");
-    const result = await cluster.run("object", "stat", "data", "photo", "--timeout", "300ms");
+    const result = await cluster.run("object", "get", "data", "photo", "--timeout", "300ms");
     expect(result).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
     expect(result.err).toContain("\n  Run kelp health --detail to diagnose the cluster.\n");
   });

@@ -369,7 +369,7 @@ describe("PGs", () => {
     const read = vi.spyOn(store, "readStored");
     const corrupt = () => {
       read.mockResolvedValueOnce("corrupt").mockResolvedValueOnce("corrupt");
-      return run("pg deep-scrub 1.0 --no-repair");
+      return run("pg scrub 1.0 --deep --no-repair");
     };
     const options = { shows: PG_ROW, values: { PG: "1.0" } };
     await corrupt();
@@ -461,7 +461,8 @@ describe("pools", () => {
   test("one is untagged, and reaches its quotas", async () => {
     const { kelp, run, put } = await startWithPool(2);
     await followAdvice(kelp, "POOL_APP_NOT_ENABLED", { values: { NAME: "backup" } });
-    await run("pool set-quota data --bytes 1KiB --objects 5");
+    await run("pool set data quota_objects 5");
+    await run("pool set data quota_bytes 1KiB");
     await followAdvice(kelp, "POOL_FULL", { values: { SIZE: "1GiB" } });
     for (const name of "bcd") await put(name);
     await followAdvice(kelp, "POOL_NEARFULL", { values: { COUNT: "10" } });

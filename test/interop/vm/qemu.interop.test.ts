@@ -225,9 +225,9 @@ except nbd.Error:
   test("a pool over its quota gives ENOSPC, and still allows trim and removal", async () => {
     const url = await createVolume("full");
     await qemuIo(url, "write -P 1 0 8M");
-    await cluster.kelp("pool", "set-quota", "volumes", "--bytes", "1MiB");
+    await cluster.kelp("pool", "set", "volumes", "quota_bytes", "1MiB");
     onTestFinished(async () => {
-      await cluster.kelp("pool", "set-quota", "volumes", "--bytes", "0");
+      await cluster.kelp("pool", "set", "volumes", "quota_bytes", "0");
     });
     // The quota takes effect once the OSDs have reported their usage.
     const tryWrite = (command: string) =>

@@ -32,10 +32,10 @@ describe("kelp config", () => {
       value: "10m",
       source: "default",
     });
-    expect(await cluster.json("config", "show")).toEqual([
+    expect(await cluster.json("config", "get")).toEqual([
       { who: "controller", name: "down-out-interval", text: "5m" },
     ]);
-    expect(await cluster.out("config", "show", "controller")).toMatch(
+    expect(await cluster.out("config", "get", "controller")).toMatch(
       /down-out-interval +5m +controller\n/,
     );
     expect(await cluster.out("config", "rm", "controller", "down-out-interval")).toBe(
@@ -75,7 +75,7 @@ describe("kelp config", () => {
     const outcome = await cluster.run("config", ...args);
     expect(outcome).toMatchObject({ out: "", exitCode });
     expect(outcome.err).toContain(message);
-    expect(await cluster.json("config", "show")).toEqual([]);
+    expect(await cluster.json("config", "get")).toEqual([]);
   });
 });
 

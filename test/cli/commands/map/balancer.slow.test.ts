@@ -13,20 +13,15 @@ import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeAll, { osds: 3 });
 
-test("turns the balancer on and off and shows the PG distribution", async () => {
+test("shows the balancer's state and the PG distribution", async () => {
   await cluster.out("pool", "create", "rbd", "16");
-  expect(await cluster.out("pg", "balancer", "off")).toBe("the balancer is off\n");
+  await cluster.out("config", "set", "controller", "balancer", "off");
   await cluster.out("cluster", "flag", "set", "norebalance");
-  const out = await cluster.out("pg", "balancer", "status");
+  const out = await cluster.out("pg", "balancer");
   expect(out).toMatch(/^balancer +off \(controller\)\n/);
   expect(out).toContain("norebalance is set: balancing is paused\n");
   expect(out).toMatch(/\nrbd +16 +3 +0 +0\.0\.\.0\.0 +0\.00 +0\.0\.\.0\.0 +0\.00\n$/);
-  await cluster.out("config", "set", "controller.a", "balancer", "off");
-  expect(await cluster.json("pg", "balancer", "on")).toEqual({
-    balancer: "on",
-    covered: [{ who: "controller.a", name: "balancer", text: "off" }],
-  });
-  expect(await cluster.json("pg", "balancer", "status")).toMatchObject({
+  expect(await cluster.json("pg", "balancer")).toMatchObject({
     flags: ["norebalance"],
     pools: [{ name: "rbd", osdCount: 3 }],
   });

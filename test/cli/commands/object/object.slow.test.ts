@@ -57,10 +57,6 @@ describe("kelp object", () => {
     expect(await readFile(copy, "utf8")).toBe("hello, world");
     expect(await kelp.out("object", "ls", "rbd")).toBe("    SIZE  NAME\n    12 B  hello\n");
     expect(await kelp.json("object", "ls", "rbd")).toEqual([{ name: "hello", size: 12 }]);
-    expect(await kelp.json("object", "stat", "rbd", "hello")).toMatchObject({ size: 12 });
-    expect(await kelp.out("object", "stat", "rbd", "hello")).toContain(
-      "size     12 B (12 bytes)\n",
-    );
     const { data } = await kelp.json("object", "get", "rbd", "hello");
     expect(Buffer.from(data, "base64").toString()).toBe("hello, world");
     expect(await kelp.out("object", "rm", "rbd", "hello")).toBe("");
@@ -74,7 +70,7 @@ describe("kelp object", () => {
     await kelp.out("object", "get", "rbd", "large", copy);
     expect((await readFile(copy)).equals(large)).toBe(true);
     await kelp.out("object", "put", "rbd", "large", await fileOf("small", "x"));
-    expect(await kelp.json("object", "stat", "rbd", "large")).toMatchObject({ size: 1 });
+    expect(await kelp.json("object", "get", "rbd", "large")).toMatchObject({ size: 1 });
   });
 
   test("rejects an oversized object before sending anything", async () => {
@@ -86,19 +82,6 @@ describe("kelp object", () => {
       "exceeds the maximum object size (128 MiB, 134217728 bytes); nothing was sent",
     );
     expect(fakeOsds.executed.filter((line) => line.includes("huge"))).toEqual([]);
-  });
-
-  test("locate explains the mapping, and its JSON matches pg map", async () => {
-    const text = await kelp.out("object", "locate", "rbd", "photo.jpg");
-    expect(text).toContain('1.  The name "photo.jpg" hashes to 0x5e8d8df0.\n');
-    expect(text).toContain(
-      "2.  Pool rbd has 32 PGs (placement groups); the hash's low bits select 1.10.\n",
-    );
-    const located = await kelp.json("object", "locate", "rbd", "photo.jpg");
-    const mapped = await kelp.json("pg", "map", "--pool", "rbd", "--object", "photo.jpg");
-    expect(located).toMatchObject(mapped);
-    expect(located.osds).toHaveLength(3);
-    expect(located.osds[0]).toMatchObject({ osd: mapped.acting.primary, role: "primary" });
   });
 
   test.each([
@@ -115,7 +98,7 @@ describe("kelp object", () => {
 
   test("exits with 75 and the reason on a timeout", async () => {
     await kelp.out("cluster", "flag", "set", "pause");
-    const outcome = await kelp.run("object", "stat", "rbd", "hello", "--timeout", "200ms");
+    const outcome = await kelp.run("object", "get", "rbd", "hello", "--timeout", "200ms");
     await kelp.out("cluster", "flag", "unset", "pause");
     expect(outcome.exitCode).toBe(75);
     expect(outcome.err).toContain(

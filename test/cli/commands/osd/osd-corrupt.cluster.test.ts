@@ -48,8 +48,10 @@ test("scrub detects and repairs a corrupted replica, also across a restart", asy
     await expect.poll(() => refusal(1), POLL).toContain("osd.1 holds no object data");
     await kelp("pool", "create", "pairs", "1", "--size", "2");
     await kelp("object", "put", "pairs", "a", fileURLToPath(import.meta.url));
-    const { osds } = JSON.parse((await kelp("object", "locate", "pairs", "a", "--json")).out);
-    await expect.poll(() => refusal(osds[0].osd), POLL).toContain("too little redundancy");
+    const { acting } = JSON.parse(
+      (await kelp("pg", "map", "--pool", "pairs", "--object", "a", "--json")).out,
+    );
+    await expect.poll(() => refusal(acting.primary), POLL).toContain("too little redundancy");
     const body = randomBytes(300_000);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: body }));

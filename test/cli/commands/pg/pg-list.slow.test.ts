@@ -171,7 +171,7 @@ last clean      epoch 31
         { osd: 1, isFilled: true, missing: 7 },
       ],
       unfound: Array.from({ length: 12 }, (_, index) => `o${index}`),
-      inconsistent: [{ object: "x", copies: [] }],
+      inconsistent: [{ object: "x", copies: [{ osd: 1, state: "damaged" }] }],
     }).join("");
     expect(lines).toMatch(/^primary +none$/m);
     expect(lines).toMatch(/^blocked by +osd.4$/m);
@@ -179,7 +179,7 @@ last clean      epoch 31
     expect(lines).toMatch(/^osd.1 missing +7 objects$/m);
     expect(lines.match(/^unfound/gm)).toHaveLength(10);
     expect(lines).toContain("and 2 more; use --json to list all");
-    expect(lines).toContain("kelp pg inconsistent 1.2f");
+    expect(lines).toMatch(/^x +osd.1 +damaged$/m);
   });
 
   test("suggests giving up unfound objects only if no down OSD may have them", () => {
@@ -201,14 +201,11 @@ last clean      epoch 31
       ],
     } as const;
     expect(
-      formatInconsistencies("1.0", [object]).join(""),
+      formatInconsistencies([object]).join(""),
     ).toBe(`OBJECT     OSD    VERSION     SIZE  OMAP      DATA
 photo.jpg  osd.0  31'5     4.0 KiB  ab12cd34  1
            osd.1  damaged
            osd.2  absent
 `);
-    expect(formatInconsistencies("1.0", [])).toEqual([
-      "the last scrub of PG 1.0 found no inconsistent objects\n",
-    ]);
   });
 });

@@ -24,9 +24,9 @@ test.each(["query", "scrub"])("%s of an unknown PG fails immediately", async (na
   });
 });
 
-test("deep-scrub triggers a scrub", async () => {
+test("scrub --deep triggers a deep scrub", async () => {
   const before = await fixture.cluster.json("pg", "query", "1.0");
-  expect(await fixture.cluster.out("pg", "deep-scrub", "1.0")).toContain(
+  expect(await fixture.cluster.out("pg", "scrub", "1.0", "--deep")).toContain(
     "will be scrubbed as soon as",
   );
   await vi.waitFor(
@@ -36,9 +36,7 @@ test("deep-scrub triggers a scrub", async () => {
     },
     { timeout: 10_000 },
   );
-  expect(await fixture.cluster.out("pg", "inconsistent", "1.0")).toContain(
-    "no inconsistent objects",
-  );
+  expect((await fixture.cluster.run("pg", "scrub", "1.0", "--no-repair")).exitCode).toBe(2);
 });
 
 test("give-up-unfound requires confirmation", async () => {

@@ -28,19 +28,6 @@ describe("kelp pg", () => {
     expect(await cluster.out("pg", "ls", "--stuck", "unclean")).toMatch(/^PG .* FOR {2}STATE\n$/);
   });
 
-  test("dump prints one JSON document with PGs, pools and OSDs", async () => {
-    await cluster.out("config", "set", "controller", "pgs-per-osd-max", "2000");
-    const dumped = await cluster.json("pg", "dump");
-    expect(dumped.pgs).toHaveLength(160);
-    expect(dumped.pools).toHaveLength(2);
-    expect(dumped.osds.rows).toHaveLength(3);
-    expect(await cluster.out("pg", "dump")).toBe(await cluster.out("pg", "ls"));
-  });
-
-  test("clear-temp reports a PG without pg_temp", async () => {
-    expect(await cluster.out("pg", "clear-temp", "1.0")).toContain("PG 1.0 has no pg_temp");
-  });
-
   test.each([
     [["map"], 2, "specify either a PG, or --pool and --object"],
     [["map", "1.0", "--object", "x"], 2, "specify either a PG"],

@@ -24,18 +24,19 @@ describe("kelp pool", () => {
     expect(await cluster.out("pool", "get", "rbd", "min_size")).toBe("min_size  1\n");
     expect(await cluster.json("pool", "get", "rbd", "min_size")).toEqual({ min_size: 1 });
     expect(await cluster.json("pool", "get", "rbd")).toMatchObject({ name: "rbd", minSize: 1 });
-    expect(await cluster.out("pool", "set-quota", "rbd", "--bytes", "10GiB")).toContain(
+    expect(await cluster.out("pool", "set", "rbd", "quota_bytes", "10GiB")).toContain(
       "quota_bytes",
     );
     expect(await cluster.out("pool", "ls", "--detail")).toContain("10 GiB\n");
-    expect(await cluster.out("pool", "application", "rbd")).toBe("rbd\n");
-    expect((await cluster.run("pool", "application", "rbd", "s3")).err).toContain("--yes");
-    await cluster.out("pool", "application", "rbd", "s3", "--yes-i-really-mean-it");
-    expect(await cluster.json("pool", "application", "rbd")).toEqual({ application: "s3" });
+    expect((await cluster.run("pool", "set", "rbd", "application", "s3")).err).toContain("--yes");
+    await cluster.out("pool", "set", "rbd", "application", "s3", "--yes-i-really-mean-it");
+    expect(await cluster.json("pool", "info", "rbd", "application")).toEqual({ application: "s3" });
     await cluster.reportStats();
     expect(await cluster.out("df", "--pools")).toMatch(/\nrbd +1 +8 +8\.0 MiB +8 +24 MiB /);
-    expect((await cluster.run("pool", "rename", "rbd", "images")).err).toContain("holds S3 data");
-    expect(await cluster.out("pool", "rename", "rbd", "images", "--force")).toContain(
+    expect((await cluster.run("pool", "set", "rbd", "name", "images")).err).toContain(
+      "holds S3 data",
+    );
+    expect(await cluster.out("pool", "set", "rbd", "name", "images", "--force")).toContain(
       '"rbd" to "images"',
     );
     const typo = await cluster.run("pool", "delete", "image", "image", "--yes-i-really-mean-it");
@@ -53,7 +54,6 @@ describe("kelp pool", () => {
   test.each([
     [["set", "x", "sise", "3"], "did you mean size?"],
     [["set", "x", "size", "three"], "Expected a non-negative integer."],
-    [["set-quota", "x"], "specify a limit with --bytes or --objects"],
     [["create", "x", "0"], "Expected a positive integer."],
     [["get", "x", "size"], 'no such pool "x";'],
   ])("%j fails with an explanation", async (args, message) => {

@@ -91,7 +91,7 @@ test("locate names the stripes that hold each byte range", async () => {
   const { pool, object, pg, acting } = pieces[3] ?? {};
   const raw = await shell(`
     kelp object get ${pool} ${object} - | cmp -n ${4 * MIB} - ~/large 0 ${5 * MIB}
-    kelp object locate ${pool} ${object} --json`);
+    kelp pg map --pool ${pool} --object ${object} --json`);
   expect(JSON.parse(raw)).toMatchObject({ pg, acting: { osds: acting } });
   await expect(locate("s3://demo/none")).rejects.toThrow("does not exist");
   await expect(locate("s3://none/none")).rejects.toThrow("Bucket none does not exist");

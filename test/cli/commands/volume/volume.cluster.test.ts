@@ -71,7 +71,7 @@ test("the commands in docs/how-to/volumes.md work", async () => {
     { name: "temp", pool: "scratch" },
     { name: "vm2", size: 32 << 20 },
   ]);
-  expect(await json("pool application scratch")).toEqual({ application: "block" });
+  expect(await json("pool info scratch application")).toEqual({ application: "block" });
   const image = readFileSync(join(directory, "disk.raw"));
   for (const name of ["restored", "vm2", "backup@v1"]) {
     const path = join(directory, "copy.raw");
