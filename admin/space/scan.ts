@@ -38,7 +38,11 @@ export const scanSpace = defineOperation({
     if (role === "apiUser" && folder?.kind !== "bucket")
       throw new OperationError("DENIED", "only an admin can scan anything but a bucket");
     if (folder?.kind === "volume")
-      throw errorWithHint("INVALID", `${target} has no folders`, "Run kelp volume du.");
+      throw errorWithHint(
+        "INVALID",
+        `${target} has no folders`,
+        `Run kelp df volume:${folder.name} to see its snapshots.`,
+      );
     const tally = new Tally();
     let doneBytes = 0;
     const add: AddEntries = async (entries, wholeBytes) => {

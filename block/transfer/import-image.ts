@@ -81,7 +81,7 @@ async function* readSteps(
 function checkRaw(head: Uint8Array): void {
   const text = Buffer.from(head).toString("latin1");
   if (text.startsWith("rbd diff v"))
-    throw usageError("the input is a diff; use kelp volume import-diff");
+    throw usageError("the input is a diff; use kelp volume import --diff");
   for (const { magic, offset, format, advice } of SIGNATURES)
     if (text.startsWith(magic, offset))
       throw usageError(

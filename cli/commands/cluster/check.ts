@@ -1,5 +1,5 @@
 /** `kelp check`: lists damaged data, and salvages what survived. */
-import { type Command, Option } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import type { CheckSummary } from "../../../admin/check/check.ts";
 import { acceptLosses, refillLosses } from "../../../admin/check/losses.ts";
 import { checkData, repairData } from "../../../admin/check/operations.ts";
@@ -39,11 +39,16 @@ Exits with 1 if data is damaged, is recorded as lost or could not be checked.`;
 type CheckFlags = FlagsOf<typeof declareCheck>;
 
 export function registerCheck(program: Command): void {
-  declareCheck(program).action(async (flags) => {
-    if ((flags.refill ?? flags.acceptLoss) !== undefined) return await resolveLosses(flags);
-    if (flags.yes && !flags.repair)
+  declareCheck(program).action(async (fileSystem, flags) => {
+    const { pg, repair, refill, acceptLoss, from } = flags;
+    if (fileSystem !== undefined && (pg ?? repair ?? refill ?? acceptLoss ?? from) !== undefined)
+      throw usageError(
+        "to repair or to use --pg, --refill, --accept-loss or --from, omit the file system",
+      );
+    if ((refill ?? acceptLoss) !== undefined) return await resolveLosses(flags);
+    if (flags.yes && !repair)
       throw usageError("--yes requires --repair, --refill or --accept-loss");
-    await runCheck(flags);
+    await runCheck(flags, fileSystem);
   });
 }
 
@@ -55,6 +60,7 @@ function declareCheck(program: Command) {
       subcommand(program, "check", "list damaged keys, volumes and files, and repair them"),
     ),
   )
+    .argument("[target]", "fs:NAME to check only that file system", parseFileSystem)
     .option("--pg <pg>", "list the data that depends on this PG, e.g. 1.2f", parsePg)
     .addOption(
       new Option("--repair", "salvage what survived; only a preview unless confirmed").conflicts(
@@ -67,8 +73,14 @@ function declareCheck(program: Command) {
     .addHelpText("after", HELP);
 }
 
+function parseFileSystem(text: string): string {
+  const name = /^fs:(.+)$/.exec(text)?.[1];
+  if (name !== undefined) return name;
+  throw new InvalidArgumentError("Expected fs:NAME. Buckets and volumes are checked all together.");
+}
+
 /** Prints the findings. Throws unless everything was checked and is intact. */
-export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<void> {
+async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<void> {
   await withInterrupt({ ...flags, timeout: CONTROLLER_TIMEOUT_MS }, async (context, signal) => {
     const { progress } = context.caller;
     const write = (text: string): void => {

@@ -189,10 +189,6 @@ function parseMode(text: string): number {
   throw new InvalidArgumentError("Expected an octal mode such as 755.");
 }
 
-const CHECK_HELP = `
-The check changes nothing, and can run while the file system is in use. It exits
-with status 1 if it finds a problem.`;
-
 function registerReports(fs: Command): void {
   addQueryOptions(subcommand(fs, "ls", "list file systems, snapshots or a snapshot's files"))
     .argument("[fs]", "NAME for its snapshots, or NAME@SNAPSHOT[/PATH] for files")
@@ -207,10 +203,6 @@ function registerReports(fs: Command): void {
     .action(async (name, flags) =>
       print(flags, await perform(flags, getFileSystem, { name }), formatDetails),
     );
-  addQueryOptions(subcommand(fs, "check", "check a file system's consistency"))
-    .argument("<fs>", "file system name")
-    .addHelpText("after", CHECK_HELP)
-    .action(check);
 }
 
 async function list(flags: MapFlags): Promise<void> {
@@ -233,11 +225,6 @@ async function listNames(flags: MapFlags): Promise<void> {
   );
   const lines = records.map(({ name }) => `${name}\n`);
   await print(flags, lines, () => lines);
-}
-
-async function check(name: string, flags: MapFlags): Promise<void> {
-  const { runCheck } = await import("../cluster/check.ts");
-  await runCheck(flags, name);
 }
 
 function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {

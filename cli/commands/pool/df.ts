@@ -33,23 +33,55 @@ import {
   textColumn,
 } from "../../output/table.ts";
 import { formatOsdDf } from "../osd/osd-df.ts";
+import { parseVolumeName } from "../volume/session.ts";
+import { showVolumeUsage } from "../volume/usage.ts";
 import { formatPoolDf } from "./pool-list.ts";
+
+const VOLUME_PREFIX = "volume:";
+
+const HELP = `
+For volumes, LIVE DATA is what a volume or snapshot refers to, in whole objects.
+EXCLUSIVE is what nothing else refers to; for a large volume, it is estimated
+from a sample. TOTAL includes the snapshots and the history. All are before
+replication, and exclude the data that a clone reads from its parent.
+
+"for clones" marks old data that only clones still need, and "removed" marks a
+removed volume. Both are freed when their last clone is removed or flattened.`;
 
 export function registerDf(program: Command): void {
   addControllerOptions(subcommand(program, "df", "show what uses the disk space"))
-    .argument("[target]", "scan s3://BUCKET[/PREFIX] or fs:NAME[/PATH] by folder")
+    .argument(
+      "[target]",
+      "s3://BUCKET[/PREFIX] or fs:NAME[/PATH] by folder, or volume:NAME by snapshot",
+    )
     .option("--scan", "measure every bucket, volume and file system, however long that takes")
-    .option("--pools", "show only the usage and available space of each pool")
-    .addOption(new Option("--osds", "show only the usage of each OSD").conflicts("pools"))
+    .addOption(
+      new Option("--pools", "show only the usage and available space of each pool").conflicts(
+        "scan",
+      ),
+    )
+    .addOption(new Option("--osds", "show only the usage of each OSD").conflicts(["scan", "pools"]))
+    .addOption(
+      new Option("--volumes", "show only the usage of each volume and snapshot").conflicts([
+        "scan",
+        "pools",
+        "osds",
+      ]),
+    )
+    .addHelpText("after", HELP)
     .action(async (target, flags) => {
-      const isScan = flags.scan || target !== undefined;
-      if (isScan && (flags.pools || flags.osds))
-        throw usageError("--pools and --osds cannot be combined with a scan");
-      if (isScan) await showScan(target, flags);
-      else if (flags.pools) await showPools(flags);
+      if (target !== undefined && (flags.pools || flags.osds || flags.volumes))
+        throw usageError("--pools, --osds and --volumes cannot be combined with a target");
+      if (flags.pools) await showPools(flags);
       else if (flags.osds) await showOsds(flags);
+      else if (flags.volumes || target?.startsWith(VOLUME_PREFIX)) await showVolumes(target, flags);
+      else if (flags.scan || target !== undefined) await showScan(target, flags);
       else await print(flags, await perform(flags, getSpace, {}), formatAccount);
     });
+}
+
+function showVolumes(target: string | undefined, flags: ControllerFlags): Promise<void> {
+  return showVolumeUsage(target && parseVolumeName(target.slice(VOLUME_PREFIX.length)), flags);
 }
 
 async function showPools(flags: ControllerFlags): Promise<void> {

@@ -1,4 +1,4 @@
-/** `kelp bucket versioning`, `policy` and `lifecycle`. Given only a bucket, each shows its setting. */
+/** `kelp bucket policy` and `lifecycle`. Given only a bucket, each shows its setting. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
@@ -8,29 +8,12 @@ import type { LifecycleRule } from "../../../gateway/s3/protocol/lifecycle.ts";
 import { readInput } from "../../args/map-file.ts";
 import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
-import { print, printLine, writeOut } from "../../output/output.ts";
+import { print, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl } from "./s3-url.ts";
-import { bucketLifecycle, bucketVersioning } from "./subresources.ts";
+import { bucketLifecycle } from "./subresources.ts";
 
 export function registerBucketRules(group: Command): void {
-  s3Subcommand(group, "versioning", "show or set whether a bucket keeps old versions")
-    .argument("<bucket>", "bucket name", parseBucketUrl)
-    .option("--on", "keep overwritten and deleted versions")
-    .addOption(new Option("--off", "suspend versioning; existing versions stay").conflicts("on"))
-    .option(...JSON_OPTION)
-    .action((url, flags) =>
-      withS3(flags, async (client) => {
-        if (flags.on || flags.off)
-          await bucketVersioning.put(client, url, flags.on ? "Enabled" : "Suspended");
-        const versioning = (await bucketVersioning.get(client, url))?.toLowerCase();
-        await printLine(
-          flags,
-          { bucket: url.bucket, versioning },
-          `${formatS3Url(url)}: versioning is ${versioning}`,
-        );
-      }),
-    );
   s3Subcommand(group, "policy", "print or replace a bucket's policy")
     .argument("<bucket>", "bucket name", parseBucketUrl)
     .argument("[file]", "the new policy as JSON; - for standard input")

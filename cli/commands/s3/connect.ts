@@ -36,7 +36,7 @@ const HINTS = new Map([
   ["TooManyParts", "Use a larger --part-size."],
   [
     "ObjectLocked",
-    "--bypass-governance overrides governance mode, and kelp s3 hold --off releases a legal hold. " +
+    "--bypass-governance overrides governance mode, and kelp s3 lock --no-hold releases a legal hold. " +
       "Compliance mode cannot be overridden.",
   ],
 ]);

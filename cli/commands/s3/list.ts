@@ -1,28 +1,19 @@
-/** `kelp s3 ls` and `kelp s3 du`. Both hold only one page of a listing in memory. */
+/** `kelp s3 ls`, which holds only one page of a listing in memory. */
 import type { Command } from "@commander-js/extra-typings";
-import { S3ClientError } from "../../../client/s3/client-error.ts";
 import {
   type ListedEntry,
   listBuckets,
   listEntries,
-  listObjects,
   listVersions,
   type VersionEntry,
 } from "../../../client/s3/listing.ts";
-import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
-import type { S3Client } from "../../../client/s3/s3-client.ts";
-import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
+import { formatS3Url } from "../../../client/s3/protocol/uri.ts";
+import { formatBytes, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
-import {
-  formatJsonArray,
-  pageOut,
-  print,
-  terminalOptions,
-  writeOutAsync,
-} from "../../output/output.ts";
+import { formatJsonArray, pageOut, terminalOptions, writeOutAsync } from "../../output/output.ts";
 import { type Cell, type Column, formatTable, RIGHT } from "../../output/table.ts";
-import { JSON_OPTION, type S3Flags, s3Subcommand, warn, withS3 } from "./connect.ts";
-import { asDirectory, parseS3Url } from "./s3-url.ts";
+import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+import { parseS3Url } from "./s3-url.ts";
 
 const TIME_WIDTH = "2026-01-01 00:00:00".length;
 const SIZE_COLUMN = { title: "SIZE", minWidth: "1000 KiB".length, ...RIGHT };
@@ -33,18 +24,8 @@ const ENTRY_COLUMNS = [
   { title: "KEY" },
 ];
 const VERSION_COLUMNS = ENTRY_COLUMNS.toSpliced(2, 0, { title: "VERSION", minWidth: 32 });
-const USAGE_COLUMNS = [SIZE_COLUMN, { title: "OBJECTS", ...RIGHT }, { title: "LOCATION" }];
 
-export function registerListings(s3: Command): void {
-  registerLs(s3);
-  s3Subcommand(s3, "du", "count the objects and bytes in buckets or a directory")
-    .argument("[url]", "s3://BUCKET or s3://BUCKET/DIRECTORY (default: each bucket)", parseS3Url)
-    .option(...JSON_OPTION)
-    .addHelpText("after", "\nNoncurrent versions and incomplete uploads are not counted.")
-    .action((url, flags) => withS3(flags, (client) => printUsage(client, url, flags)));
-}
-
-function registerLs(s3: Command): void {
+export function registerLs(s3: Command): void {
   s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
     .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
     .option("-r, --recursive", "list all keys instead of grouping them by directory")
@@ -107,40 +88,4 @@ export async function printPages<T>(
   }
   await (json ? writeOutAsync(process.stdout, formatJson()) : pageOut(formatRows()));
   return count;
-}
-
-async function printUsage(client: S3Client, url: S3Url | undefined, flags: S3Flags): Promise<void> {
-  const usage = url === undefined ? [] : [await measure(client, url)];
-  for await (const buckets of url === undefined ? listBuckets(client) : []) {
-    for (const { name } of buckets) {
-      const bucket = { bucket: name, key: "" };
-      // Swift allows any name, including one that S3 would read as TENANT:BUCKET.
-      const row = name.includes(":")
-        ? undefined
-        : await measure(client, bucket).catch(ignoreInvalidName);
-      if (row === undefined) warn(`skipped ${formatS3Url(bucket)}: not a valid S3 bucket name`);
-      else usage.push(row);
-    }
-  }
-  const rows = usage.map((row) => [formatBytes(row.bytes), formatCount(row.objects), row.url]);
-  await print(flags, usage, () => formatTable(USAGE_COLUMNS, rows));
-}
-
-function ignoreInvalidName(error: unknown): undefined {
-  if (error instanceof S3ClientError && error.s3Code === "InvalidBucketName") return undefined;
-  throw error;
-}
-
-/** Counts the object at `url`, if there is one, and everything in the directory of that name. */
-async function measure(client: S3Client, url: S3Url) {
-  const directory = asDirectory(url).key;
-  const usage = { url: formatS3Url(url), objects: 0, bytes: 0 };
-  for await (const page of listObjects(client, url)) {
-    for (const { key, size } of page) {
-      if (key !== url.key && !key.startsWith(directory)) continue;
-      usage.objects += 1;
-      usage.bytes += size;
-    }
-  }
-  return usage;
 }

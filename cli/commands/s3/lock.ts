@@ -1,4 +1,4 @@
-/** `kelp bucket lock`, `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and versions. */
+/** `kelp bucket lock` and `kelp s3 lock`: object lock on buckets and versions. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import type { Retention } from "../../../client/class/bucket-index/index-values.ts";
 import { S3ClientError } from "../../../client/s3/client-error.ts";
@@ -28,11 +28,12 @@ import {
   versionQuery,
   withS3,
 } from "./connect.ts";
-import { parseBucketUrl, parseObjectUrl, parseS3Url } from "./s3-url.ts";
+import { parseBucketUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock, bucketVersioning, putXml } from "./subresources.ts";
 
 const MAX_DAYS = 36_500;
 const MODES = { governance: "GOVERNANCE", compliance: "COMPLIANCE" } as const;
+const RETENTION_OPTIONS = ["mode", "days", "until", "off", "bypassGovernance"];
 
 const BUCKET_HELP = `
 This enables object lock and versioning permanently, and sets the default
@@ -40,12 +41,14 @@ retention of new versions. No user can shorten or remove a retention in
 compliance mode.`;
 
 const HELP = `
-This sets the retention of one version. No user can shorten or remove a
-retention in compliance mode. Given a bucket, it acts like kelp bucket lock.
+This sets the retention or the legal hold of one version. No user can shorten or
+remove a retention in compliance mode. Given a bucket, it acts like
+kelp bucket lock.
 
 Examples:
   kelp s3 lock s3://backups/db.tar --mode governance --until 2040-01-01
-  kelp s3 lock s3://backups/db.tar --off --bypass-governance`;
+  kelp s3 lock s3://backups/db.tar --off --bypass-governance
+  kelp s3 lock s3://backups/db.tar --hold`;
 
 const addRetentionOptions = optionGroup((command) =>
   addConfirmOption(command)
@@ -65,30 +68,30 @@ export function registerBucketLock(group: Command): void {
 }
 
 export function registerLocks(s3: Command): void {
-  declareLock(s3).action(lock);
-  s3Subcommand(s3, "hold", "protect a version from deletion until further notice")
-    .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
-    .option("--off", "release the legal hold")
-    .option(...VERSION_OPTION)
-    .option(...JSON_OPTION)
-    .action((url, flags) =>
-      withS3(flags, async (client) => {
-        const query = { "legal-hold": "", ...versionQuery(flags) };
-        await putXml(client, { ...url, query }, legalHoldXml(!flags.off));
-        await printLine(
-          flags,
-          { ...url, hasLegalHold: !flags.off },
-          `${formatS3Url(url)}: legal hold ${flags.off ? "off" : "on"}`,
-        );
-      }),
+  declareLock(s3).action((url, flags) =>
+    (flags.hold === undefined ? lock : setLegalHold)(url, flags),
+  );
+}
+
+function setLegalHold(url: S3Url, flags: LockFlags): Promise<void> {
+  if (url.key === "") throw usageError("--hold and --no-hold apply only to objects");
+  const hasLegalHold = flags.hold === true;
+  return withS3(flags, async (client) => {
+    const query = { "legal-hold": "", ...versionQuery(flags) };
+    await putXml(client, { ...url, query }, legalHoldXml(hasLegalHold));
+    await printLine(
+      flags,
+      { ...url, hasLegalHold },
+      `${formatS3Url(url)}: legal hold ${hasLegalHold ? "on" : "off"}`,
     );
+  });
 }
 
 type LockFlags = FlagsOf<typeof declareLock>;
 
 function declareLock(s3: Command) {
   return addRetentionOptions(
-    s3Subcommand(s3, "lock", "protect a version from deletion for a period"),
+    s3Subcommand(s3, "lock", "protect a version with a retention or a legal hold"),
   )
     .argument("<url>", "s3://BUCKET/KEY", parseS3Url)
     .addOption(
@@ -96,6 +99,8 @@ function declareLock(s3: Command) {
         .argParser(parseDate)
         .conflicts("days"),
     )
+    .addOption(new Option("--hold", "protect it until further notice").conflicts(RETENTION_OPTIONS))
+    .addOption(new Option("--no-hold", "release the legal hold").conflicts(RETENTION_OPTIONS))
     .option(...VERSION_OPTION)
     .option(...BYPASS_OPTION)
     .addHelpText("after", HELP);

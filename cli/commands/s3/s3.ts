@@ -4,7 +4,7 @@ import { subcommand } from "../../args/subcommand.ts";
 import { registerCopy } from "./copy.ts";
 import { registerObjectRemove } from "./create-delete.ts";
 import { registerInfo } from "./info.ts";
-import { registerListings } from "./list.ts";
+import { registerLs } from "./list.ts";
 import { registerLocate } from "./locate.ts";
 import { registerLocks } from "./lock.ts";
 import { registerShare } from "./share.ts";
@@ -26,7 +26,7 @@ export function registerS3(program: Command): void {
         "AWS_SECRET_ACCESS_KEY.",
     )
     .addHelpText("after", EXAMPLES);
-  registerListings(s3);
+  registerLs(s3);
   registerInfo(s3);
   registerCopy(s3);
   registerObjectRemove(s3);

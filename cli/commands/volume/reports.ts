@@ -1,4 +1,4 @@
-/** `kelp volume ls`, `info` and `du`. */
+/** `kelp volume ls` and `info`. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { formatPeriod } from "../../../admin/view/history.ts";
 import {
@@ -7,29 +7,18 @@ import {
   type VolumeDetails,
   type VolumeSummary,
 } from "../../../admin/view/volumes.ts";
-import { openVolumes } from "../../../admin/volumes/volumes.ts";
-import {
-  formatSpec,
-  isRemoved,
-  listVisibleSnapshots,
-  type VolumeRecord,
-  visibleNameOf,
-} from "../../../block/volume/record.ts";
-import type { Usage } from "../../../block/volume/usage.ts";
+import { listVisibleSnapshots } from "../../../block/volume/record.ts";
 import {
   formatBytes,
   formatCount,
   formatRateLimit,
   formatTime,
 } from "../../../cluster/base/format.ts";
-import { type CommandContext, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
   formatFields,
-  formatTable,
   listField,
   numberColumn,
-  RIGHT,
   type TableOptions,
   tabulate,
   textColumn,
@@ -37,21 +26,6 @@ import {
 import { parseVolumeName, volumeCommand, withVolumes } from "./session.ts";
 
 const TASKS = { flatten: "flattening", collect: "freeing space" };
-
-const DU_HELP = `
-LIVE DATA is what a volume or snapshot refers to, in whole objects. EXCLUSIVE is
-what nothing else refers to; for a large volume, it is estimated from a sample.
-TOTAL includes the snapshots and the history. All are before replication, and
-exclude the data that a clone reads from its parent.
-
-"for clones" marks old data that only clones still need, and "removed" marks a
-removed volume. Both are freed when their last clone is removed or flattened.`;
-
-interface VolumeUsage extends Usage {
-  readonly name: string;
-  readonly size: number;
-  readonly isRemoved: boolean;
-}
 
 export function registerReports(volume: Command): void {
   volumeCommand(volume, "ls", "list volumes")
@@ -79,30 +53,6 @@ export function registerReports(volume: Command): void {
       );
       await print(flags, details, formatDetails);
     });
-  volumeCommand(volume, "du", "show the space that volumes and snapshots use")
-    .argument("[volume]", "volume name (default: all)", parseVolumeName)
-    .addHelpText("after", DU_HELP)
-    .action(async (name, flags) => {
-      const usages = await withContext(flags, (context) => measure(context, name));
-      await print(flags, usages, formatUsage);
-    });
-}
-
-async function measure(context: CommandContext, name: string | undefined) {
-  const { volumes } = await openVolumes(context);
-  const { progress } = context.caller;
-  const records: VolumeRecord[] = [];
-  if (name !== undefined) records.push(await volumes.catalog.require({ name }));
-  else for await (const volume of volumes.catalog.list()) records.push(volume);
-  const usages: VolumeUsage[] = [];
-  for (const volume of records) {
-    const usage = await volumes.measure(volume, (fraction) =>
-      progress.showFraction("Measuring", (usages.length + fraction) / records.length, volume.name),
-    );
-    const size = isRemoved(volume) ? 0 : volume.size;
-    usages.push({ name: visibleNameOf(volume), size, isRemoved: isRemoved(volume), ...usage });
-  }
-  return usages;
 }
 
 function formatSummaries(summaries: readonly VolumeSummary[], options: TableOptions): string[] {
@@ -159,28 +109,4 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
     textColumn("CLONES", (snapshot) => snapshot.clones.join(", ")),
   ]);
   return [...fields, "\n", ...table];
-}
-
-function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): string[] {
-  const columns = [
-    { title: "NAME" },
-    ...["SIZE", "LIVE DATA", "EXCLUSIVE", "TOTAL"].map((title) => ({ title, ...RIGHT })),
-  ];
-  const rows = usages.flatMap(({ name, size, views, isRemoved, historyBytes, ...usage }) => {
-    const visible = views.map(({ snapshot, referencedBytes, exclusiveBytes }) => [
-      formatSpec({ name, snapshot }),
-      snapshot === undefined ? formatBytes(size) : "",
-      formatBytes(referencedBytes),
-      formatBytes(exclusiveBytes),
-      snapshot === undefined ? formatBytes(usage.totalBytes) : "",
-    ]);
-    if (historyBytes > 0) visible.push([`${name} (history)`, "", "", formatBytes(historyBytes)]);
-    const note = isRemoved ? "removed" : "for clones";
-    const bytes = isRemoved ? usage.totalBytes - historyBytes : usage.retainedBytes;
-    return bytes === 0 ? visible : [...visible, [`${name} (${note})`, "", "", formatBytes(bytes)]];
-  });
-  const sum = (key: "size" | "totalBytes") =>
-    formatBytes(usages.reduce((total, usage) => total + usage[key], 0));
-  rows.push(["(all)", sum("size"), "", "", sum("totalBytes")]);
-  return formatTable(columns, rows, options);
 }

@@ -1,5 +1,5 @@
-/** `kelp volume import`, `export`, `import-diff` and `export-diff`. */
-import type { Command } from "@commander-js/extra-typings";
+/** `kelp volume import` and `export`. */
+import { type Command, Option } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { importVolume, importVolumeDiff, openVolumes } from "../../../admin/volumes/volumes.ts";
 import { type ExportSource, withExport } from "../../../block/transfer/export.ts";
@@ -40,45 +40,49 @@ import {
   volumeCommand,
 } from "./session.ts";
 
-type ExportFlags = FlagsOf<typeof declareExportDiff>;
+type ExportFlags = FlagsOf<typeof declareExport>;
 
 export function registerTransfers(volume: Command): void {
-  addLayoutOptions(volumeCommand(volume, "import", "create a volume from a raw disk image"))
+  addLayoutOptions(
+    volumeCommand(volume, "import", "create a volume from a raw disk image, or apply a diff"),
+  )
     .argument("<file>", "file or block device; - for standard input")
-    .argument("<name>", "name of the new volume", parseVolumeName)
+    .argument(
+      "<name>",
+      "name of the new volume, or of an existing one with --diff",
+      parseVolumeName,
+    )
     .option("--raw", "import the bytes even if they look like another format")
+    .addOption(
+      new Option(
+        "--diff",
+        'apply a file in the format "rbd diff v1", and take its end snapshot',
+      ).conflicts(["raw", "pool", "objectSize"]),
+    )
     .action(async (path, name, flags) => {
+      if (flags.diff) return await runImportDiff(path, name, flags);
       const { objectSize, pool, raw: isRaw } = flags;
       const summary = await importFrom(path, name, flags, (context, ...io) =>
         runOperation(context, importVolume, { name, objectSize, pool, isRaw }, ...io),
       );
       await printLine(flags, summary, `Imported volume ${name} (${formatBytes(summary.size)}).`);
     });
-  volumeCommand(volume, "import-diff", "apply a diff to a volume, and take its end snapshot")
-    .argument("<file>", 'file in the format "rbd diff v1"; - for standard input')
-    .argument("<volume>", "volume name", parseVolumeName)
-    .action(runImportDiff);
-  exportCommand(volume, "export", "write a volume or snapshot to a raw disk image").action(
-    runExport,
-  );
-  declareExportDiff(volume).action(runExportDiff);
+  declareExport(volume).action((spec, path, flags) => {
+    if (flags.diff) return runExportDiff(spec, path, flags);
+    if (flags.from !== undefined) throw usageError("--from requires --diff");
+    return runExport(spec, path, flags);
+  });
 }
 
-function declareExportDiff(volume: Command) {
-  return exportCommand(
-    volume,
-    "export-diff",
-    "write the changes since a snapshot to a diff",
-  ).option("--from <snapshot>", "start snapshot (default: include all data)", (text) =>
-    checkName("snapshot", text),
-  );
-}
-
-function exportCommand(volume: Command, name: string, summary: string) {
-  return volumeCommand(volume, name, summary)
+function declareExport(volume: Command) {
+  return volumeCommand(volume, "export", "write a volume or snapshot to a raw disk image or a diff")
     .argument("<volume>", "NAME@SNAPSHOT, or the NAME of an unattached volume", parseSpec)
     .argument("<file>", "output file; - for standard output")
-    .option("--force", "replace an existing file");
+    .option("--force", "replace an existing file")
+    .option("--diff", 'write the changes since --from, in the format "rbd diff v1"')
+    .option("--from <snapshot>", "start snapshot of the diff (default: include all data)", (text) =>
+      checkName("snapshot", text),
+    );
 }
 
 async function runImportDiff(path: string, name: string, flags: MapFlags): Promise<void> {

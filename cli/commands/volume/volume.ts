@@ -1,5 +1,5 @@
 /** `kelp volume`: creates, changes and removes volumes and their snapshots. */
-import type { Command } from "@commander-js/extra-typings";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { formatSettings } from "../../../admin/view/history.ts";
 import {
@@ -35,10 +35,10 @@ import {
 import { registerTransfers } from "./transfers.ts";
 
 const SIZE_HELP = "size, e.g. 512M or 10G; units are binary";
-const SET_OPTIONS = "--history, --history-budget, --request-rate or --bandwidth";
+const SET_OPTIONS = "--size, --history, --history-budget, --request-rate or --bandwidth";
 const REMOVE_HELP = `
 Clones are not affected. The data that they share stays until the last of them
-is removed or flattened. To see it, run kelp volume du.`;
+is removed or flattened. To see it, run kelp df --volumes.`;
 
 export function registerVolume(program: Command): void {
   const volume = subcommand(
@@ -66,15 +66,6 @@ function registerVolumes(volume: Command): void {
       await printLine(flags, summary, `Created volume ${name} (${formatBytes(size)}).`);
     });
   registerSet(volume);
-  addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
-    .argument("<volume>", "volume name", parseVolumeName)
-    .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseSize)
-    .action(async (name, { size, ...flags }) => {
-      const summary = await changeVolume(flags, (context) =>
-        runOperation(context, resizeVolume, { volume: name, size }),
-      );
-      await printLine(flags, summary, `Resized volume ${name} to ${formatBytes(size)}.`);
-    });
   addConfirmOption(volumeCommand(volume, "rm", "remove a snapshot, or a volume with its snapshots"))
     .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
     .addHelpText("after", REMOVE_HELP)
@@ -95,28 +86,40 @@ function registerVolumes(volume: Command): void {
 }
 
 function registerSet(volume: Command): void {
-  const set = volumeCommand(volume, "set", "change a volume's history or rate limits");
+  const set = volumeCommand(volume, "set", "change a volume's size, history or rate limits");
+  // Shrinking and shortening history each ask for confirmation. One answer must not cover both.
+  const sizeOption = new Option("--size <size>", `new ${SIZE_HELP}`)
+    .argParser(parseSize)
+    .conflicts(["history", "historyBudget"]);
   addBudgetOption(addHistoryOption(set))
     .argument("<volume>", "volume name", parseVolumeName)
+    .addOption(sizeOption)
     .option("--request-rate <n>", "requests per second; 0 for no limit", parseCount)
     .option("--bandwidth <size>", "bytes per second; 0 for no limit", parseSize)
     .action(async (name, flags) => {
-      const { history: periodMs, historyBudget: budgetBytes } = flags;
+      const { size, history: periodMs, historyBudget: budgetBytes } = flags;
+      const lines: string[] = [];
+      // Shrinking asks for confirmation, which must precede every other change.
+      if (size !== undefined) {
+        await changeVolume(flags, (context) =>
+          runOperation(context, resizeVolume, { volume: name, size }),
+        );
+        lines.push(`Resized volume ${name} to ${formatBytes(size)}.`);
+      }
       const { requestRate: requestsPerSecond, bandwidth: bytesPerSecond } = flags;
       const rates = { volume: name, requestsPerSecond, bytesPerSecond };
       const setLimit = (context: CommandContext) =>
         runOperation(context, setVolumeRateLimit, rates);
       const hasRates = (requestsPerSecond ?? bytesPerSecond) !== undefined;
       const rateLimit = hasRates ? (await withInterrupt(flags, setLimit)).rateLimit : undefined;
-      const lines = hasRates
-        ? [`Set the rate limit of volume ${name} to ${formatRateLimit(rateLimit)}.`]
-        : [];
+      if (hasRates)
+        lines.push(`Set the rate limit of volume ${name} to ${formatRateLimit(rateLimit)}.`);
       if (await applyHistoryOption(`volume:${name}`, flags))
         lines.push(
           `Set the history of volume ${name} to ${formatSettings({ periodMs, budgetBytes })}.`,
         );
       if (lines.length === 0) throw usageError(`nothing to change; pass ${SET_OPTIONS}`);
-      const result = { name, historyMs: periodMs, budgetBytes, rateLimit };
+      const result = { name, size, historyMs: periodMs, budgetBytes, rateLimit };
       await printLine(flags, result, lines.join("\n"));
     });
 }

@@ -161,7 +161,7 @@ function Usage({ entry: { name, usage, maxBytes, maxFiles } }: { entry: FileSyst
   if (usage === undefined)
     return (
       <Notice tone="warning">
-        The usage cannot be read. Run <code>kelp fs check {name}</code>.
+        The usage cannot be read. Run <code>kelp check fs:{name}</code>.
       </Notice>
     );
   return (

@@ -79,7 +79,7 @@ test("rebuilds them as clones, although the restore is interrupted", async () =>
   spy.mockRestore();
   expect((await away.json(restore)).existing).toHaveLength(2);
   for (const name of ["template", ...CLONES]) await expectImage(name);
-  const usages: { totalBytes: number }[] = await away.json("volume du");
+  const usages: { totalBytes: number }[] = await away.json("df --volumes");
   const total = usages.reduce((sum, { totalBytes }) => sum + totalBytes, 0);
   expect(total).toBeLessThan(1.2 * SIZE);
 }, 120_000);

@@ -35,7 +35,7 @@ test("a zeroed and removed volume can be restored, and its space returns", async
     await disk.writeZeroes(RANGE);
     await disk.close();
     expect(await kelp("volume info a")).toMatchObject({ snapshots: [] });
-    expect(await kelp("volume du")).toMatchObject([{ historyBytes: RANGE.length }]);
+    expect(await kelp("df --volumes")).toMatchObject([{ historyBytes: RANGE.length }]);
     await kelp("volume rm a --yes");
     expect(await kelp("volume ls")).toEqual([]);
 
@@ -48,5 +48,5 @@ test("a zeroed and removed volume can be restored, and its space returns", async
     await history.setPeriod("a", 30_000, () => {});
   });
   await kelp("volume rm a --yes");
-  await expect.poll(() => kelp("volume du"), { ...POLL, interval: 3_000 }).toEqual([]);
+  await expect.poll(() => kelp("df --volumes"), { ...POLL, interval: 3_000 }).toEqual([]);
 }, 400_000);

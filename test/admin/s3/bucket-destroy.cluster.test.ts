@@ -25,7 +25,7 @@ test("the cluster key destroys a locked bucket on a full cluster, and frees its 
   await expect(
     kelp("s3 lock s3://junk/a --mode compliance --until 9999-01-01 --yes"),
   ).rejects.toThrow("retention-max");
-  await kelp("s3 hold s3://junk/b");
+  await kelp("s3 lock s3://junk/b --hold");
   await kelp("s3 rm s3://junk/b");
   await kelp("osd set-ratios --nearfull 0.00001 --backfillfull 0.00002 --full 0.00003");
   await expect.poll(() => kelp("status --json"), POLL).toContain("OSD_FULL");

@@ -33,7 +33,7 @@ describe("import", () => {
       await expect(run("KDMV")).rejects.toThrow("VMDK");
       await expect(run(`${"<".repeat(64)}\x7f\x10\xda\xbe`)).rejects.toThrow("VDI");
       await expect(run(gzipSync("disk").toString("latin1"))).rejects.toThrow("decompress it");
-      await expect(run("rbd diff v1\ne")).rejects.toThrow("import-diff");
+      await expect(run("rbd diff v1\ne")).rejects.toThrow("--diff");
       expect(await volumes.catalog.read("a")).toBeUndefined();
       expect(await run("KDMV", true)).toMatchObject({ size: 512, transfer: undefined });
       await expect(run("data")).rejects.toThrow("already exists");

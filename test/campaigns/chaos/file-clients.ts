@@ -57,11 +57,11 @@ export async function createFileSystem(
   return { addresses, root, staging, image, lockedImage };
 }
 
-/** Returns the output of `kelp fs check`, or undefined if the file system is consistent. */
+/** Returns the output of `kelp check fs:NAME`, or undefined if the file system is consistent. */
 export function checkFileSystem(cluster: ChaosCluster): Promise<string | undefined> {
-  return cluster.kelp("fs", "check", FILE_SYSTEM).then(
+  return cluster.kelp("check", `fs:${FILE_SYSTEM}`).then(
     () => undefined,
-    ({ stdout, stderr }) => `kelp fs check failed: ${stdout}${stderr}`,
+    ({ stdout, stderr }) => `kelp check failed: ${stdout}${stderr}`,
   );
 }
 

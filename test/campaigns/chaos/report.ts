@@ -40,7 +40,7 @@ export interface RunResult {
   /** Whether the final read of all keys completed. */
   readonly isAudited: boolean;
   readonly records: readonly OperationRecord[];
-  /** Violations outside the history, such as the findings of `kelp fs check`. */
+  /** Violations outside the history, such as the findings of `kelp check fs:NAME`. */
   readonly problems: readonly string[];
   readonly failures: Readonly<Record<string, number>>;
   readonly health: readonly HealthChange[];

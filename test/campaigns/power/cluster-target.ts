@@ -105,7 +105,7 @@ export class ClusterTarget {
     await this.#snapshots.write();
     await this.#snapshots.verify();
     await this.#snapshots.assertForked();
-    await cluster.kelp("fs", "check", FORKED);
+    await cluster.kelp("check", `fs:${FORKED}`);
     let problem: string | undefined;
     const isHealthy = async () => {
       problem = cluster.whyUnhealthy(await cluster.status());

@@ -67,7 +67,7 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
     await restarted.s3.deleteObject(added);
     await verifySampleData(restarted.s3);
     await verifyServiceData(restarted, "changed");
-    restarted.kelp("fs", "check", "home");
+    restarted.kelp("check", "fs:home");
   },
   480_000,
 );

@@ -61,9 +61,9 @@ describeWithLinux("kelp volume map", () => {
     expect(mapping).toMatchObject({ device: "/dev/sda", size: 64 * MIB, portals: { length: 1 } });
 
     await guest.run("dd if=/dev/urandom of=/dev/sda bs=1M count=4 oflag=direct");
-    expect(await volume("du", "data")).toMatchObject([{ totalBytes: 4 * MIB }]);
+    expect(await site.measure("data")).toMatchObject([{ totalBytes: 4 * MIB }]);
     await guest.run("blkdiscard -f /dev/sda && cmp -n 4M /dev/sda /dev/zero");
-    expect(await volume("du", "data")).toMatchObject([{ totalBytes: 0 }]);
+    expect(await site.measure("data")).toMatchObject([{ totalBytes: 0 }]);
 
     await site.serverAt(mapping.portals[0]).kill();
     const finishWrite = await queueWrite(site, "/dev/sda", "restarted");

@@ -48,7 +48,9 @@ export async function startIscsiSite() {
   const serverAt = (portal: string) => assertDefined(servers.get(portal), `a server at ${portal}`);
   const volume = async (...args: string[]) =>
     JSON.parse(await cluster.kelp("volume", ...args, "--json"));
-  return { host, guest, initiator, run, volume, serverAt, startServer };
+  const measure = async (name: string) =>
+    JSON.parse(await cluster.kelp("df", `volume:${name}`, "--json"));
+  return { host, guest, initiator, run, volume, measure, serverAt, startServer };
 }
 
 function runScript(guest: Guest, script: string, variables = ""): Promise<string> {

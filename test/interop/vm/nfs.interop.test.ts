@@ -174,7 +174,7 @@ describeWithGuest("Linux's NFSv3 client", () => {
       expect(expected).toMatch(/^[0-9a-f]{32} {2}\.\/large$/m);
       for (let tree = 0; tree < treeCount; tree++)
         expect(await guest.run(`cd /mnt/tree${tree} && ${DESCRIBE_TREE}`)).toBe(expected);
-      const report = JSON.parse(await cluster.kelp("fs", "check", "shared", "--json"));
+      const report = JSON.parse(await cluster.kelp("check", "fs:shared", "--json"));
       expect(report.findings).toEqual([]);
     });
   });

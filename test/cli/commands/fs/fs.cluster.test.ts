@@ -34,13 +34,18 @@ test("a rejected command creates no pool", async () => {
     ["clients a", 3, "does not exist"],
     ["evict 10.0.0.1 --yes", 2, "invalid client ID"],
     ["evict 0123456789abcdef --yes", 3, "does not exist"],
-    ["check a", 3, "does not exist"],
     ["mount-command a --server $(id)", 2, "HOST:PORT"],
   ] as const)
     expect(await kelp(`fs ${line}`)).toMatchObject({
       exitCode,
       err: expect.stringContaining(message),
     });
+  for (const [line, exitCode] of [
+    ["fs:a", 3],
+    ["a", 2],
+    ["fs:a --repair --yes", 2],
+  ] as const)
+    expect(await kelp(`check ${line}`), line).toMatchObject({ exitCode });
   expect((await kelp("pool ls")).out).not.toContain("filesystems");
 });
 
@@ -59,7 +64,7 @@ test("a new file system is writable at once", async () => {
       requiresPrivilegedPort: true,
     },
   ]);
-  expect(await kelp("fs check home")).toMatchObject({
+  expect(await kelp("check fs:home")).toMatchObject({
     exitCode: 0,
     out: expect.stringContaining("No damage"),
   });
@@ -142,7 +147,7 @@ test("check reports lost data, and rm still removes the file system", async () =
   const { id } = await json("fs info home");
   const listObjects = async () => (await kelp("object ls filesystems")).out;
   await kelp(`object rm filesystems ${/\w{16}\.data\.\d+/.exec(await listObjects())?.[0]}`);
-  expect(await kelp("fs check home")).toMatchObject({
+  expect(await kelp("check fs:home")).toMatchObject({
     exitCode: 1,
     out: expect.stringContaining("/notes"),
   });
@@ -163,7 +168,7 @@ test("a file system that has lost its journal is listed as failed", async () => 
   await kelp(`object rm filesystems ${id}.journal`);
   await kelp("fs set lost --group default");
   await expect.poll(() => json("fs info lost")).toMatchObject({ state: "failed" });
-  expect((await kelp("fs check lost --json")).out).toContain("the journal is missing");
+  expect((await kelp("check fs:lost --json")).out).toContain("the journal is missing");
   await followAdvice(cluster.kelp, "FS_FAILED", {
     shows: /lost .*failed/,
     fix: async () => expect(await json("fs rm lost --yes")).toMatchObject({ removed: true }),

@@ -325,22 +325,10 @@ describe("listing and deleting", () => {
     expect(printed).toContain("many/1999");
   });
 
-  test("du and rm -r treat a name as a directory, not as a prefix", async () => {
+  test("rm -r treats a name as a directory, not as a prefix", async () => {
     await putKeys(...MANY, "many-more");
-    expect(await json("du", "s3://bucket/many")).toMatchObject([{ objects: 1_100, bytes: 9_900 }]);
     expect(await json("rm", "-ry", "s3://bucket/many")).toEqual({ deleted: 1_100 });
-    expect(await json("du")).toEqual([{ url: "s3://bucket", objects: 1, bytes: 9 }]);
-  });
-
-  test("du skips the buckets whose names only Swift allows", async () => {
-    const { buckets } = gateway.gateway;
-    const { tenant, owner, settings } = await buckets.get({ tenant: "", name: "bucket" });
-    for (const name of ["My Files", ":bucket"]) {
-      await buckets.create({ tenant, name, owner, settings, bucketsMax: 9 });
-    }
-    const { out, err } = await s3("du", "--json");
-    expect(JSON.parse(out)).toMatchObject([{ url: "s3://bucket" }]);
-    expect(err).toMatch(/skipped s3:..:bucket.*\n.*skipped s3:..My Files/);
+    expect(await listKeys()).toEqual(["many-more"]);
   });
 
   test("rm -r fails if the server refuses some keys", async () => {
@@ -392,12 +380,6 @@ describe("sharing", () => {
     await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read" });
     expect(await succeed("bucket", "public", "bucket", "--off")).toContain("still public");
   });
-});
-
-test("versioning changes only with --on or --off", async () => {
-  expect((await json("bucket", "versioning", "bucket")).versioning).toBe("off");
-  expect((await json("bucket", "versioning", "bucket", "--on")).versioning).toBe("enabled");
-  expect((await json("bucket", "versioning", "bucket", "--off")).versioning).toBe("suspended");
 });
 
 test("policy prints, removes and restores a bucket policy", async () => {
@@ -466,14 +448,14 @@ describe("object lock", () => {
       ...more,
     ];
     await succeed(...onOld("lock", ...GOVERNANCE, "--until", "2100-01-01"));
-    await succeed(...onOld("hold"));
+    await succeed(...onOld("lock", "--hold"));
     expect(await succeed(...onOld("info"))).toMatch(
       /Retention +governance mode until 2100-01-01 00:00:00 UTC\nLegal hold +on\n/,
     );
     expect(await succeed("info", url)).toMatch(/Retention +none\nLegal hold +off\n/);
     expect(await succeed("rm", url)).toContain("its versions are kept");
     expect((await s3(...onOld("rm", "--bypass-governance"))).err).toContain("it has a legal hold");
-    await succeed(...onOld("hold", "--off"));
+    await succeed(...onOld("lock", "--no-hold"));
     expect((await s3(...onOld("lock", "--off"))).err).toMatch(
       /key: the version is protected.*--bypass-governance overrides/s,
     );
@@ -640,6 +622,8 @@ test.each([
   ["info bucket --version-id 1", 2, "needs an object"],
   ["cp s3://bucket/a b --sse", 2, "need a target that starts with s3://"],
   ["lock bucket --days 1", 2, "specify --mode"],
+  ["lock bucket --hold", 2, "only to objects"],
+  ["lock bucket/key --no-hold --off", 2, "cannot be used with"],
   ["lock bucket/key", 2, "specify --mode"],
   ["lock bucket --mode governance --until 2100-01-01", 2, "only to objects"],
   ["lock bucket/key --mode governance --until 2100-13-01", 2, "Expected a date"],

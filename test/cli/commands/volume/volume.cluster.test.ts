@@ -79,7 +79,7 @@ test("the commands in docs/how-to/volumes.md work", async () => {
     await kelp(`volume export ${name} ${path} --force`);
     expect(readFileSync(path).equals(image), name).toBe(true);
   }
-  expect(await json("volume du vm2")).toMatchObject([{ totalBytes: 3 << 20 }]);
+  expect(await json("df volume:vm2")).toMatchObject([{ totalBytes: 3 << 20 }]);
 });
 
 test("destructive commands give the reason for a refusal, or ask for confirmation", async () => {
@@ -97,7 +97,7 @@ test("destructive commands give the reason for a refusal, or ask for confirmatio
     [`rm backup@v3 ${CONFIRM}`, "does not exist"],
     ["rm child", CONFIRM],
     ["rollback backup@v1", CONFIRM],
-    ["resize backup --size 1M", CONFIRM],
+    ["set backup --size 1M", CONFIRM],
     ["revoke backup host2", "has no grant"],
   ] as const) {
     const result = await kelp(`volume ${line}`);
@@ -107,7 +107,7 @@ test("destructive commands give the reason for a refusal, or ask for confirmatio
   expect((await kelp("volume ls --names")).out).toMatch(/^backup\nbackup@v1\nbackup@v2\nchild\n/);
 });
 
-test("a removed volume appears only in du, until its clone is removed", async () => {
+test("a removed volume appears only in df, until its clone is removed", async () => {
   await kelp("volume clone vm2 first");
   await kelp("volume flatten first");
   expect(await json("volume clone first second --size 1G")).toMatchObject({ size: 2 ** 30 });
@@ -115,9 +115,9 @@ test("a removed volume appears only in du, until its clone is removed", async ()
   expect((await kelp("volume ls --names")).out).not.toContain("first");
   expect((await kelp("volume info second")).out).toContain("first (removed)");
   const removed = { name: "first", isRemoved: true, totalBytes: 3 << 20 };
-  expect(await json("volume du")).toContainEqual(expect.objectContaining(removed));
+  expect(await json("df --volumes")).toContainEqual(expect.objectContaining(removed));
   await kelp(`volume rm second ${CONFIRM}`);
-  expect((await kelp("volume du")).out).not.toContain("first");
+  expect((await kelp("df --volumes")).out).not.toContain("first");
 });
 
 test("Ctrl-C stops an import that waits for input, and releases the volume", async () => {
@@ -171,7 +171,7 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
     .toMatchObject({ exitCode: 0 });
   expect((await kelp(`volume export temp ${directory}/temp.raw`)).err).toContain("was deleted");
   expect(await json("volume info temp")).not.toHaveProperty("lockHolder");
-  expect(await json("volume du temp")).toMatchObject([{ totalBytes: 0 }]);
+  expect(await json("df volume:temp")).toMatchObject([{ totalBytes: 0 }]);
   expect(await json(`volume rm temp ${CONFIRM}`)).toEqual({ name: "temp", removed: true });
 });
 
