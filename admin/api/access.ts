@@ -85,7 +85,7 @@ export class Access {
     if (audience === "signedOut") return;
     if (caller === undefined) {
       throw accessDenied(
-        "Sign in, or send a key from kelp user api-key create with Basic authentication.",
+        "Sign in, or send a key from kelp user key create --api with Basic authentication.",
       );
     }
     const isAllowed = {
@@ -234,7 +234,7 @@ function roleError({ user, role }: Caller): OperationError {
   return accessDenied(
     role === user.role
       ? `User ${user.name} has the role ${role}, which does not allow this request.`
-      : `An S3 key has only the role user. For the role ${user.role}, use a key from kelp user api-key create ${user.name}, or a link from kelp dashboard.`,
+      : `An S3 key has only the role user. For the role ${user.role}, use a key from kelp user key create ${user.name} --api, or a link from kelp dashboard.`,
   );
 }
 

@@ -229,7 +229,7 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
       apiKey: {
         type: "http",
         scheme: "basic",
-        description: "A key pair from kelp user api-key create",
+        description: "A key pair from kelp user key create --api",
       },
       signature: {
         type: "apiKey",

@@ -39,7 +39,7 @@ const SOURCES: Record<string, (context: OperationContext, check: Check) => Promi
       context.session.log.error(message),
     );
     for (const { name, policy, keys } of users) {
-      const fix = `kelp user policy set ${name} FILE`;
+      const fix = `kelp user policy ${name} FILE`;
       check(`policy of user ${name}`, policy, fix);
       for (const { accessKey, policy } of keys)
         check(`policy of key ${accessKey}`, policy, `${fix} --access-key ${accessKey}`);

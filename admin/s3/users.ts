@@ -153,7 +153,7 @@ export const removeUser = defineOperation({
   async run(context, { user }) {
     const { name } = await readUser(context, user);
     context.caller.confirm?.(
-      `removing ${name} deletes its keys and orphans its buckets, unlike kelp user suspend`,
+      `removing ${name} deletes its keys and orphans its buckets, unlike kelp user set --suspend`,
     );
     await openUsers(context).remove(user);
     return { name, removed: true };

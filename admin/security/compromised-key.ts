@@ -43,7 +43,7 @@ export const revokeCompromisedKey = defineOperation({
   async run(context, { user: name, accessKey }) {
     const { features } = await context.map();
     if (!features.has("safe-recovery")) {
-      const hint = `Run kelp user suspend ${name} until then; see kelp versions.`;
+      const hint = `Run kelp user set ${name} --suspend until then; see kelp versions.`;
       throw errorWithHint("REJECTED", "nothing was revoked: this needs a finished upgrade", hint);
     }
     // The revocation stops the key's own restores, which the review must still list.
@@ -109,7 +109,7 @@ function describeRestore(restore: RunningRestore, revokedKey: string): string {
   const hasKey = method.endsWith("Key");
   if (hasKey && source === revokedKey) return `${start} with this key: stopping, but not undone`;
   const starter = hasKey ? `with key ${source}` : "in the dashboard";
-  return `${start} ${starter}: still running; to stop it, run kelp user suspend ${userId}`;
+  return `${start} ${starter}: still running; to stop it, run kelp user set ${userId} --suspend`;
 }
 
 /** `kelp health` shows a mute only while its check is raised. */

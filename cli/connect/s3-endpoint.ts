@@ -125,7 +125,7 @@ async function requireRegisteredGateway(client: ClusterSession["client"], url: U
   const gateways = await readRegistrations(client, "gateway");
   const address = `${url.hostname}:${url.port || HTTPS_PORT}`;
   if ([...gateways.values()].some((gateway) => gateway.address === address)) return;
-  throw errorWithHint("FAILED", `no gateway is running at ${address}`, "See kelp gateway ls.");
+  throw errorWithHint("FAILED", `no gateway is running at ${address}`, "See kelp endpoint ls.");
 }
 
 function readDefaults(

@@ -12,7 +12,7 @@ components:
     apiKey:
       type: http
       scheme: basic
-      description: A key pair from kelp user api-key create
+      description: A key pair from kelp user key create --api
     signature:
       type: apiKey
       in: header

@@ -19,7 +19,7 @@ const ADMIN_PATH = /^\/minio\/(?:admin|kms)\/v\d\//;
 const ADMIN_QUERY = /(?:^|&)(?:accessKey|bucket|group|name|policyName)=/;
 /** The first pattern that matches the path applies. */
 const ADMIN_EQUIVALENTS: readonly (readonly [RegExp, string])[] = [
-  [/polic/, "kelp user policy set, kelp bucket grant or kelp user key create --bucket"],
+  [/polic/, "kelp user policy, kelp bucket grant or kelp user key create --bucket"],
   [/service-account|access-key/, "kelp user key"],
   [/group/, "kelp user set --groups"],
   [/idp/, "kelp user oidc"],

@@ -76,7 +76,7 @@ test.each(["--help", "--version", "stauts"])("kelp %s loads no command", (line) 
 test.each([
   ["status", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
   ["osd ls", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
-  ["gateway ls", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
+  ["gateway class ls", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
   ["osd run", /\/commands\/osd\/osd\.js|\/fastify\//],
 ])("kelp %s does not load %s", (line, unwanted) => {
   expect(listModules(`${line} --help`).filter((url) => unwanted.test(url))).toEqual([]);

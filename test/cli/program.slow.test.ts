@@ -181,11 +181,11 @@ describe("conventions", async () => {
     const without = (verb: string) =>
       pathsWhere((each) => hasVerb(each, "create") && !hasVerb(each, verb));
     // `user info` lists a user's keys, and a master key can only be disabled.
-    expect([without("ls"), without("rm")]).toEqual([["user api-key", "user key"], ["gateway kms"]]);
+    expect([without("ls"), without("rm")]).toEqual([["user key"], ["gateway kms"]]);
   });
 
   test("a removal takes --yes, unless it loses no data or only the one object that it names", () => {
-    const removals = /^(?:rm|deleteall|destroy|purge|lost|rollback|recreate)$/;
+    const removals = /^(?:rm|destroy|purge|lost|rollback|recreate)$/;
     expect(pathsWhere((each) => removals.test(each.name()) && !hasOption(each, "--yes"))).toEqual(
       [
         "alert",
@@ -198,8 +198,6 @@ describe("conventions", async () => {
         "monitor",
         "object",
         "pg upmap",
-        "user policy",
-        "znode",
       ].map((group) => `${group} rm`),
     );
   });
@@ -218,12 +216,19 @@ describe("confirmation", () => {
   test.each([true, false])(
     "the answer %s decides whether the command takes effect",
     async (answer) => {
-      const args = (verb: string) => ["znode", verb, "--server", coordinator.address, "--", "/a"];
+      const args = (verb: string) => [
+        "znode",
+        ...verb.split(" "),
+        "--server",
+        coordinator.address,
+        "--",
+        "/a",
+      ];
       await runInProcess(args("create"));
-      expect((await runInProcess(args("deleteall"))).exitCode).toBe(EXIT_CODE.rejected);
+      expect((await runInProcess(args("rm -r"))).exitCode).toBe(EXIT_CODE.rejected);
       const ask = vi.fn(async () => answer);
       const stdout = vi.spyOn(process.stdout, "write").mockReturnValue(true);
-      const error = await runProgram("1.2.3", args("deleteall"), ask).catch((thrown) => thrown);
+      const error = await runProgram("1.2.3", args("rm -r"), ask).catch((thrown) => thrown);
       stdout.mockRestore();
       expect(ask.mock.calls).toEqual([[expect.stringContaining("/a")]]);
       expect(error?.code).toBe(answer ? undefined : "REJECTED");

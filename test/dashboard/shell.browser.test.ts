@@ -15,7 +15,7 @@ describeInBrowser("the dashboard's frame", () => {
   test("signs in and out with the keyboard, and loads little and nothing external", async () => {
     const page = await open("", { user: null, expectedErrors: /403.*v1\/session/ });
     const { accessKey, secretKey } = JSON.parse(
-      await cluster.kelp("user", "api-key", "create", "default", "--json"),
+      await cluster.kelp("user", "key", "create", "default", "--api", "--json"),
     );
     await page.getByLabel("Access key").fill(accessKey);
     await page.keyboard.press("Tab");

@@ -72,7 +72,7 @@ test("no OSD stores plaintext, and the keys survive the loss of the monitors", a
   await expect(kelp.run("gateway", "kms", "rotate", "fotos")).rejects.toThrow("photos");
   for (const object of OBJECTS) await upload(s3, object);
   await kelp.run("gateway", "kms", "rotate", "photos");
-  await kelp.run("gateway", "kms", "disable", "photos");
+  await kelp.run("gateway", "kms", "set", "photos", "--disable");
   await kelp.run("down");
 
   for (const osd of ["osd.0", "osd.1"]) {
@@ -88,7 +88,7 @@ test("no OSD stores plaintext, and the keys survive the loss of the monitors", a
   expect(await kelp.run("gateway", "kms", "ls")).toMatch(
     /default +enabled +1 .*\nphotos +disabled +2 /,
   );
-  await kelp.run("gateway", "kms", "enable", "photos");
+  await kelp.run("gateway", "kms", "set", "photos", "--enable");
   for (const { name, Body } of OBJECTS) {
     const stored = await (await recovered.getObject(name)).Body?.transformToByteArray();
     expect(Body.equals(stored ?? Buffer.of()), name.Key).toBe(true);

@@ -188,7 +188,7 @@ async function measureFiles(run: Run): Promise<void> {
 }
 
 async function measureDashboard({ site, meter, adminUrl }: Run): Promise<void> {
-  const key = await site.cluster.kelp("user", "api-key", "create", USER.accessKey, "--json");
+  const key = await site.cluster.kelp("user", "key", "create", USER.accessKey, "--api", "--json");
   const { accessKey, secretKey } = JSON.parse(key);
   const headers = { authorization: `Basic ${btoa(`${accessKey}:${secretKey}`)}` };
   const get = (route: string) => fetch(`${adminUrl}/v1/${route}`, { headers });

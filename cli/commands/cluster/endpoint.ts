@@ -22,6 +22,7 @@ import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatFields, type TableOptions } from "../../output/table.ts";
 import { wrapLine } from "../../output/text.ts";
+import { registerServerList } from "./server-list.ts";
 
 export function registerEndpoint(program: Command): void {
   const endpoint = subcommand(program, "endpoint", "give the cluster one name and address");
@@ -29,6 +30,7 @@ export function registerEndpoint(program: Command): void {
   addQueryOptions(subcommand(endpoint, "info", "show the URLs, address and certificate")).action(
     async (flags) => print(flags, await perform(flags, getEndpoint, {}), formatStatus),
   );
+  registerServerList(endpoint);
   addConfirmOption(addQueryOptions(subcommand(endpoint, "rm", "remove the endpoint"))).action(
     (flags) =>
       withContext(flags, async (context) => {

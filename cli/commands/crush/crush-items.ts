@@ -1,3 +1,4 @@
+/** Describes the items and rules of a CRUSH map. */
 import { ruleLines } from "../../../crush/format/text-printer.ts";
 import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
 

@@ -8,6 +8,7 @@ import {
 } from "../../../admin/s3/gateway.ts";
 import type { MasterKeyView } from "../../../admin/view/schemas.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
@@ -18,22 +19,26 @@ export function registerKms(parent: Command): void {
   addOsdOptions(subcommand(kms, "ls", "list the master keys")).action(async (flags) =>
     print(flags, await perform(flags, listMasterKeys, {}), formatKeys),
   );
-  for (const [verb, summary] of [
-    ["create", "create a key for SSE-KMS"],
-    ["rotate", "add a key version for new objects; old ones stay readable"],
-    ["disable", "block reads and writes of the objects that use a key"],
-    ["enable", "enable a key again"],
-  ] as const) {
-    addOsdOptions(subcommand(kms, verb, summary))
-      .argument("<key>", "key name, or TENANT:NAME for the buckets of a tenant")
-      .action(async (name, flags) => {
-        const key =
-          verb === "enable" || verb === "disable"
-            ? await perform(flags, updateMasterKey, { name, isEnabled: verb === "enable" })
-            : await perform(flags, verb === "create" ? createMasterKey : rotateMasterKey, { name });
-        await printLine(flags, key, `${verb}d key ${name}`);
-      });
-  }
+  const addCommand = (verb: string, summary: string) =>
+    addOsdOptions(subcommand(kms, verb, summary)).argument(
+      "<key>",
+      "key name, or TENANT:NAME for the buckets of a tenant",
+    );
+  addCommand("create", "create a key for SSE-KMS").action(async (name, flags) =>
+    printLine(flags, await perform(flags, createMasterKey, { name }), `created key ${name}`),
+  );
+  addCommand("rotate", "add a key version for new objects; old ones stay readable").action(
+    async (name, flags) =>
+      printLine(flags, await perform(flags, rotateMasterKey, { name }), `rotated key ${name}`),
+  );
+  addCommand("set", "disable a key, or enable it again")
+    .option("--disable", "block reads and writes of the objects that use the key")
+    .option("--enable", "allow them again")
+    .action(async (name, { enable: isEnabled = false, disable = false, ...flags }) => {
+      if (isEnabled === disable) throw usageError("specify either --disable or --enable");
+      const key = await perform(flags, updateMasterKey, { name, isEnabled });
+      await printLine(flags, key, `${isEnabled ? "enabled" : "disabled"} key ${name}`);
+    });
 }
 
 function formatKeys(keys: readonly MasterKeyView[], options: TableOptions): string[] {

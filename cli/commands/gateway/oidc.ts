@@ -8,6 +8,7 @@ import {
   unbindIdentity,
 } from "../../../admin/s3/oidc.ts";
 import type { ProviderView } from "../../../admin/view/oidc-schemas.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { readInput } from "../../args/map-file.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
@@ -32,17 +33,17 @@ export function registerOidc(parent: Command): void {
     );
   addCommand("bind", "let a subject act as a user, and print its role ARN")
     .argument("<user>", "user name or ID")
-    .argument("<provider>", "provider name")
-    .argument("<subject>", "the sub claim of its tokens")
+    .argument("[provider]", "provider name")
+    .argument("[subject]", "the sub claim of its tokens")
+    .option("--off", "remove the user's identity instead")
     .action(async (user, provider, subject, flags) => {
+      if (flags.off && provider === undefined)
+        return await print(flags, await perform(flags, unbindIdentity, { user }), () => []);
+      if (flags.off || provider === undefined || subject === undefined)
+        throw usageError("specify either a provider and a subject, or --off");
       const bound = await perform(flags, bindIdentity, { user, provider, subject });
       await print(flags, bound, ({ roleArn }) => [`${roleArn}\n`]);
     });
-  addCommand("unbind", "remove a user's identity")
-    .argument("<user>", "user name or ID")
-    .action(async (user, flags) =>
-      print(flags, await perform(flags, unbindIdentity, { user }), () => []),
-    );
 }
 
 function registerCreate(oidc: Command): void {

@@ -1,6 +1,7 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
 import { readFileSync } from "node:fs";
 import { Argument, type Command, Option } from "@commander-js/extra-typings";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { putBucketKey } from "../../../admin/s3/bucket-key.ts";
 import {
   createAccessKey,
@@ -104,7 +105,7 @@ export function optionalField(title: string, text: string | undefined): [string,
 }
 
 function formatPolicyField(title: string, policy: string | undefined): [string, Cell][] {
-  return policy === undefined ? [] : [[title, "set; see kelp user policy get"]];
+  return policy === undefined ? [] : [[title, "set; see kelp user policy"]];
 }
 
 export function formatUsers(users: readonly UserView[], options: TableOptions = {}): string[] {
@@ -148,8 +149,7 @@ export function registerUser(program: Command): void {
   registerViews(user);
   registerKeys(user);
   registerOidc(user);
-  registerApiKeys(user);
-  registerPolicies(user);
+  registerPolicy(user);
   registerChanges(user);
 }
 
@@ -265,7 +265,10 @@ function registerViews(user: Command): void {
 }
 
 function registerKeys(user: Command): void {
-  const key = subcommand(user, "key", "add or remove access keys");
+  const key = subcommand(user, "key", "add or remove S3 keys and API keys").description(
+    "Add or remove keys. An API key has its user's role in the admin API and the dashboard. An S3 key does not.",
+  );
+  const s3Options = ["accessKey", "secretKey", "policy", "readAllBuckets", "bucket", "readOnly"];
   addKeyOptions(addUserCommand(key, "create", "add an access key and print it with its secret key"))
     .option("--policy <file>", "restrict the key with this JSON policy")
     .option("--read-all-buckets", "let it read every owner's buckets and write nothing")
@@ -276,7 +279,19 @@ function registerKeys(user: Command): void {
       ).conflicts(["policy", "readAllBuckets"]),
     )
     .option("--read-only", "with --bucket, allow only listing and downloading")
-    .action(async (user, { bucket, readOnly, ...flags }) => {
+    .addOption(
+      new Option("--api", "add an API key; its secret is printed only this once").conflicts(
+        s3Options,
+      ),
+    )
+    .option(
+      "--rgw-admin",
+      "with --api, let CloudStack manage users and buckets through RGW's admin API",
+    )
+    .action(async (user, { bucket, readOnly, api, rgwAdmin: isRgwAdmin, ...flags }) => {
+      if (api)
+        return await printKey(flags, await perform(flags, createApiKey, { user, isRgwAdmin }));
+      if (isRgwAdmin) throw usageError("--rgw-admin needs --api");
       if (bucket !== undefined) {
         const { policy: _, ...pair } = readKey(flags);
         const input = { user, bucket, access: readOnly ? "read" : "write", ...pair } as const;
@@ -286,29 +301,23 @@ function registerKeys(user: Command): void {
       const input = { user, readsAllBuckets: flags.readAllBuckets, ...readKey(flags) };
       await printKey(flags, await perform(flags, createAccessKey, input));
     });
-  registerRemoval(key, "access key", removeAccessKey);
+  registerKeyRemoval(key);
 }
 
-function registerApiKeys(user: Command): void {
-  const key = subcommand(user, "api-key", "add or remove keys for the admin API").description(
-    "An API key has its user's role in the admin API and the dashboard. An S3 key does not.",
-  );
-  addUserCommand(key, "create", "add an API key and print its secret, only this once")
-    .option("--rgw-admin", "let CloudStack manage users and buckets through RGW's admin API")
-    .action(async (user, flags) =>
-      printKey(flags, await perform(flags, createApiKey, { user, isRgwAdmin: flags.rgwAdmin })),
-    );
-  registerRemoval(key, "API key", removeApiKey);
-}
-
-function registerRemoval(key: Command, noun: string, remove: typeof removeAccessKey): void {
-  addConfirmOption(addUserCommand(key, "rm", `revoke an ${noun}`))
-    .argument("<access-key>", `${noun} ID, as shown by kelp user info`)
+function registerKeyRemoval(key: Command): void {
+  addConfirmOption(addUserCommand(key, "rm", "revoke an S3 key or an API key"))
+    .argument("<access-key>", "key ID, as shown by kelp user info")
     .option("--compromised", COMPROMISED_HELP)
     .action(async (user, accessKey, flags) => {
       const input = { user, accessKey };
-      if (!flags.compromised)
-        return await print(flags, await perform(flags, remove, input), formatUser);
+      if (!flags.compromised) {
+        const changed = await withContext(flags, async (context) => {
+          const { apiKeys } = await runOperation(context, getUser, { user });
+          const isApiKey = apiKeys.some((each) => each.accessKey === accessKey);
+          return await runOperation(context, isApiKey ? removeApiKey : removeAccessKey, input);
+        });
+        return await print(flags, changed, formatUser);
+      }
       const report = await perform(flags, revokeCompromisedKey, input);
       const lines = [
         `${user} no longer has key ${accessKey} or any temporary URL key.`,
@@ -321,65 +330,73 @@ function registerRemoval(key: Command, noun: string, remove: typeof removeAccess
     });
 }
 
-function registerPolicies(user: Command): void {
-  const group = subcommand(user, "policy", "restrict a user or an access key").description(
-    "Restrict a user or one of its access keys. A policy never grants access.",
-  );
-  const addCommand = (name: string, summary: string) =>
-    addUserCommand(group, name, summary).option(
-      "--access-key <key>",
-      "use the policy of this key instead of the user's",
-    );
-  addCommand("set", "set the policy of a user or an access key")
-    .argument("<file>", "JSON policy; - reads it from standard input")
-    .action(async (user, file, { accessKey, ...flags }) => {
+function registerPolicy(user: Command): void {
+  addUserCommand(user, "policy", "print or replace the policy of a user or an access key")
+    .description(
+      "Print or replace the policy that restricts a user or one of its access keys. A policy never grants access.",
+    )
+    .argument("[file]", "the new policy as JSON; - for standard input")
+    .option("--access-key <key>", "use the policy of this key instead of the user's")
+    .option("--off", "remove the policy")
+    .action(async (user, file, { accessKey, off, ...flags }) => {
+      if (off && file !== undefined) throw usageError("--off cannot be used with a file");
+      if (off)
+        return await print(
+          flags,
+          await perform(flags, removePolicy, { user, accessKey }),
+          formatUser,
+        );
+      if (file === undefined) return await printPolicy(flags, user, accessKey);
       const input = { user, accessKey, policy: readPolicy(file) };
       await print(flags, await perform(flags, setPolicy, input), formatUser);
     });
-  addCommand("get", "print the policy of a user or an access key")
-    .alias("info")
-    .action(async (name, { accessKey, ...flags }) => {
-      const user = await perform(flags, getUser, { user: name });
-      const holder =
-        accessKey === undefined ? user : user.keys.find((key) => key.accessKey === accessKey);
-      const { policy } = holder ?? throwNoSuchKey(user, accessKey);
-      const owner = accessKey === undefined ? `user ${user.name}` : `access key ${accessKey}`;
-      if (policy === undefined) throw new OperationError("NOT_FOUND", `${owner} has no policy`);
-      await print(flags, JSON.parse(policy), (value) => [`${JSON.stringify(value, null, 2)}\n`]);
-    });
-  addCommand("rm", "remove the policy of a user or an access key").action(
-    async (user, { accessKey, ...flags }) =>
-      print(flags, await perform(flags, removePolicy, { user, accessKey }), formatUser),
-  );
+}
+
+async function printPolicy(
+  flags: MapFlags,
+  name: string,
+  accessKey: string | undefined,
+): Promise<void> {
+  const user = await perform(flags, getUser, { user: name });
+  const holder =
+    accessKey === undefined ? user : user.keys.find((key) => key.accessKey === accessKey);
+  const { policy } = holder ?? throwNoSuchKey(user, accessKey);
+  const owner = accessKey === undefined ? `user ${user.name}` : `access key ${accessKey}`;
+  if (policy === undefined) throw new OperationError("NOT_FOUND", `${owner} has no policy`);
+  await print(flags, JSON.parse(policy), (value) => [`${JSON.stringify(value, null, 2)}\n`]);
 }
 
 function registerChanges(user: Command): void {
-  addUserCommand(user, "suspend", "suspend a user, disabling all its keys").action((name, flags) =>
-    change(flags, name, { isSuspended: true }),
-  );
-  addUserCommand(user, "resume", "re-enable a suspended user").action((name, flags) =>
-    change(flags, name, { isSuspended: false }),
-  );
-  addAccessOptions(addUserCommand(user, "set", "change a user's attributes"))
+  addAccessOptions(
+    addUserCommand(user, "set", "change a user's role, quota or other attributes, or suspend it"),
+  )
     .option("--display-name <text>", "display name")
     .option("--email <address>", 'email address, usable in ACL grants; "" removes it')
+    .option(
+      "--quota <size>",
+      "maximum size of all its buckets, e.g. 10GiB; 0 for no limit",
+      parseSize,
+    )
+    .option("--max-objects <n>", "maximum objects in all its buckets; 0 for no limit", parseCount)
     .option("--max-buckets <n>", "maximum number of buckets", parseCount)
-    .action((name, { displayName, email, maxBuckets: bucketsMax, ...flags }) =>
-      change(flags, name, { displayName, email, bucketsMax, ...readAccess(flags) }),
-    );
-  addUserCommand(user, "quota", "set the quota for all of a user's buckets combined")
-    .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
-    .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
-    .action((name, { bytes: bytesMax, objects: objectsMax, ...flags }) => {
-      if (bytesMax === undefined && objectsMax === undefined)
-        throw usageError("specify a limit with --bytes or --objects");
-      return change(flags, name, { quota: { bytesMax, objectsMax } });
+    .option("--suspend", "disable all its keys")
+    .option("--no-suspend", "enable its keys again")
+    .action(async (user, flags) => {
+      const { displayName, email, maxBuckets: bucketsMax, suspend: isSuspended } = flags;
+      const { quota: bytesMax, maxObjects: objectsMax } = flags;
+      const quota = (bytesMax ?? objectsMax) === undefined ? undefined : { bytesMax, objectsMax };
+      const input = {
+        user,
+        displayName,
+        email,
+        bucketsMax,
+        isSuspended,
+        quota,
+        ...readAccess(flags),
+      };
+      await print(flags, await perform(flags, updateUser, input), formatUser);
     });
   addConfirmOption(addUserCommand(user, "rm", "remove a user and all its keys")).action(
     async (user, flags) => print(flags, await perform(flags, removeUser, { user }), () => []),
   );
-}
-
-async function change(flags: MapFlags, user: string, changes: UserChange): Promise<void> {
-  await print(flags, await perform(flags, updateUser, { user, ...changes }), formatUser);
 }

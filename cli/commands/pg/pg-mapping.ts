@@ -16,7 +16,7 @@ import { placementPool } from "../../../cluster/map/pool-info.ts";
 import { type Cell, formatFields, type TableOptions } from "../../output/table.ts";
 import { requirePool } from "../pool/pool-list.ts";
 
-export interface MappingStage {
+interface MappingStage {
   /** Null marks a position with no OSD. */
   readonly osds: readonly (number | null)[];
   readonly primary: number | null;

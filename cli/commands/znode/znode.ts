@@ -100,7 +100,6 @@ export function registerZnode(program: Command): void {
   registerReading(znode);
   registerWriting(znode);
   registerDeleting(znode);
-  registerAcl(znode);
   registerMigration(znode);
 }
 
@@ -121,12 +120,21 @@ function addCommand(znode: Command, name: string, summary: string) {
 }
 
 function registerReading(znode: Command): void {
-  declareList(znode).action((path, flags) =>
-    withClient(flags, (client) => pageOut(formatListing(client, path, flags))),
-  );
-  addPathCommand(znode, "get", "print a znode's data (binary as a hex dump on a terminal)").action(
-    (path, flags) =>
+  declareList(znode).action((path, flags) => {
+    const { recursive, depth, json } = flags;
+    if (depth !== undefined && !recursive) throw usageError("--depth requires --recursive");
+    return withClient(flags, async (client) => {
+      if (!recursive) await pageOut(formatListing(client, path, flags));
+      else if (!json) await pageOut(drawTree({ client, path, depth }));
+      else
+        for (const each of await listSubtree(client, path)) write(formatJsonLine({ path: each }));
+    });
+  });
+  addPathCommand(znode, "get", "print a znode's data (binary as a hex dump on a terminal)")
+    .option("--acl", "print its ACL instead")
+    .action((path, flags) =>
       withClient(flags, async (client) => {
+        if (flags.acl) return await printAcl(client, path, flags.json);
         const { data, stat } = await client.getData(path);
         if (flags.json) {
           await writeOut(process.stdout, [
@@ -135,7 +143,7 @@ function registerReading(znode: Command): void {
         } else if (process.stdout.isTTY === true) await pageOut(once(formatBytesForTerminal(data)));
         else process.stdout.write(data);
       }),
-  );
+    );
   addPathCommand(znode, "info", "print a znode's stat").action((path, flags) =>
     withClient(flags, async (client) => {
       const stat = await client.exists(path);
@@ -144,24 +152,22 @@ function registerReading(znode: Command): void {
       await writeOut(process.stdout, flags.json ? [json] : formatStat(stat));
     }),
   );
-  addPathCommand(znode, "tree", "show a znode and its descendants as a tree")
-    .option("--depth <n>", "maximum depth", parseUnsigned)
-    .action((path, flags) =>
-      withClient(flags, async (client) => {
-        const { depth } = flags;
-        if (!flags.json) await pageOut(drawTree({ client, path, depth }));
-        else
-          for (const each of await listSubtree(client, path)) write(formatJsonLine({ path: each }));
-      }),
-    );
   registerWatch(znode);
 }
 
 function declareList(znode: Command) {
-  return addPathCommand(znode, "ls", "list a znode's children")
+  return addPathCommand(znode, "ls", "list a znode's children or descendants")
     .option("-l, --long", "include size, child count and modification time")
     .option("--after <name>", "list only names that sort after this one")
-    .option("--limit <n>", "maximum number of names", parseUnsigned);
+    .option("--limit <n>", "maximum number of names", parseUnsigned)
+    .addOption(
+      new Option("-r, --recursive", "show all descendants as a tree").conflicts([
+        "long",
+        "after",
+        "limit",
+      ]),
+    )
+    .option("--depth <n>", "maximum depth of the tree", parseUnsigned);
 }
 
 function registerWatch(znode: Command): void {
@@ -229,11 +235,19 @@ async function* formatListing(
 }
 
 function registerWriting(znode: Command): void {
-  addPathCommand(znode, "set", "set a znode's data")
+  addPathCommand(znode, "set", "set a znode's data or ACL")
     .argument("[data]", "new data; - for standard input")
     .option("-f, --file <file>", "read the data from a file")
-    .option("--if-version <n>", "fail unless the znode has this version", parseInteger)
-    .action(async (path, text, flags) => {
+    .option("--acl <list>", "set the ACL instead, e.g. world:anyone:r,auth::cdrwa", parseAcl)
+    .option("--if-version <n>", "fail unless the data or the ACL has this version", parseInteger)
+    .action(async (path, text, { acl, ...flags }) => {
+      if (acl !== undefined) {
+        if ((text ?? flags.file) !== undefined) throw usageError("--acl cannot be used with data");
+        return await withClient(flags, async (client) => {
+          await client.setAcl(path, acl, flags.ifVersion ?? ANY_VERSION);
+          await printAcl(client, path, flags.json);
+        });
+      }
       const data = readData(text, flags.file);
       if (data === undefined) {
         throw usageError(
@@ -300,17 +314,20 @@ function createModeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
 }
 
 function registerDeleting(znode: Command): void {
-  addPathCommand(znode, "rm", "delete a znode that has no children")
+  addConfirmOption(addPathCommand(znode, "rm", "delete a znode"))
+    .addOption(
+      new Option("-r, --recursive", "also delete all its descendants").conflicts("ifVersion"),
+    )
+    .option("--dry-run", "with --recursive, print the paths without deleting them")
     .option("--if-version <n>", "fail unless the znode has this version", parseInteger)
-    .action((path, flags) =>
-      withClient(flags, async (client) => {
-        await client.delete(path, flags.ifVersion ?? ANY_VERSION);
-        if (flags.json) write(formatJsonLine({ deleted: 1 }));
-      }),
-    );
-  addConfirmOption(addPathCommand(znode, "deleteall", "delete a znode and all its descendants"))
-    .option("--dry-run", "print the paths without deleting them")
     .action(async (path, flags) => {
+      if (!flags.recursive) {
+        if (flags.dryRun) throw usageError("--dry-run requires --recursive");
+        return await withClient(flags, async (client) => {
+          await client.delete(path, flags.ifVersion ?? ANY_VERSION);
+          if (flags.json) write(formatJsonLine({ deleted: 1 }));
+        });
+      }
       if (path === ROOT_PATH || path === "/zookeeper") {
         throw usageError(`${path} cannot be deleted; specify a path below it`);
       }
@@ -331,20 +348,14 @@ function registerDeleting(znode: Command): void {
     });
 }
 
-function registerAcl(znode: Command): void {
-  addPathCommand(znode, "acl", "show or set a znode's ACL")
-    .option("--set <list>", "new ACL, e.g. world:anyone:r,auth::cdrwa", parseAcl)
-    .option("--if-version <n>", "fail unless the ACL has this version", parseInteger)
-    .action((path, flags) =>
-      withClient(flags, async (client) => {
-        if (flags.set !== undefined) {
-          await client.setAcl(path, flags.set, flags.ifVersion ?? ANY_VERSION);
-        }
-        const { acl, stat } = await client.getAcl(path);
-        const json = formatJsonLine({ path, acl: acl.map(formatAcl), aversion: stat.aversion });
-        write(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
-      }),
-    );
+async function printAcl(
+  client: ZooKeeperClient,
+  path: string,
+  isJson: boolean | undefined,
+): Promise<void> {
+  const { acl, stat } = await client.getAcl(path);
+  const json = formatJsonLine({ path, acl: acl.map(formatAcl), aversion: stat.aversion });
+  write(isJson ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
 }
 
 function registerMigration(znode: Command): void {

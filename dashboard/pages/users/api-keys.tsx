@@ -47,7 +47,7 @@ export function ApiKeysCard({ user, onChange }: UserProps) {
       title="API keys"
       description={
         isProvisioner
-          ? `These give access to the data of volumes. To add one, run kelp user api-key create ${user.name}.`
+          ? `These give access to the data of volumes. To add one, run kelp user key create ${user.name} --api.`
           : "These have the user's role in the admin API and the dashboard. Access keys do not."
       }
       actions={!isProvisioner && <AddApiKeyButton user={user} onChange={onChange} />}

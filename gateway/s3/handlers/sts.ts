@@ -30,7 +30,7 @@ import type { Gateway } from "./gateway.ts";
 const API_VERSION = "2011-06-15";
 const IAM_VERSION = "2010-05-08";
 const NO_IAM =
-  "Kelp has no IAM API. Use kelp user create, kelp user key create --bucket or kelp user policy set.";
+  "Kelp has no IAM API. Use kelp user create, kelp user key create --bucket or kelp user policy.";
 /** MinIO's documentation uses this ARN where an SDK requires one. It means the caller's role. */
 const PLACEHOLDER_ROLE = "arn:xxx:xxx:xxx:xxxx";
 const NAMESPACE = { xmlns: `https://sts.amazonaws.com/doc/${API_VERSION}/` };

@@ -102,7 +102,7 @@ test("identifies a person by issuer and subject, and never by name or email addr
   const users = [local, ann, await userOf({ claims: { sub: "2" } }), await other.userOf()];
   expect(new Set(users.map(({ id }) => id)).size).toBe(4);
   expect(await userOf({ userInfo: { email: "new@corp.test" } })).toEqual(ann);
-  expect((await cluster.run("user", "api-key", "create", ann.name)).exitCode).toBe(2);
+  expect((await cluster.run("user", "key", "create", ann.name, "--api")).exitCode).toBe(2);
 });
 
 test("each sign-in sets the role and the groups", async () => {

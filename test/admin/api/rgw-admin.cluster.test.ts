@@ -41,7 +41,7 @@ const statusOf = async (...args: Parameters<typeof call>) => (await call(...args
 
 async function createManager(name: string): Promise<Key> {
   await kelp(`user create ${name}`);
-  const key = await kelp(`user api-key create ${name} --rgw-admin`);
+  const key = await kelp(`user key create ${name} --api --rgw-admin`);
   await waitFor("the key works", async () => (await statusOf(key, "GET /admin/bucket")) === 200);
   return key;
 }
@@ -177,7 +177,7 @@ test("the key lacks its user's role in the admin API", async () => {
     const url = new URL(`${cluster.info.admin}/v1/users`);
     return (await fetchBounded(url, { headers, ca: readCa() })).status;
   };
-  const other: Key = await kelp("user api-key create promoted");
+  const other: Key = await kelp("user key create promoted --api");
   await expect.poll(() => listUsers(other)).toBe(200);
   expect(await listUsers(key)).toBe(403);
 });
@@ -201,7 +201,7 @@ test("a body cannot smuggle a second request to the admin API", async () => {
 
 test("nothing that a gateway can read signs a call, and a revoked key stops working", async () => {
   const key = await createManager("brief");
-  const other: Key = await kelp("user api-key create brief");
+  const other: Key = await kelp("user key create brief --api");
   const { keys, apiKeys } = await withContext({ dir: cluster.directory }, (context) =>
     openUsers(context).get("brief"),
   );
@@ -215,7 +215,7 @@ test("nothing that a gateway can read signs a call, and a revoked key stops work
   const direct = (each: Key) => statusOf(each, "GET /admin/bucket", undefined, cluster.info.admin);
   for (const forgery of forgeries) expect(await direct(forgery)).toBe(403);
   expect(await direct(key)).toBe(200);
-  await kelp(`user api-key rm brief ${key.accessKey}`);
+  await kelp(`user key rm brief ${key.accessKey}`);
   await expect.poll(() => direct(key)).toBe(403);
 });
 

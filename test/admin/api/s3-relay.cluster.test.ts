@@ -173,7 +173,7 @@ test("an admin's upload as another user ends when the admin is suspended", async
   const upload = root.open("PUT", path, { "content-length": "2" });
   const ended = upload.response.then((response) => response.resume(), String);
   upload.request.on("error", () => {}).write("a");
-  await cluster.kelp("user", "suspend", "root");
+  await cluster.kelp("user", "set", "root", "--suspend");
   const signInStatus = async () => (await root.signIn(apiKeyOf("root"))).status;
   await expect.poll(signInStatus, { ...POLL, interval: 2_000 }).toBe(403);
   upload.request.end("b");

@@ -189,10 +189,10 @@ test("a full cluster restores by reference, and refuses copies", async () => {
   expect((await s3.listBuckets()).Buckets).toHaveLength(1);
   await setFree(3);
   expect(await json(await expectRefusal(copy))).toMatchObject({ restored: 2 });
-  await json("user quota alice --objects 7");
+  await json("user set alice --max-objects 7");
   await skipTime(15_000);
   await expectRefusal(copy);
-  await json("user quota alice --objects 8");
+  await json("user set alice --max-objects 8");
   expect(await json(copy)).toMatchObject({ restored: 2, unchanged: 2 });
 });
 

@@ -1,3 +1,4 @@
+/** Runs every mutation as a command, and then sends the same input to its route (invariant A2). */
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -34,7 +35,7 @@ const ENTER = "host maintenance enter HOST --force";
 /** In order. The API gets "two" wherever the command has "one". `~` is a temporary directory. */
 const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.create": `user create one --secret-key ${SECRET}`,
-  "user.update": "user quota one --bytes 0 --objects 5",
+  "user.update": "user set one --quota 0 --max-objects 5",
   "user.key.create": `user key create one --access-key one --secret-key ${SECRET}`,
   "user.bucket-key.put": "user key create root --bucket application",
   "remote.create": `remote create one S3_URL --access-key=peer --secret-key ${SECRET}`,
@@ -42,8 +43,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "gateway.import": "bucket import one",
   "remote.remove": "remote rm one --yes",
   "user.sign-in-link": "dashboard --user one",
-  "user.policy.set": "user policy set one ~/policy",
-  "user.policy.remove": "user policy rm one",
+  "user.policy.set": "user policy one ~/policy",
+  "user.policy.remove": "user policy one --off",
   "user.key.remove": "user key rm one one",
   "user.compromised-key.revoke": [
     "user key rm one one --compromised --yes",
@@ -52,10 +53,10 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "oidc.put":
     "user oidc create one https://one.test --audience kelp --jwks-file ~/jwks --secret-file ~/secret",
   "oidc.bind": "user oidc bind one one app",
-  "oidc.unbind": "user oidc unbind one",
+  "oidc.unbind": "user oidc bind one --off",
   "oidc.remove": "user oidc rm one --yes",
-  "user.api-key.create": "user api-key create one",
-  "user.api-key.remove": "user api-key rm bot-one bot-one-api",
+  "user.api-key.create": "user key create one --api",
+  "user.api-key.remove": "user key rm bot-one bot-one-api",
   "user.provisioner.put": `user provisioner csi --access-key csi --secret-key ${"s".repeat(32)}`,
   "user.remove": "user rm one --yes",
   "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
@@ -79,7 +80,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "endpoint.remove": ["endpoint rm --yes", { undo: "endpoint set --name two.test" }],
   "kms.create": "gateway kms create one",
   "kms.rotate": "gateway kms rotate one",
-  "kms.update": "gateway kms disable one",
+  "kms.update": "gateway kms set one --disable",
   "webhook.put": `bucket webhook create one http://127.0.0.1:1/${SECRET} --allow * --token-file ~/secret`,
   "webhook.remove": [
     "bucket webhook rm one --yes",

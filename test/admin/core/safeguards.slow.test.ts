@@ -199,11 +199,11 @@ test("A15: the admin API cannot remove or replace an alert destination", async (
 test("A15: announces new admins, mutes and reduced protection, but no routine change", async () => {
   const steps: [command: string, topic?: string][] = [
     ["user create ann"],
-    ["user api-key create ann"],
+    ["user key create ann --api"],
     ["user set ann --role admin", "access"],
-    ["user api-key create ann", "access"],
-    ["user suspend ann"],
-    ["user resume ann", "access"],
+    ["user key create ann --api", "access"],
+    ["user set ann --suspend"],
+    ["user set ann --no-suspend", "access"],
     ["user create bob --admin", "access"],
     [`auth create carol --role admin --out ${cluster.keyFile}.carol`, "access"],
     ["health mute OSD_DOWN --sticky", "mute"],

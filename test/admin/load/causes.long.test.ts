@@ -90,7 +90,7 @@ async function openVolume(host: Machine, address: string): Promise<NbdClient> {
 }
 
 function readCharts(host: Machine, address: string, query: string): Promise<Charts> {
-  const script = `key=$(kelp user api-key create default | awk '{print $3}' | paste -sd:)
+  const script = `key=$(kelp user key create default --api | awk '{print $3}' | paste -sd:)
     curl -sS --cacert /var/lib/kelp/tls/ca.pem --user "$key" 'https://${address}:9080/v1/load/charts?${query}'`;
   return host.run(script).then(JSON.parse);
 }

@@ -88,7 +88,7 @@ test("a suspension stops a restore, even if the admin API sees only the resumed 
   const pid = await cluster.pidOf("mon.1.admin");
   process.kill(pid, "SIGSTOP");
   try {
-    for (const action of ["suspend", "resume"]) await kelp(`user ${action} bob`);
+    for (const option of ["--suspend", "--no-suspend"]) await kelp(`user set bob ${option}`);
   } finally {
     process.kill(pid, "SIGCONT");
   }
@@ -161,7 +161,7 @@ test("an admin can suspend its own user, which ends its sessions", async () => {
   await browser.signIn(keyPairOf("gil"));
   const suspension = JSON.stringify({ isSuspended: true });
   expect((await api("gil").send("PATCH", "/v1/users/gil", suspension)).status).toBe(200);
-  await kelp("user resume gil");
+  await kelp("user set gil --no-suspend");
   await expect.poll(async () => (await api("gil").get("/v1/account")).status, POLL).toBe(200);
   expect((await browser.send("GET", "/v1/account")).status).toBe(403);
 });

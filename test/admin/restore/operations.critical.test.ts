@@ -220,7 +220,7 @@ describe("the admin API", () => {
     const input = { target: "s3://quota/a", atMs: await fill("quota", ["a"], "cat") };
     const copyTo = (key: string) => restoreAs(api("cat"), { ...input, to: `s3://quota/${key}` });
     expect(await copyTo("b")).toMatchObject({ report: { restored: 1 } });
-    await kelp("user quota cat --objects 2");
+    await kelp("user set cat --max-objects 2");
     expect(await copyTo("c")).toMatchObject({ code: "QuotaExceeded" });
   });
 

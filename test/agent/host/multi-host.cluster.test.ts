@@ -200,7 +200,9 @@ async function replaceFirstHost(guide: Guide): Promise<void> {
 /** Sends the request that the dashboard would send, to the admin API of host3. */
 function postToDashboard(guide: Guide, path: string, body: object): Promise<string> {
   const json = JSON.stringify(body);
-  return guide.host(3).run(`key=$(kelp user api-key create default | awk '{print $3}' | paste -sd:)
+  return guide
+    .host(3)
+    .run(`key=$(kelp user key create default --api | awk '{print $3}' | paste -sd:)
     eval "$(kelp env)"
     curl -sS --cacert "$AWS_CA_BUNDLE" --user "$key" --json '${json}' \\
       https://${guide.net.host(3).address}:9080/v1${path}`);

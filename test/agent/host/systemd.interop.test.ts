@@ -411,7 +411,7 @@ describe.skipIf(!KELP_LONG || checkNamespaceSupport())("admin API", { timeout: T
     await run(`kelp bootstrap --name host1 --address ${ADDRESS} --disk /mnt/disk1 --metadata-disk /mnt/ssd --no-nbd --no-nfs --systemd
       install -d -o kelp /mnt/spare`);
     await mountDisk("/mnt/disk2");
-    const key = await run("kelp user api-key create default | grep -o '[^ ]*$' | paste -sd:");
+    const key = await run("kelp user key create default --api | grep -o '[^ ]*$' | paste -sd:");
     const add = (disk: string, metadataDisk?: string) =>
       run(`curl -sS -o /dev/null -w '%{http_code}' --cacert /var/lib/kelp/tls/ca.pem --user '${key}' \\
         --json '${JSON.stringify({ host: "host1", disk, metadataDisk })}' https://${ADDRESS}:9080/v1/osds`);

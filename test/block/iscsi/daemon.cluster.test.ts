@@ -44,7 +44,7 @@ test("servers list each other's portals, and hand over on SIGTERM without fencin
 
   // A server whose iSCSI port is in use still serves NBD, and advertises no portal.
   startServer("127.0.0.1", parseAddress(first).port);
-  await expect.poll(() => kelp("nbd ls"), POLL).toHaveLength(3);
+  await expect.poll(() => kelp("endpoint ls nbd"), POLL).toHaveLength(3);
   expect((await grant()).portals).toHaveLength(2);
 
   const discovery = await IscsiClient.connect(first);

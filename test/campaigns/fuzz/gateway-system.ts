@@ -75,8 +75,8 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     const keys = `--access-key=${user.accessKey} --secret-key=${user.secretKey.reveal()}`;
     await kelp(`remote create self ${self} ${keys} --allow default=fuzz*`);
     await kelp("user create driver --role provisioner");
-    const admin = await kelp("user api-key create root");
-    return { gateway, apiKeys: { admin, provisioner: await kelp("user api-key create driver") } };
+    const admin = await kelp("user key create root --api");
+    return { gateway, apiKeys: { admin, provisioner: await kelp("user key create driver --api") } };
   };
   const { gateway, apiKeys } = await start().finally(() => rm(directory, { recursive: true }));
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
@@ -107,7 +107,7 @@ export async function startRgwSystem(onFailure: (reason: string) => void): Promi
   const { directory, keyring, zookeeper, kelp, ...cluster } = await startCluster(onFailure);
   const start = async () => {
     await kelp("user create cloud");
-    const manager = await kelp("user api-key create cloud --rgw-admin");
+    const manager = await kelp("user key create cloud --api --rgw-admin");
     return { manager, gateway: await cluster.startGateway() };
   };
   const { manager, gateway } = await start().finally(() => rm(directory, { recursive: true }));

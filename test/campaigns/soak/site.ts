@@ -84,7 +84,9 @@ export class Site {
     ].join("\n");
     await Promise.all([this.run(configure), this.run(configure, this.vault)]);
     this.ca = await this.run("kelp auth ca");
-    const key = await this.run("kelp user api-key create default | awk '{print $3}' | paste -sd:");
+    const key = await this.run(
+      "kelp user key create default --api | awk '{print $3}' | paste -sd:",
+    );
     this.#apiKey = key.trim();
     await this.run("kelp auth ca > vault.pem", this.vault);
     await this.run(`

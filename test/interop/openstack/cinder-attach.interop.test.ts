@@ -47,7 +47,7 @@ describeWithLinux("os-brick", () =>
         const { kelp, url } = await startCluster(net.ipOf(254));
         await kelp("user create cinder --role provisioner");
         const { accessKey, secretKey } = JSON.parse(
-          await kelp("user api-key create cinder --json"),
+          await kelp("user key create cinder --api --json"),
         );
         const directory = temporaryDirectory();
         const write = async (name: string, text: string) => {

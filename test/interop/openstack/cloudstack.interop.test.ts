@@ -18,7 +18,7 @@ describe.skipIf(API_URL === "")("CloudStack (needs KELP_CLOUDSTACK)", () => {
   test("a tenant creates, shares, limits and deletes a bucket", async () => {
     const { endpoint } = cluster.info.s3;
     await kelp("user create cloudstack");
-    const key = await kelp("user api-key create cloudstack --rgw-admin");
+    const key = await kelp("user key create cloudstack --api --rgw-admin");
     const admin = await logIn("admin", "password");
     const addStore = (secretKey: string) =>
       admin("addObjectStoragePool", {

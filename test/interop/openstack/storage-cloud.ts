@@ -45,7 +45,7 @@ export async function startStorageCloud(protocol: string) {
   await keystone.addObjectStore(endpoint);
 
   await kelp("user create cinder --role provisioner");
-  const { accessKey, secretKey } = await kelp("user api-key create cinder");
+  const { accessKey, secretKey } = await kelp("user key create cinder --api");
   const backend = {
     kelp_api_urls: `http://${keystone.address}:${new URL(info.dashboard).port}`,
     kelp_access_key: accessKey,

@@ -1,10 +1,16 @@
 import { beforeAll, expect, test } from "vitest";
+import type { OsdTree } from "../../../../cli/commands/osd/osd-tree.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeAll, { osds: 1 });
 const run = (line: string) => kelp.out(...line.split(" "));
-const listItems = async (bucket: string): Promise<string[]> =>
-  (await kelp.json("crush", "ls", bucket)).map(({ name }: { name: string }) => name);
+
+async function listItems(bucket: string): Promise<string[]> {
+  const { nodes }: OsdTree = await kelp.json("osd", "tree");
+  const children = assertDefined(nodes.find(({ name }) => name === bucket)?.children, bucket);
+  return nodes.filter(({ id }) => children.includes(id)).map(({ name }) => name);
+}
 
 test("adds a host and its zone once", async () => {
   await run("crush add-host new --zone a");

@@ -25,10 +25,10 @@ test("sets, prints and removes the policies of a user and of a key", async () =>
   expect((await cluster.run("user", "modify", "alice", "--admin")).err).toContain(
     "cannot have a user policy",
   );
-  await cluster.out("user", "policy", "rm", "alice");
-  expect((await cluster.run("user", "policy", "get", "alice")).err).toContain("has no policy");
-  await cluster.out("user", "policy", "set", "alice", file, "--access-key", accessKey);
-  const printed = await cluster.out("user", "policy", "get", "alice", "--access-key", accessKey);
+  await cluster.out("user", "policy", "alice", "--off");
+  expect((await cluster.run("user", "policy", "alice")).err).toContain("has no policy");
+  await cluster.out("user", "policy", "alice", file, "--access-key", accessKey);
+  const printed = await cluster.out("user", "policy", "alice", "--access-key", accessKey);
   expect(JSON.parse(printed)).toEqual(JSON.parse(policy));
 });
 
@@ -39,8 +39,6 @@ test("an invalid policy, file or key changes nothing", async () => {
   expect(await fail("key", "add", "bob", "--policy", await save("{}"))).toContain("invalid policy");
   expect(await fail("key", "add", "bob", "--policy", "")).toContain("cannot read");
   const file = await save(policy);
-  expect(await fail("policy", "set", "bob", file, "--access-key", "")).toContain(
-    "has no access key",
-  );
+  expect(await fail("policy", "bob", file, "--access-key", "")).toContain("has no access key");
   expect(await cluster.json("user", "info", "bob")).toEqual(before);
 });

@@ -70,10 +70,14 @@ describe("kelp user", () => {
 
   test("changes only the given attributes", async () => {
     const before = await cluster.json("user", "create", "alice", "--admin", "--email", "a@x");
-    expect(await cluster.json("user", "suspend", "alice")).toMatchObject({ isSuspended: true });
-    expect(await cluster.json("user", "resume", "alice")).toMatchObject({ isSuspended: false });
-    await cluster.out("user", "quota", "alice", "--bytes", "10GiB", "--objects", "5");
-    const limited = await cluster.json("user", "quota", "alice", "--objects", "0");
+    expect(await cluster.json("user", "set", "alice", "--suspend")).toMatchObject({
+      isSuspended: true,
+    });
+    expect(await cluster.json("user", "set", "alice", "--no-suspend")).toMatchObject({
+      isSuspended: false,
+    });
+    await cluster.out("user", "set", "alice", "--quota", "10GiB", "--max-objects", "5");
+    const limited = await cluster.json("user", "set", "alice", "--max-objects", "0");
     expect(limited.quota).toEqual({ bytesMax: 10 * 2 ** 30 });
     await cluster.out("user", "modify", "alice", "--display-name", "Alice", "--max-buckets", "3");
     await cluster.out("user", "modify", "alice", "--role", "user", "--email", "");
@@ -130,7 +134,8 @@ describe("kelp user", () => {
       [["create", "b/b"], 2, "user name must be"],
       [["create", "bob", "--secret-key", "short"], 2, "secret key must be 8 to 128"],
       [["info", "alcie"], 3, 'no such user "alcie" (did you mean alice?)'],
-      [["quota", "alice"], 2, "specify a limit with --bytes or --objects"],
+      [["key", "create", "alice", "--rgw-admin"], 2, "needs --api"],
+      [["key", "create", "alice", "--api", "--access-key", "K"], 2, "cannot be used with"],
     ];
     for (const [args, exitCode, message] of invalidCommands) {
       const outcome = await cluster.run("user", ...args);
@@ -189,8 +194,8 @@ test("shows a stored quota of 0 as a limit, and keeps it until it is changed", a
     randomBytes,
   });
   await store.create(newUser({ name: "old", createdMs: 0, quota: { bytesMax: 0 } }));
-  expect(await cluster.out("user", "quota", "old", "--objects", "5")).toMatch(/^quota +0 B/m);
-  expect((await cluster.json("user", "quota", "old", "--bytes", "0")).quota).toEqual({
+  expect(await cluster.out("user", "set", "old", "--max-objects", "5")).toMatch(/^quota +0 B/m);
+  expect((await cluster.json("user", "set", "old", "--quota", "0")).quota).toEqual({
     objectsMax: 5,
   });
 });

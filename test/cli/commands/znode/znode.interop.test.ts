@@ -26,13 +26,13 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
     const data = randomBytes(100_000);
     expect(znode(["create", "/a/b", "-", "--parents"], data)).toMatchObject({ status: 0, err: "" });
     expect(znode(["get", "/a/b"]).bytes.equals(data)).toBe(true);
-    const tree = znode(["tree", "/a"]);
+    const tree = znode(["ls", "-r", "/a"]);
     expect(tree.out).toBe("/a\n└─ b\n\n2 nodes\n");
     expect(znode(["delete", "/a"])).toMatchObject({
       status: 1,
       err: "kelp: delete /a: NOTEMPTY: the node has children; delete them first\n",
     });
-    expect(znode(["deleteall", "/a", "--yes"]).out).toBe("deleted 2 nodes\n");
+    expect(znode(["rm", "-r", "/a", "--yes"]).out).toBe("deleted 2 nodes\n");
   });
 
   test("ACLs deny unauthenticated clients", () => {
@@ -40,6 +40,6 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
     expect(znode(["create", "/mine", "x", "--acl", "auth::cdrwa", ...auth]).status).toBe(0);
     expect(znode(["get", "/mine"]).err).toContain("NOAUTH");
     expect(znode(["get", "/mine", ...auth]).out).toBe("x");
-    expect(znode(["acl", "/mine", ...auth]).out).toMatch(/^digest:ann:.{28}:cdrwa\n$/);
+    expect(znode(["get", "--acl", "/mine", ...auth]).out).toMatch(/^digest:ann:.{28}:cdrwa\n$/);
   });
 });

@@ -82,25 +82,26 @@ describe("get, set and create", () => {
   });
 });
 
-describe("delete and deleteall", () => {
+describe("rm", () => {
   test("delete one znode or a subtree", async () => {
     expect((await znode("delete", "/a")).err).toContain("NOTEMPTY");
+    expect(await znode("rm", "/a/b", "--dry-run")).toMatchObject({ exitCode: 2 });
     expect(await znode("delete", "/a/b")).toEqual(success(""));
-    expect(await znode("deleteall", "/a", "--dry-run")).toEqual(success("/a\n/a/c\n/a/c/d\n"));
+    expect(await znode("rm", "-r", "/a", "--dry-run")).toEqual(success("/a\n/a/c\n/a/c/d\n"));
     expect(coordinator.server.nodes.size).toBe(4);
-    expect(await znode("deleteall", "/a", "--yes")).toEqual(success("deleted 3 nodes\n"));
-    expect((await znode("deleteall", "/a", "--yes")).err).toContain("NONODE");
+    expect(await znode("rm", "-r", "/a", "--yes")).toEqual(success("deleted 3 nodes\n"));
+    expect((await znode("rm", "-r", "/a", "--yes")).err).toContain("NONODE");
   });
 
-  test("deleteall reaches every level of a deep subtree", async () => {
+  test("rm -r reaches every level of a deep subtree", async () => {
     for (const path of ["/a/c/d/e", "/a/c/d/e/f"]) await znode("create", path);
-    expect((await znode("deleteall", "/a", "--dry-run")).out).toContain("/a/c/d/e/f");
-    expect((await znode("deleteall", "/a", "--yes")).exitCode).toBe(0);
+    expect((await znode("rm", "-r", "/a", "--dry-run")).out).toContain("/a/c/d/e/f");
+    expect((await znode("rm", "-r", "/a", "--yes")).exitCode).toBe(0);
     expect(coordinator.server.nodes.size).toBe(1);
   });
 
-  test.each(["/", "/zookeeper"])("deleteall %s is rejected", async (path) => {
-    expect(await znode("deleteall", path)).toMatchObject({ exitCode: 2 });
+  test.each(["/", "/zookeeper"])("rm -r %s is rejected", async (path) => {
+    expect(await znode("rm", "-r", path)).toMatchObject({ exitCode: 2 });
     expect(coordinator.server.log).toEqual([]);
   });
 });
@@ -116,19 +117,19 @@ describe("stat, tree and acl", () => {
     expect((await znode("stat", "/none")).err).toMatch(/^kelp: stat \/none: NONODE: /);
   });
 
-  test("tree draws the subtree", async () => {
-    expect((await znode("tree", "/a")).out).toBe(
+  test("ls -r draws the subtree", async () => {
+    expect((await znode("ls", "-r", "/a")).out).toBe(
       Buffer.from("/a\n├─ b\n└─ c\n   └─ d\n\n4 nodes\n").toString("latin1"),
     );
-    const { out } = await znode("tree", "/a", "--json");
+    const { out } = await znode("ls", "-r", "/a", "--json");
     expect(out.split("\n")[3]).toBe('{"path":"/a/c/d"}');
   });
 
-  test("acl shows and sets the ACL", async () => {
-    expect(await znode("acl", "/a")).toEqual(success("world:anyone:cdrwa\n"));
-    const set = await znode("acl", "/a", "--set", "world:anyone:r,auth::cdrwa");
+  test("--acl shows and sets the ACL", async () => {
+    expect(await znode("get", "--acl", "/a")).toEqual(success("world:anyone:cdrwa\n"));
+    const set = await znode("set", "/a", "--acl", "world:anyone:r,auth::cdrwa");
     expect(set).toEqual(success("world:anyone:r\nauth::cdrwa\n"));
-    expect(await znode("acl", "/a", "--set", "world:anyone")).toMatchObject({ exitCode: 2 });
+    expect(await znode("set", "/a", "--acl", "world:anyone")).toMatchObject({ exitCode: 2 });
   });
 });
 
