@@ -1,3 +1,4 @@
+/** `kelp df` for volumes: the space that they and their snapshots use. */
 import { openVolumes } from "../../../admin/volumes/volumes.ts";
 import {
   formatSpec,

@@ -49,7 +49,8 @@ test("an admin's S3 key cannot end the admin's session", async () => {
 
 test("resuming a user does not revive its sessions", async () => {
   const isValid = await startSession("link");
-  for (const verb of ["create", "suspend", "resume"]) await cluster.out("user", verb, "ann");
+  await cluster.out("user", "create", "ann");
+  for (const flag of ["--suspend", "--no-suspend"]) await cluster.out("user", "set", "ann", flag);
   expect(await isValid()).toBe(false);
 });
 

@@ -326,18 +326,7 @@ test("OSDs share a metadata disk, and disk rm works if either disk has failed", 
   const ssd = join(root, "ssd");
   for (const directory of [diskOf(4), diskOf(5), ssd]) await mkdir(directory);
   const add = async (osd: number, metadataDisk: string) =>
-    (
-      await kelp.run(
-        "disk",
-        "add",
-        "--host",
-        "h3",
-        "--disk",
-        diskOf(osd),
-        "--metadata-disk",
-        metadataDisk,
-      )
-    ).exitCode;
+    (await kelp.run("disk", "add", `h3:${diskOf(osd)}`, "--metadata-disk", metadataDisk)).exitCode;
   for (const unusable of [diskOf(3), diskOf(4), `${ssd}/missing`])
     expect(await add(4, unusable)).not.toBe(0);
   expect([await add(4, ssd), await add(5, ssd), readdirSync(ssd).length]).toEqual([0, 0, 2]);
