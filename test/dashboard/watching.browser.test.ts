@@ -11,7 +11,7 @@ describeInBrowser("the Cluster page", () => {
 
   test("follows a failure under the demo load without scrolling", async () => {
     await cluster.kelp("config", "set", "controller", "down-out-interval", "10m");
-    await cluster.kelp("balancer", "off");
+    await cluster.kelp("config", "set", "controller", "balancer", "off");
     const page = await open("#/cluster");
     await page.setViewportSize(VIEWPORT);
     const click = (name: string) => page.getByRole("button", { name, exact: true }).click();
@@ -40,7 +40,7 @@ describeInBrowser("the Cluster page", () => {
   });
 
   test("groups a ninth OSD by host, and can still restart one", async () => {
-    await cluster.kelp("osd", "add", "--host", "h0");
+    await cluster.kelp("disk", "add", "h0");
     const page = await open("#/cluster");
     await page.getByRole("article", { name: "h0" }).waitFor();
     await page.getByLabel("OSD to manage").selectOption("7");

@@ -1,5 +1,4 @@
 /** Runs every mutation as a command, and then sends the same input to its route (invariant A2). */
-import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -36,28 +35,28 @@ const ENTER = "host maintenance enter HOST --force";
 /** In order. The API gets "two" wherever the command has "one". `~` is a temporary directory. */
 const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.create": `user create one --secret-key ${SECRET}`,
-  "user.update": "user quota one --bytes 0 --objects 5",
+  "user.update": "user set one --quota 0 --max-objects 5",
   "user.key.create": `user key create one --access-key one --secret-key ${SECRET}`,
   "user.bucket-key.put": "user key create root --bucket application",
   "remote.create": `remote create one S3_URL --access-key=peer --secret-key ${SECRET}`,
   "remote.update": `remote set one --secret-key ${SECRET} --allow one=a,group:b=b-* --bandwidth 1M`,
-  "gateway.import": "import one",
+  "gateway.import": "bucket import one",
   "remote.remove": "remote rm one --yes",
   "user.sign-in-link": "dashboard --user one",
-  "user.policy.set": "user policy set one ~/policy",
-  "user.policy.remove": "user policy rm one",
+  "user.policy.set": "user policy one ~/policy",
+  "user.policy.remove": "user policy one --off",
   "user.key.remove": "user key rm one one",
   "user.compromised-key.revoke": [
     "user key rm one one --compromised --yes",
     { undo: "user key create two --access-key two" },
   ],
   "oidc.put":
-    "oidc create one https://one.test --audience kelp --jwks-file ~/jwks --secret-file ~/secret",
-  "oidc.bind": "oidc bind one one app",
-  "oidc.unbind": "oidc unbind one",
-  "oidc.remove": "oidc rm one --yes",
-  "user.api-key.create": "user api-key create one",
-  "user.api-key.remove": "user api-key rm bot-one bot-one-api",
+    "user oidc create one https://one.test --audience kelp --jwks-file ~/jwks --secret-file ~/secret",
+  "oidc.bind": "user oidc bind one one app",
+  "oidc.unbind": "user oidc bind one --off",
+  "oidc.remove": "user oidc rm one --yes",
+  "user.api-key.create": "user key create one --api",
+  "user.api-key.remove": "user key rm bot-one bot-one-api",
   "user.provisioner.put": `user provisioner csi --access-key csi --secret-key ${"s".repeat(32)}`,
   "user.remove": "user rm one --yes",
   "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
@@ -79,13 +78,13 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   ],
   "endpoint.set": "endpoint set --name one.test --port 8443",
   "endpoint.remove": ["endpoint rm --yes", { undo: "endpoint set --name two.test" }],
-  "kms.create": "kms create one",
-  "kms.rotate": "kms rotate one",
-  "kms.update": "kms disable one",
-  "webhook.put": `webhook create one http://127.0.0.1:1/${SECRET} --allow * --token-file ~/secret`,
+  "kms.create": "gateway kms create one",
+  "kms.rotate": "gateway kms rotate one",
+  "kms.update": "gateway kms set one --disable",
+  "webhook.put": `bucket webhook create one http://127.0.0.1:1/${SECRET} --allow * --token-file ~/secret`,
   "webhook.remove": [
-    "webhook rm one --yes",
-    { undo: "webhook create two http://127.0.0.1:1 --allow *" },
+    "bucket webhook rm one --yes",
+    { undo: "bucket webhook create two http://127.0.0.1:1 --allow *" },
   ],
   "alert.create": `alert create one HOOK_URL/${SECRET}`,
   "alert.test": "alert test one",
@@ -110,7 +109,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "history.restore": "restore volume:two --at now",
   "history.restore.cancel": ["", { input: { id: "finished" }, refusal: 404 }],
   "history.purge": "history purge volume:one --yes",
-  "volume.resize": "volume resize one --size 2M",
+  "volume.resize": "volume set one --size 2M",
   "volume.rate-limit": "volume set one --request-rate 100 --bandwidth 10M",
   "volume.snapshot.create": "volume snapshot one@a",
   "volume.clone": "volume clone one@a one-copy",
@@ -126,7 +125,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
     { undo: "volume grant two iqn.2026-01.test:a" },
   ],
   "volume.import": "volume import ~/secret imported",
-  "volume.import-diff": "volume import-diff ~/diff one",
+  "volume.import-diff": "volume import --diff ~/diff one",
   "volume.snapshot.remove": "volume rm one@a --yes",
   "fs.create": "fs create one --quota 0 --owner 1:2 --mode 755",
   "user.provisioner.assign": "user assign csi fs one",
@@ -148,9 +147,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
   "demo.run": ["", { input: { action: "stop-load" } }],
-  "osd.add": ["osd add --host default", { stub: { text: "added" }, refusal: 409 }],
-  "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
-  "osd.remove": ["osd rm 0", { stub: { text: "removed" }, refusal: 409 }],
+  "osd.add": ["disk add default", { stub: { text: "added" }, refusal: 409 }],
+  "osd.replace": ["disk replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
+  "osd.remove": ["disk rm 0 --yes", { stub: { text: "removed" }, refusal: 409 }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
   // This needs a joined host. See set-address.process.test.ts.
@@ -161,8 +160,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "cluster.restart": ["restart --rolling", { stub: { daemons: [] } }],
   "monitor.add": ["monitor add server.2=127.0.0.1:1:2;3", MEMBERS],
   "monitor.remove": ["monitor rm 2", MEMBERS],
-  "token.create": ["token create", { stub: { id: "a", token: SECRET, roles: ["osd"] } }],
-  "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
+  "token.create": ["host add --token-only", { stub: { id: "a", token: SECRET, roles: ["osd"] } }],
+  "token.remove": [`host token rm ${SECRET}`, { stub: { id: "a" } }],
   "cluster-key.check": "auth check-key ~/saved",
   "disk.enable-encryption": ["disk enable-encryption ~/saved", { stub: {} }],
   // These have no command. See rgw-admin.process.test.ts.
@@ -283,7 +282,7 @@ test.each(Object.entries(CASES))(
     onTestFinished(() => run.mockRestore());
     if (options.stub) run.mockResolvedValue(options.stub);
     // An OSD without data, for which the stubbed drain need not wait. New pools would count it.
-    if (name === "host.drain") await kelp(`osd new ${randomUUID()} --id 9`);
+    if (name === "host.drain") await kelp("osd mkfs --dir ~/osd --osd 9");
     if (name === "host.drain.cancel") await kelp("osd out 0 --force");
     const after = (await readLog()).at(-1)?.number ?? 0;
     let { input } = options;

@@ -143,7 +143,9 @@ test("the admin API cannot lower redundancy, directly or indirectly", async () =
   await cluster.out("pool", "set", pool.name, "rule", "auto");
   const drain = { host: `${cluster.map.osds.get(osdId(0))?.host}`, reduceRedundancy: true };
   await expect(callApi(drainHost, drain)).rejects.toMatchObject(DENIED);
-  const reweighted = JSON.parse(await cluster.out("osd", "reweight", "0", "0.9", "--json"));
+  const reweighted = JSON.parse(
+    await cluster.out("osd", "set", "0", "--reweight", "0.9", "--json"),
+  );
   await send({ type: "undo", epoch: reweighted.epoch });
   expect(cluster.map.reweights).toEqual(reweights);
 });
@@ -197,11 +199,11 @@ test("A15: the admin API cannot remove or replace an alert destination", async (
 test("A15: announces new admins, mutes and reduced protection, but no routine change", async () => {
   const steps: [command: string, topic?: string][] = [
     ["user create ann"],
-    ["user api-key create ann"],
+    ["user key create ann --api"],
     ["user set ann --role admin", "access"],
-    ["user api-key create ann", "access"],
-    ["user suspend ann"],
-    ["user resume ann", "access"],
+    ["user key create ann --api", "access"],
+    ["user set ann --suspend"],
+    ["user set ann --no-suspend", "access"],
     ["user create bob --admin", "access"],
     [`auth create carol --role admin --out ${cluster.keyFile}.carol`, "access"],
     ["health mute OSD_DOWN --sticky", "mute"],

@@ -110,15 +110,15 @@ async function startAgent(ids: readonly number[], keyring = kelp.keyring): Promi
   return agent;
 }
 
-test("osd replace and osd rm spare another OSD's disk that is mounted in its place", async () => {
+test("disk replace and disk rm spare another OSD's disk that is mounted in its place", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3, 4]);
   await rename(diskOf(3), join(root, "unmounted"));
   await rename(diskOf(4), diskOf(3));
-  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
-  expect((await kelp.run("osd", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
+  await kelp.allocateOsd(4);
+  expect((await kelp.run("disk", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
   await kelp.reportStats();
-  const out = await kelp.out("osd", "rm", "3", "--drain");
+  const out = await kelp.out("disk", "rm", "3", "--yes");
   expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
   expect(out).toContain("no data was deleted");
 });
@@ -259,23 +259,23 @@ test("host add grants the monitor role until three hosts have it, but never sile
   await addHost("storage", ["osd"]);
   expect(await grantsKey("host add")).toBe(true);
   for (const line of [
-    "token create",
+    "host add --token-only",
     "host add --json",
     "host add --uses 9",
     "host add --roles osd",
   ])
     expect(await grantsKey(line), line).toBe(false);
-  expect(await kelp.out("token", "create")).toMatch(/^kelp1_\S+\n$/);
+  expect(await kelp.out("host", "add", "--token-only")).toMatch(/^kelp1_\S+\n$/);
   await addHost("third", ["monitor"]);
   expect(await grantsKey("host add")).toBe(false);
 });
 
-test("osd rm has the agent delete an OSD that has never booted", async () => {
+test("disk rm has the agent delete an OSD that has never booted", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3, 4]);
-  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
+  await kelp.allocateOsd(4);
   await kelp.reportStats();
-  expect(await kelp.out("osd", "rm", "4")).toBe(
+  expect(await kelp.out("disk", "rm", "4", "--no-drain", "--yes")).toBe(
     "osd.4 removed; its deleted files can be recovered until you wipe the disk\n",
   );
   expect(readdirSync(diskOf(4))).toEqual([]);
@@ -320,36 +320,25 @@ test("a host's OSD creates no store on an empty mount point", async () => {
   expect(readdirSync(diskOf(3))).toEqual([]);
 });
 
-test("OSDs share a metadata disk, and osd rm works if either disk has failed", async () => {
+test("OSDs share a metadata disk, and disk rm works if either disk has failed", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3]);
   const ssd = join(root, "ssd");
   for (const directory of [diskOf(4), diskOf(5), ssd]) await mkdir(directory);
   const add = async (osd: number, metadataDisk: string) =>
-    (
-      await kelp.run(
-        "osd",
-        "add",
-        "--host",
-        "h3",
-        "--disk",
-        diskOf(osd),
-        "--metadata-disk",
-        metadataDisk,
-      )
-    ).exitCode;
+    (await kelp.run("disk", "add", `h3:${diskOf(osd)}`, "--metadata-disk", metadataDisk)).exitCode;
   for (const unusable of [diskOf(3), diskOf(4), `${ssd}/missing`])
     expect(await add(4, unusable)).not.toBe(0);
   expect([await add(4, ssd), await add(5, ssd), readdirSync(ssd).length]).toEqual([0, 0, 2]);
   await rename(diskOf(4), join(root, "failed"));
   await kelp.reportStats();
-  await kelp.out("osd", "rm", "4");
+  await kelp.out("disk", "rm", "4", "--no-drain", "--yes");
   expect(readdirSync(ssd)).toEqual([`osd-${(await readIdentity(diskOf(5)))?.uuid}`]);
   // A link to itself makes every access fail.
   await rename(ssd, join(root, "failed-ssd"));
   await symlink(ssd, ssd);
   await kelp.reportStats();
-  await kelp.out("osd", "rm", "5");
+  await kelp.out("disk", "rm", "5", "--no-drain", "--yes");
   expect(readdirSync(diskOf(5))).toEqual([]);
 });
 
@@ -463,7 +452,7 @@ test("a disk on the host that health names evens out two hosts", async () => {
   await startAgent([3]);
   await run("osd", "out", "1", "2", "3");
   for (const id of [4, 5]) {
-    await run("osd", "new", uuidOf(id));
+    await kelp.allocateOsd(id);
     await kelp.bootOsd(osdId(id), undefined, "h0");
   }
   await run("pool", "create", "images", "8");
@@ -480,34 +469,34 @@ test("a disk on the host that health names evens out two hosts", async () => {
   });
 });
 
-test("osd replace restores an OSD that its agent no longer knows", async () => {
+test("disk replace restores an OSD that its agent no longer knows", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([]);
   await mkdir(diskOf(3));
   await kelp.out("osd", "down", "3");
-  await kelp.out("osd", "replace", "3", "--disk", diskOf(3), "--force");
+  await kelp.out("disk", "replace", "3", "--disk", diskOf(3), "--force");
   expect(readLayout(root)?.daemons).toMatchObject([{ name: "osd.3", disk: diskOf(3) }]);
 });
 
-test("O14: osd replace does not advise swapping a metadata disk that other OSDs use", async () => {
+test("O14: disk replace does not advise swapping a metadata disk that other OSDs use", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3]);
   const ssd = join(root, "ssd");
   for (const directory of [diskOf(4), ssd]) await mkdir(directory);
-  await kelp.out("osd", "add", "--host", "h3", "--disk", diskOf(4), "--metadata-disk", ssd);
+  await kelp.out("disk", "add", `h3:${diskOf(4)}`, "--metadata-disk", ssd);
   await recordOsd(diskOf(4), await claimDirectory(diskOf(4), CLUSTER_ID), osdId(4));
   await kelp.bootOsd(osdId(4), undefined, "h3");
   await kelp.out("osd", "down", "4");
   // The OSD has never run, so the metadata disk lacks its files, as a new one does.
-  const { text } = await kelp.json("osd", "replace", "4");
+  const { text } = await kelp.json("disk", "replace", "4");
   expect([text.includes(diskOf(4)), text.includes(ssd)]).toEqual([true, false]);
 });
 
-describe("osd replace", () => {
+describe("disk replace", () => {
   /** Temporary directories are not mount points. */
   const forcing = (...args: string[]) =>
     kelp.out(...args, ...(args[1] === "replace" ? ["--force"] : []));
-  const replace = (...args: string[]) => kelp.run("osd", "replace", "3", ...args);
+  const replace = (...args: string[]) => kelp.run("disk", "replace", "3", ...args);
   const uuidInMap = () => kelp.map.osds.get(osdId(3))?.uuid;
   const isStopped = () => readLayout(root)?.daemons[0]?.isStopped === true;
   let isReporting = true;
@@ -588,7 +577,7 @@ describe("osd replace", () => {
     await rename(diskOf(3), join(root, "new"));
     await rename(join(root, "old"), diskOf(3));
     expect(await replace("--force")).toMatchObject({ exitCode: 3 });
-    expect((await kelp.json("osd", "disks"))[3]).toMatchObject({ state: "unmounted" });
+    expect((await kelp.json("disk", "ls"))[3]).toMatchObject({ state: "unmounted" });
   });
 
   test("O14: stops a working disk only if confirmed, and if I/O continues", async () => {
@@ -632,17 +621,19 @@ describe("osd replace", () => {
     const check = vi.spyOn(replacement, "checkReplacement");
     onTestFinished(() => check.mockRestore());
     await mkdir(diskOf(4));
-    for (const osd of [0, 1, 2, 3]) await kelp.out("osd", "crush-reweight", `${osd}`, "0.0002");
+    for (const osd of [0, 1, 2, 3]) await kelp.out("osd", "set", `${osd}`, "--weight", "0.0002");
     await kelp.out("osd", "down", "3");
     await expect.poll(() => replace("--dry-run")).toMatchObject({ exitCode: 0 });
     check.mockResolvedValue({ type: "newDisk", bytes: 8 << 20 });
     for (const option of ["--dry-run", "--yes"])
       expect(await replace("--disk", diskOf(4), option)).toMatchObject({ exitCode: 3 });
     check.mockResolvedValue({ type: "newDisk", bytes: 16 << 20 });
-    expect(await kelp.json("osd", "replace", "3", "--disk", diskOf(4), "--dry-run")).toMatchObject({
-      bytes: 8 << 20,
-      fullest: { osd: 3, utilization: 0.5 },
-    });
+    expect(await kelp.json("disk", "replace", "3", "--disk", diskOf(4), "--dry-run")).toMatchObject(
+      {
+        bytes: 8 << 20,
+        fullest: { osd: 3, utilization: 0.5 },
+      },
+    );
     expect([uuidInMap(), isStopped()]).toEqual([uuidOf(3), false]);
     check.mockResolvedValue({ type: "newDisk", bytes: 8 << 20 });
     expect(await replace("--disk", diskOf(4), "--force")).toMatchObject({ exitCode: 0 });
@@ -658,10 +649,10 @@ describe("osd replace", () => {
   test("O14: does not count on an OSD that has outlived its disk", async () => {
     reportState("failed");
     await kelp.out("osd", "down", "0");
-    expect(await kelp.run("osd", "replace", "0", "--yes")).toMatchObject({ exitCode: 3 });
+    expect(await kelp.run("disk", "replace", "0", "--yes")).toMatchObject({ exitCode: 3 });
     await kelp.out("osd", "down", "3");
     await expect
-      .poll(() => kelp.run("osd", "replace", "0", "--yes"))
+      .poll(() => kelp.run("disk", "replace", "0", "--yes"))
       .toMatchObject({ exitCode: 0 });
   });
 

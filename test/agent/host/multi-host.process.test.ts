@@ -200,7 +200,9 @@ async function replaceFirstHost(guide: Guide): Promise<void> {
 /** Sends the request that the dashboard would send, to the admin API of host3. */
 function postToDashboard(guide: Guide, path: string, body: object): Promise<string> {
   const json = JSON.stringify(body);
-  return guide.host(3).run(`key=$(kelp user api-key create default | awk '{print $3}' | paste -sd:)
+  return guide
+    .host(3)
+    .run(`key=$(kelp user key create default --api | awk '{print $3}' | paste -sd:)
     eval "$(kelp env)"
     curl -sS --cacert "$AWS_CA_BUNDLE" --user "$key" --json '${json}' \\
       https://${guide.net.host(3).address}:9080/v1${path}`);
@@ -211,7 +213,7 @@ async function addAndRemoveStorageHost(guide: Guide): Promise<void> {
   await timed("add host5", () => guide.follow("Add a host without the cluster key"));
   expect(existsSync(host.pathOf("var/lib/kelp/key"))).toBe(false);
   await guide.expectRefusal(5, "kelp status", /has no cluster key/);
-  await guide.expectRefusal(2, "kelp osd add --host host5 --disk /mnt", /overlaps disk/);
+  await guide.expectRefusal(2, "kelp disk add host5:/mnt", /overlaps disk/);
   const added = await guide.follow("Manage a host without the key");
   const [, osd] = /osd\.(\d+) added on host5/.exec(added) ?? [];
   await guide.host(3).run(`kelp osd kill ${osd}`);

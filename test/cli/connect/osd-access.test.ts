@@ -8,13 +8,13 @@ const cluster = KelpCluster.use(beforeAll);
 describe("withOsds", () => {
   test("exits with 75 and advice if no OSD responds in time", async () => {
     await cluster.out("pool", "create", "data");
-    const result = await cluster.run("object", "stat", "data", "photo", "--timeout", "300ms");
+    const result = await cluster.run("object", "get", "data", "photo", "--timeout", "300ms");
     expect(result).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
     expect(result.err).toContain("\n  Run kelp health --detail to diagnose the cluster.\n");
   });
 
   test("provides the current map and propagates errors from the callback", async () => {
-    await cluster.out("flag", "set", "noout");
+    await cluster.out("cluster", "flag", "set", "noout");
     expect(await withOsds({}, async ({ map }) => map.flags)).toContain("noout");
     const failing = withOsds({}, async () => {
       throw new RangeError("callback failed");
