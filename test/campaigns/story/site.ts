@@ -66,7 +66,6 @@ export class Site {
   /** Gives the cluster its name, creates a bucket, a volume and a file system, and writes to them. */
   async startClients(): Promise<void> {
     const [host1] = this.servers;
-    // The previous release has no `kelp bucket create`.
     await host1.run("kelp bucket create s3://photos");
     await this.follow(
       host1,

@@ -1,6 +1,6 @@
-/** Upgrades three servers from an earlier release's .deb to this build's, under load. */
+/** Upgrades three servers from the previous release's .deb to this build's, under load. */
 import { randomUUID } from "node:crypto";
-import { copyFileSync, readdirSync } from "node:fs";
+import { copyFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeEach, expect, test, vi } from "vitest";
@@ -13,12 +13,7 @@ import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { describeWithLinux, type LinuxGuest } from "../../interop/vm/linux-guest.ts";
 import type { Server } from "../story/server.ts";
 import { Site, WAIT } from "../story/site.ts";
-import {
-  buildPreviousDeb,
-  COMMIT_0_2_0,
-  hasPreviousCommit,
-  PREVIOUS_COMMIT,
-} from "./previous-build.ts";
+import { buildPreviousDeb, hasPreviousCommit, PREVIOUS_COMMIT } from "./previous-build.ts";
 
 const TIMEOUT_MS = 45 * 60_000;
 const SNAPSHOT_WAIT_MS = 30_000;
@@ -34,7 +29,7 @@ function copyPackage(site: Site, deb: string): void {
 }
 
 /** Returns a guest that can mount the file systems. */
-async function createCluster(site: Site, backupOptions = ""): Promise<LinuxGuest> {
+async function createCluster(site: Site): Promise<LinuxGuest> {
   const [host1, host2, host3] = site.servers;
   await Promise.all(site.servers.map((server) => server.powerOn()));
   await Promise.all(site.servers.map((server) => site.follow(server, INSTALL)));
@@ -44,18 +39,17 @@ async function createCluster(site: Site, backupOptions = ""): Promise<LinuxGuest
   await site.waitForHealth();
   await site.startClients();
   const guest = await site.startIscsiClient();
-  await host1.run(`kelp env > s3.env; mkdir large; kelp s3 mb s3://large
+  await host1.run(`kelp env > s3.env; mkdir large; kelp bucket create s3://large
     kelp user create vault ${VAULT_KEYS}`);
   // The cluster is its own remote.
   const remote = `kelp remote create vault https://s3.example.com:9000 ${VAULT_KEYS} --ca-file ca.pem`;
   await vi.waitFor(() => host1.run(remote), WAIT);
-  await host1.run(`kelp backup enable vault/backups ${backupOptions}`);
+  await host1.run("kelp backup enable vault/backups --yes");
   await site.follow(
     host1,
     "(umask 077 && kelp backup key > backup.key)",
     "kelp backup key --check backup.key",
   );
-  // 0.1.0 changes only the URL. Its gateways have no option to listen on this port.
   await site.follow(host1, "kelp endpoint set --port 443");
   await finishStep(site, host1, "the setup");
   return guest;
@@ -139,32 +133,9 @@ async function enableFeatures(site: Site): Promise<void> {
   await finishStep(site, host1, "enabling the features");
 }
 
-async function useHistory(site: Site): Promise<void> {
+async function verifyBackups(site: Site): Promise<void> {
   const [host1] = site.servers;
-  await site.follow(
-    host1,
-    "kelp bucket set photos --history 30d",
-    "kelp volume set web --history 30d",
-    "kelp fs set shared --history 30d",
-  );
-  await host1.run("kelp bucket set large --history 30d");
-  const at = new Date().toISOString();
-  await host1.run("for file in large/*; do kelp s3 rm s3://$file; done");
-  const restore = async (args: string) =>
-    JSON.parse(await host1.run(`kelp restore ${args} --json`));
-  const restored = readdirSync(join(site.directory, "large")).length;
-  expect(await restore(`s3://large --at ${at}`)).toMatchObject({ restored, failed: 0 });
-  for (const args of ["volume:web --to volume:web-old", "fs:shared/0 --to fs:shared-old"]) {
-    // This fails until the first scheduled snapshot exists.
-    const report = await vi.waitFor(() => restore(`${args} --at "1s ago"`), WAIT);
-    expect.soft(report).toMatchObject({ restored: 1, failed: 0 });
-  }
-}
-
-async function extendBackups(site: Site): Promise<void> {
-  const [host1] = site.servers;
-  await site.follow(host1, "kelp backup enable vault/backups --yes");
-  // 0.1.0 has not tested its backups of the volumes. A scheduled run may be in progress.
+  // A scheduled run may be in progress.
   await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
   const listProtected = async (): Promise<string[]> => {
     const status = await host1.run("kelp backup status --json || true");
@@ -235,12 +206,12 @@ async function verifyData(site: Site): Promise<void> {
   expect(site.clients.takeFailures()).toEqual([]);
   await host1.run("for file in large/*; do kelp s3 cat s3://$file | cmp $file; done");
   site.log(await host1.run("kelp check"));
-  // Reads would hide a bad replica on the converted store.
+  // Reads would hide a bad replica.
   await host3.run("systemctl stop kelp; kelp osd fsck --dir /mnt/disk1");
 }
 
-function prepareSite(commit: string) {
-  const [previous, current] = [buildPreviousDeb(commit), buildCurrentDeb(root)];
+function prepareSite() {
+  const [previous, current] = [buildPreviousDeb(), buildCurrentDeb(root)];
   const site = new Site(root, [1, 1, 1]);
   onCleanup(() => site.close(".ci/out/upgrade"));
   copyPackage(site, previous);
@@ -252,23 +223,12 @@ describeWithLinux("servers upgrade and roll back without a failed request", () =
     skip(!hasPreviousCommit(), `needs commit ${PREVIOUS_COMMIT}; run git fetch --unshallow`);
   });
 
-  test("from 0.1.0", { timeout: TIMEOUT_MS }, async () => {
-    const { site, current } = prepareSite(PREVIOUS_COMMIT);
-    await createCluster(site);
-    await upgradeHosts(site, current);
-    const listSegments = () => site.servers[2].run("find /mnt/disk1 -name '*.seg'");
-    expect(await listSegments()).not.toBe("");
-    await enableFeatures(site);
-    await expect.poll(listSegments, WAIT).toBe("");
-    await useHistory(site);
-    await extendBackups(site);
-    await verifyData(site);
-  });
-
-  test("from 0.2.0, whose history and backups still restore", { timeout: TIMEOUT_MS }, async () => {
-    const { site, current } = prepareSite(COMMIT_0_2_0);
+  test("from the previous release, whose history and backups still restore", {
+    timeout: TIMEOUT_MS,
+  }, async () => {
+    const { site, current } = prepareSite();
     const [host1, , host3] = site.servers;
-    const guest = await createCluster(site, "--yes");
+    const guest = await createCluster(site);
     const sources = await createDeletedData(site, guest);
     await upgradeHosts(site, current, async () => {
       // The old release must be able to read what the new one has added to the backups.
@@ -280,7 +240,7 @@ describeWithLinux("servers upgrade and roll back without a failed request", () =
       await restoreDeletedData(site, guest, host3, sources);
     });
     await enableFeatures(site);
-    await extendBackups(site);
+    await verifyBackups(site);
     await restoreDeletedData(site, guest, host1, sources);
     await verifyData(site);
   });

@@ -13,14 +13,12 @@ import { join } from "node:path";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
 
-/** Clusters of this commit must upgrade to this build, and roll back, one daemon at a time. */
-export const PREVIOUS_COMMIT = "7fd12bd48c524cf874729b97660505d3f9a2d622";
-/** The first builds with history and with backups of buckets and file systems. */
-export const COMMIT_0_2_0 = "3257727bff2d90cb4e3516e8074828dc7c9fdd62";
+/** Release 0.3.0. Its clusters must upgrade to this build, and roll back, one daemon at a time. */
+export const PREVIOUS_COMMIT = "f9a3c0260cad13997cb6a5a02b0052f253d4dfea";
 
 /** Git refuses another user's checkout by default, as in a container. */
 const GIT_OPTIONS = ["-c", `safe.directory=${process.cwd()}`];
-const UNNEEDED = ["test", "docs", "dashboard", "deploy"];
+const UNNEEDED = ["test", "docs", "dashboard"];
 
 /** False in a shallow clone or a source archive. */
 export function hasPreviousCommit(): boolean {
@@ -30,17 +28,17 @@ export function hasPreviousCommit(): boolean {
 /** Returns the path of the build's `kelp` script. */
 export function buildPreviousRelease(): string {
   const root = compiledPath(`releases/${PREVIOUS_COMMIT}`);
-  buildOnce(PREVIOUS_COMMIT, root, UNNEEDED, compile);
+  buildOnce(root, UNNEEDED, compile);
   // Without a node_modules of its own, the build resolves packages in the checkout's.
   if (!sharesDependencies(root) && !existsSync(join(root, "node_modules/.package-lock.json")))
     execFileSync("npm", ["ci", "--omit=dev", "--ignore-scripts"], { cwd: root });
   return join(root, "dist/cli/main.js");
 }
 
-/** Returns the path of the .deb that an earlier commit's own `npm run package` builds. */
-export function buildPreviousDeb(commit: string): string {
-  const root = compiledPath(`releases/${commit}-packages`);
-  buildOnce(commit, root, [], (cwd, output) => {
+/** Returns the path of the .deb that the previous release's own `npm run package` builds. */
+export function buildPreviousDeb(): string {
+  const root = compiledPath(`releases/${PREVIOUS_COMMIT}-packages`);
+  buildOnce(root, [], (cwd, output) => {
     execFileSync("npm", ["ci", "--include=dev", "--ignore-scripts"], { cwd });
     execFileSync("npm", ["run", "package", "--", "--out", output], { cwd, stdio: "inherit" });
   });
@@ -50,7 +48,6 @@ export function buildPreviousDeb(commit: string): string {
 
 /** Unless `root` exists, extracts the sources, and renames the output of `build` to `root`. */
 function buildOnce(
-  commit: string,
   root: string,
   excludedFolders: readonly string[],
   build: (source: string, output: string) => void,
@@ -61,7 +58,7 @@ function buildOnce(
   const [archive, output] = [join(source, "source.tar"), join(source, "output")];
   try {
     const paths = excludedFolders.map((folder) => `:!${folder}`);
-    execFileSync("git", [...GIT_OPTIONS, "archive", "-o", archive, commit, ...paths]);
+    execFileSync("git", [...GIT_OPTIONS, "archive", "-o", archive, PREVIOUS_COMMIT, ...paths]);
     execFileSync("tar", ["-xf", archive, "-C", source]);
     mkdirSync(output);
     build(source, output);
@@ -72,8 +69,7 @@ function buildOnce(
 }
 
 function compile(source: string, output: string): void {
-  const flags = "--noCheck --declaration false --sourceMap false --incremental false".split(" ");
-  execFileSync("node_modules/.bin/tsc", ["--project", source, ...flags], { stdio: "inherit" });
+  execFileSync(process.execPath, ["deploy/build/main.mjs", "bundles"], { cwd: source });
   for (const name of ["dist", "package.json", "package-lock.json"])
     renameSync(join(source, name), join(output, name));
 }

@@ -4,13 +4,9 @@
  * Every pass replaces the daemons in the same order, so each pair of daemons meets in both
  * combinations of builds. This build gets one more feature, in case it has no new one of its own.
  */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { VersionReport } from "../../../cli/commands/cluster/versions.ts";
-import { BULK_TABLE } from "../../../osd/blob/bulk-table.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
-import { hashFiles } from "../../harness/corrupt-file.ts";
 import { copyBuild, FEATURE_PATCH, NEXT_RELEASE, patchRelease } from "../../harness/next-build.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { MixedCluster, MONITORS, OSDS, SERVERS } from "./mixed-cluster.ts";
@@ -56,12 +52,7 @@ test("a cluster of the previous release upgrades, rolls back and upgrades again"
     for (const name of names) {
       const isOsdRollback = build === old && OSDS.includes(name);
       await cluster.stop(name, isOsdRollback ? "SIGKILL" : "SIGTERM");
-      if (isOsdRollback)
-        checkStore(cluster, old, name, {
-          format: 3,
-          hasBulkTables: false,
-          hasSegments: name !== "osd.0",
-        });
+      if (isOsdRollback) checkStore(cluster, old, name);
       // The OSD must recover this write from peers of either build.
       if (OSDS.includes(name))
         await services.s3.putObject({ Bucket: "missed", Key: name, Body: build });
@@ -99,43 +90,25 @@ test("a cluster of the previous release upgrades, rolls back and upgrades again"
   for (const feature of newFeatures)
     expect(cluster.tryRun(next, `versions enable ${feature} --yes`).err).toContain("nfs.");
   expect(listPendingFeatures()).toEqual(newFeatures);
-  expect(await stages.hasForks()).toBe(false);
   cli = next;
   await replace(next, DAEMONS.slice(-1));
   await waitFor("all features are enabled", () => listPendingFeatures().length === 0, POLL);
   await stages.advance();
-  await stages.verifySnapshotCost();
-  expect(await stages.hasForks()).toBe(true);
 
-  const isConverted = (osd: string) =>
-    !existsSync(join(cluster.directoryOf(osd), "store/segments"));
-  await waitFor("the segment files are converted", () => OSDS.every(isConverted), POLL);
-  for (const name of ["osd.0", "osd.1"]) {
+  for (const name of ["osd.0", "gateway"]) {
     await cluster.stop(name);
-    checkStore(cluster, next, name, { format: 4, hasBulkTables: true, hasSegments: false });
-    const before = await hashFiles(cluster.directoryOf(name));
-    await expectRefusal(cluster, old, name, /format 4/);
-    expect(await hashFiles(cluster.directoryOf(name))).toEqual(before);
+    if (OSDS.includes(name)) checkStore(cluster, next, name);
+    await expectRefusal(cluster, old, name, new RegExp(newFeatures.join("|")));
     await cluster.start(next, name);
   }
-  await cluster.stop("gateway");
-  await expectRefusal(cluster, old, "gateway", new RegExp(newFeatures.join("|")));
-  await cluster.start(next, "gateway");
   await verifyAll("changed");
   await deepScrubAll(cluster, next);
   for (const name of DAEMONS.toReversed()) await cluster.stop(name);
 }, 900_000);
 
 /** Checks a stopped OSD's files and every extent. A running OSD could hide a loss by repairing it. */
-function checkStore(cluster: MixedCluster, build: string, osd: string, expected: object): void {
-  const directory = cluster.directoryOf(osd);
-  const names = readdirSync(directory, { recursive: true, encoding: "utf8" });
-  expect({
-    format: JSON.parse(readFileSync(join(directory, "osd.json"), "utf8")).format,
-    hasBulkTables: names.some((name) => name.endsWith(BULK_TABLE)),
-    hasSegments: names.some((name) => name.endsWith(".seg")),
-  }).toEqual(expected);
-  cluster.run(build, `osd fsck --dir ${directory}`);
+function checkStore(cluster: MixedCluster, build: string, osd: string): void {
+  cluster.run(build, `osd fsck --dir ${cluster.directoryOf(osd)}`);
 }
 
 async function expectRefusal(cluster: MixedCluster, build: string, name: string, reason: RegExp) {

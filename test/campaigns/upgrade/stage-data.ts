@@ -1,7 +1,7 @@
 /** The objects, volume blocks and files that an upgrade test adds after each restart. */
 import assert from "node:assert/strict";
 import type { StorageClass } from "@aws-sdk/client-s3";
-import { BLOCK_SIZE, Image, listDataObjects, MIB } from "../../harness/image.ts";
+import { Image } from "../../harness/image.ts";
 import { createContent } from "./sample-data.ts";
 import { assertContent, blockOf, mount, openVolume, type Services } from "./service-data.ts";
 
@@ -19,9 +19,8 @@ const OBJECTS = [
 
 export class StageData {
   readonly #services: Services;
-  /** Each stage writes to it after a snapshot, which must not create a fork before the feature. */
+  /** Each stage writes to these two after a snapshot. */
   readonly #volume: Image;
-  /** The previous release has no snapshots of file systems. */
   readonly #file: Image;
   #stage = 0;
 
@@ -67,33 +66,14 @@ export class StageData {
     nbd.close();
     nfs.close();
     await this.#volume.verify(this.#volume.snapshots.slice(firstStage - 1));
-    await this.#file.verify();
-  }
-
-  /** Only an object with several forks can exceed the object size. */
-  async hasForks(): Promise<boolean> {
-    return (await listDataObjects(this.#services, "volume")).some(({ size }) => size > MIB);
-  }
-
-  /** Checks that a snapshot of data from before the feature "object-forks" keeps single blocks. */
-  async verifySnapshotCost(): Promise<void> {
-    for (const image of [this.#volume, this.#file]) {
-      const measure = async () =>
-        (await listDataObjects(this.#services, image.kind)).reduce(
-          (sum, { size }) => sum + size,
-          0,
-        );
-      const before = await measure();
-      await writeAfterSnapshot(image);
-      assert.equal((await measure()) - before, BLOCK_SIZE);
-    }
+    await this.#file.verify(this.#file.snapshots.slice(firstStage - 1));
   }
 
   async #write(stage: number): Promise<void> {
     const { s3 } = this.#services;
     for (const { name, size, StorageClass } of OBJECTS) {
       const Body = createContent(size, stage);
-      // A conditional write has another format with the feature "safe-retries".
+      // A conditional write has its own format.
       const IfNoneMatch = name === "small" ? "*" : undefined;
       await s3.putObject({ Bucket, Key: `${stage}/${name}`, Body, StorageClass, IfNoneMatch });
     }
@@ -105,7 +85,7 @@ export class StageData {
     await nfs.write(await nfs.create(nfs.root, `${stage}`), 0, blockOf(stage));
     nbd.close();
     nfs.close();
-    await writeAfterSnapshot(this.#volume);
+    for (const image of [this.#volume, this.#file]) await writeAfterSnapshot(image);
   }
 }
 
