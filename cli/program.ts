@@ -260,7 +260,8 @@ function formatUsageError(text: string): string {
 /** Makes each usage error point to the help of the command that failed. */
 function addHelpHints(command: CommandUnknownOpts, path: string): void {
   const topic = command.commands.length > 0 ? "a list of commands" : "usage";
-  command.showHelpAfterError(`(run ${path} --help for ${topic})`);
+  const elsewhere = path === "kelp osd" ? "\n(to add or remove an OSD, use kelp disk)" : "";
+  command.showHelpAfterError(`(run ${path} --help for ${topic})${elsewhere}`);
   for (const child of command.commands) addHelpHints(child, `${path} ${child.name()}`);
 }
 

@@ -85,6 +85,7 @@ describe("the command line", () => {
     [["up", "now"], "kelp: too many arguments for 'up'"],
     [["pu"], "(run kelp --help for a list of commands)"],
     [["osd", "x"], "(run kelp osd --help for a list of commands)"],
+    [["osd", "add"], "kelp disk"],
     [["monitor", "ls", "--x"], "(run kelp monitor ls --help for usage)"],
     [[], "Usage: kelp"],
   ])("%j is a usage error", async (args, message) => {
