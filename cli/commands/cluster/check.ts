@@ -41,10 +41,11 @@ type CheckFlags = FlagsOf<typeof declareCheck>;
 export function registerCheck(program: Command): void {
   declareCheck(program).action(async (fileSystem, flags) => {
     const { pg, repair, refill, acceptLoss, from } = flags;
-    if (fileSystem !== undefined && (pg ?? repair ?? refill ?? acceptLoss ?? from) !== undefined)
-      throw usageError(
-        "to repair or to use --pg, --refill, --accept-loss or --from, omit the file system",
-      );
+    // Without a name, --accept-loss gives up every loss, so the advice must keep the name.
+    if (fileSystem !== undefined && acceptLoss !== undefined)
+      throw usageError(`put the name after the option: kelp check --accept-loss fs:${fileSystem}`);
+    if (fileSystem !== undefined && (pg ?? repair ?? refill ?? from) !== undefined)
+      throw usageError("--repair, --pg, --refill and --from cannot be limited to one file system");
     if ((refill ?? acceptLoss) !== undefined) return await resolveLosses(flags);
     if (flags.yes && !repair)
       throw usageError("--yes requires --repair, --refill or --accept-loss");
