@@ -18,11 +18,13 @@ import {
   errorWithHint,
   isOperationError,
   OperationError,
+  usageError,
 } from "../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
   type Command as ControllerCommand,
   MAX_COMMAND_NAME_LENGTH,
+  MAX_PREVIEWED_COMMANDS,
 } from "../../cluster/message/command.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { parseDuration } from "../args/parsers.ts";
@@ -191,6 +193,10 @@ export async function runControllerCommands(
   flags: ControllerFlags,
   commands: readonly ControllerCommand[],
 ): Promise<void> {
+  if (commands.length > MAX_PREVIEWED_COMMANDS) {
+    const problem = `cannot check ${commands.length} changes together`;
+    throw usageError(`${problem}; make at most ${MAX_PREVIEWED_COMMANDS} per command`);
+  }
   if (commands.length > 1) {
     const impact = await context.preview({ commands, force: flags.force });
     if (flags.dryRun === true) return await printDryRun(flags, impact);

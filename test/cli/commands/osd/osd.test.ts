@@ -1,4 +1,5 @@
 import { beforeAll, describe, expect, test } from "vitest";
+import { MAX_PREVIEWED_COMMANDS } from "../../../../cluster/message/command.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 import { unwrap } from "../../kelp-command.ts";
 
@@ -84,6 +85,15 @@ describe("kelp osd", () => {
       });
     await cluster.out("osd", "set", "2", "--class", "");
     expect(await cluster.json("osd", "info", "2")).toMatchObject({ deviceClass: "" });
+  });
+
+  test("set refuses more changes than it can check together", async () => {
+    const { epoch } = cluster.map;
+    const osds = Array.from({ length: MAX_PREVIEWED_COMMANDS + 1 }, (_, id) => `${id}`);
+    expect(await cluster.run("osd", "set", ...osds, "--weight", "1")).toMatchObject({
+      exitCode: 2,
+    });
+    expect(cluster.map.epoch).toBe(epoch);
   });
 
   test("destroy keeps the ID unless it purges, and requires confirmation", async () => {
