@@ -328,7 +328,7 @@ async function handOver(target: Target, successor: OsdId): Promise<ReplacementVi
     bytes = df.rows.find((row) => row.osd === successor && row.isUp)?.totalBytes ?? 0;
     return bytes > 0 ? undefined : `osd.${successor}, the successor of osd.${osd}, is not up`;
   };
-  const hint = `Start it, or remove it with kelp disk rm ${successor}, and repeat this command.`;
+  const hint = `Start it, or remove it with kelp disk rm ${successor} --no-drain, and repeat this command.`;
   await context.waitUntil(readSize, { timeoutMs: REPORT_TIMEOUT_MS, hint });
   await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
   const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;

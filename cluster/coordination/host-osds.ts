@@ -119,6 +119,6 @@ export async function addDisk(
   );
   if (response?.type === "agentDone") return response;
   const reason = response?.type === "agentError" ? response.message : "the agent did not respond";
-  const advice = `if osd.${enrolled.osd} stays down, remove it with kelp disk rm ${enrolled.osd}`;
+  const advice = `if osd.${enrolled.osd} stays down, remove it with kelp disk rm ${enrolled.osd} --no-drain`;
   return { type: "agentError", message: `${reason}; ${advice}` };
 }

@@ -96,6 +96,6 @@ function readMapBytes(file: string): Uint8Array {
   const bytes = readInput(file);
   if (bytes.byteLength <= MAX_MAP_SIZE) return bytes;
   const size = `${formatBytes(bytes.byteLength)}, limit ${formatBytes(MAX_MAP_SIZE)}`;
-  const hint = "convert it to the smaller binary format with kelp crush convert";
+  const hint = "convert it to the smaller binary format with kelp crush convert MAP -o FILE";
   throw new OperationError("FAILED", `${file} is too large (${size}); ${hint}`);
 }

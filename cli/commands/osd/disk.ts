@@ -55,7 +55,8 @@ repeat it.`;
 
 const REMOVE_HELP = `
 Nothing is deleted until the other disks have all of the data. If the command is
-interrupted, the data keeps moving; repeat it to finish.`;
+interrupted, the data keeps moving; repeat it to finish. If the OSD has already
+left the map, repeat it with the OSD's ID and --yes.`;
 
 const DISK = "HOST:PATH, or the disk's OSD, e.g. 3 or osd.3";
 
