@@ -181,6 +181,6 @@ test.runIf(process.getuid?.() === 0)(
     await createKeyFile(keyPath(directory));
     expect((await openKeyring(keyPath(directory))).tls.coordinator).toBe("off");
     chownSync(layoutPath(directory), NOBODY, NOBODY);
-    expect((await openKeyring(keyPath(directory))).tls.coordinator).toBeUndefined();
+    expect((await openKeyring(keyPath(directory))).tls.coordinator).toBe("verified");
   },
 );

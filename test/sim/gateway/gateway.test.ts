@@ -10,7 +10,7 @@ describe("gateway simulations", () => {
   test("the gateway scenario passes its first seeds", async () => {
     const read = vi.spyOn(ReplicaReads.prototype, "read");
     onTestFinished(() => read.mockRestore());
-    const summaries = await runSeeds(gateway, seedsUpTo(3 * SCALE));
+    const summaries = await runSeeds(gateway, seedsUpTo(5 * SCALE));
     const localReads = read.mock.settledResults.filter(({ value }) => Array.isArray(value));
     expect(localReads.length).toBeGreaterThan(SCALE);
     expect(sumCounter(summaries, "write")).toBeGreaterThan(100 * SCALE);

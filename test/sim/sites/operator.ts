@@ -17,6 +17,7 @@ import {
 } from "../../../gateway/service/sites.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
+import { readReplication } from "../../../gateway/store/bucket-replication.ts";
 import { readBacklog } from "../../../gateway/store/pending-versions.ts";
 import { ReplicationBoard } from "../../../gateway/store/replication-status.ts";
 import { callerTo } from "../../gateway/http/assembled-gateway.ts";
@@ -157,7 +158,10 @@ const COMMANDS = {
     await sleepRandom(env, WAIT_MS_MEAN);
     const source = { ...world.openGateway(env, otherThan(site)), pool: INDEX_POOL };
     const [report] = (await new ReplicationBoard(source).readAll()).values();
-    if ((report?.checkpoint?.count ?? 0) <= saved) return;
+    const replication = readReplication(await source.buckets.get(BUCKET));
+    // A checkpoint of an earlier epoch may be that of a destroyed cluster.
+    const checkpoint = report?.checkpoint;
+    if (checkpoint?.epoch !== replication?.epoch || (checkpoint?.count ?? 0) <= saved) return;
     restore();
     world.history.count("restored images");
   },
