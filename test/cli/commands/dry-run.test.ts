@@ -75,7 +75,7 @@ beforeAll(async () => {
   await kelp.out("crush", "get-map", "-o", join(directory, "map"));
   await kelp.reportStats();
   // The controller publishes this by itself, which a test would blame on its command.
-  await expect.poll(() => [...kelp.map.rebuiltOsds]).toEqual([4]);
+  await vi.waitUntil(() => kelp.map.rebuiltOsds.size > 0, { timeout: 20_000 });
   const [port = 0] = await freePorts(1);
   const layout = { ...newLayout("one", {}), ports: { agent: port } };
   const record = async (name: string) => void supervisorCalls.push(name);

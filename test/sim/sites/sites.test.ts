@@ -4,7 +4,7 @@ import { runSimulation } from "../engine/simulation.ts";
 import { plainSites, sites } from "./sites.ts";
 
 test("the sites scenario passes its first seeds, which exercise every kind of event", async () => {
-  const summaries = await runSeeds(sites, seedsUpTo(IS_LONG_RUN ? 100 : 8));
+  const summaries = await runSeeds(sites, seedsUpTo(IS_LONG_RUN ? 100 : 12));
   for (const name of ["completions", "late copies", "lost responses", "expirations", "shards"])
     expect(sumCounter(summaries, name), name).toBeGreaterThan(summaries.length);
   for (const name of ["failOver", "failBack", "destroy", "restores", "restored images"])
