@@ -21,7 +21,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     find: 'const version = await versions.find({ type: "sequence", sequence });',
     replace:
       'const version = (await versions.find({ type: "null" })) ?? (await versions.find({ type: "sequence", sequence }));\n      expected = (version && (await versions.details(version))?.details) ?? expected;',
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 3 },
   },
   {
     name: "access/no-reauthorization",
@@ -37,7 +37,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/call.ts",
     find: "this.checkAccessKey();",
     replace: "",
-    killedBy: { scenario, seed: 7 },
+    killedBy: { scenario, seed: 8 },
   },
   {
     name: "access/quota-not-reserved",
@@ -53,7 +53,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: "if (successor === undefined) return false;",
     replace: "if (successor === undefined) return true;",
-    killedBy: { scenario, seed: 8 },
+    killedBy: { scenario, seed: 18 },
   },
   {
     name: "lifecycle/old-rules",
@@ -61,7 +61,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/buckets.ts",
     find: '["cors", "tags", "website",',
     replace: '["cors", "tags", "website", "lifecycle",',
-    killedBy: { scenario, seed: 7 },
+    killedBy: { scenario, seed: 9 },
   },
   {
     name: "lifecycle/trusts-osd-clock",

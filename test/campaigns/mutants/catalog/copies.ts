@@ -53,7 +53,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/copies.ts",
     find: "revision < oldRevision",
     replace: "false",
-    killedBy: { scenario, seed: 45 },
+    killedBy: { scenario, seed: 48 },
   },
   {
     name: "copies/retention-shortened",

@@ -58,7 +58,7 @@ export const LISTING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "if (![...missing, ...corrupt]",
     replace: "if (round > 0 || ![...missing, ...corrupt]",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 7 },
   },
   {
     name: "listing/ends-at-short-page",
@@ -66,7 +66,7 @@ export const LISTING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "(until === range.until ? undefined : until)",
     replace: "(until && undefined)",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "listing/repeats-after-split",
@@ -74,7 +74,7 @@ export const LISTING_MUTANTS: readonly Mutant[] = [
     file: "client/list-page.ts",
     find: "start = end;",
     replace: "[start, pgCursor] = [end, undefined];",
-    killedBy: { scenario, seed: 8 },
+    killedBy: { scenario, seed: 9 },
   },
   {
     name: "listing/skips-child-pg",

@@ -98,7 +98,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/replication/scrub.ts",
     find: 'state: "pending"',
     replace: 'state: "completed"',
-    killedBy: { scenario: "sites-plain", seed: 15 },
+    killedBy: { scenario: "sites-plain", seed: 17 },
   },
   {
     name: "replicator/removed-key-stays-visible",
