@@ -575,6 +575,8 @@ describeInBrowser("the administration pages", () => {
     await button(row(page, initiator), "Revoke").click();
     await dialog.getByRole("button", { name: /^Revoke/ }).click();
     await row(page, initiator).waitFor({ state: "hidden" });
+    // The page would poll the removed volume.
+    await page.goto("about:blank");
     await cluster.kelp("volume", "rm", "disk", "--yes");
   });
 
