@@ -11,6 +11,11 @@ import { FakeCoordinator, type Outcome, runInProcess } from "../../kelp-command.
 const coordinator = FakeCoordinator.forEachTest();
 const directory = useTemporaryDirectory(beforeEach);
 const keyFile = join(directory, "key");
+// Like an external ZooKeeper, the coordinator does not have the cluster key.
+beforeEach(() => {
+  vi.stubEnv("KELP_COORDINATOR_TLS", "off");
+  return () => void vi.unstubAllEnvs();
+});
 
 const cluster = (name: string, ...args: string[]): Promise<Outcome> =>
   runInProcess([

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { readHosts, whyMonitorsCannotStop } from "../../../../admin/cluster/hosts.ts";
 import { withContext } from "../../../../cli/connect/controller.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
@@ -101,6 +101,8 @@ describe("maintenance", () => {
     ["another monitor is not serving", ["leader", "read-only"], [], "1 of 3"],
     ["another monitor's host is in maintenance", ["leader", "follower"], ["h1"], "1 of 3"],
   ])("checks the quorum when %s", async (_, modes, maintenance, expected) => {
+    // These stand-ins for monitors do not have the cluster key.
+    vi.stubEnv("KELP_COORDINATOR_TLS", "off");
     const ips = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
     const addresses = await Promise.all(
       ["follower", ...modes].map((mode, at) =>
