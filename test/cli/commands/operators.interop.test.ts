@@ -27,6 +27,7 @@ eachServer({ name: "operators", size: 1, tools: [] }, (ensemble) => {
 
   const location = (): Readonly<Record<string, string>> => ({
     KELP_COORDINATOR: ensemble().connectString,
+    KELP_COORDINATOR_TLS: "off",
     KELP_KEY_FILE: join(directory, "key"),
   });
 

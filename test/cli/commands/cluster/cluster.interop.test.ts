@@ -11,7 +11,11 @@ eachServer({ name: "kelp cluster", size: 1, tools: [] }, (ensemble) => {
   const directory = useTemporaryDirectory(beforeEach);
 
   function kelp(args: readonly string[], keyFile = join(directory, "key")): RunResult {
-    const env = { KELP_COORDINATOR: ensemble().connectString, KELP_KEY_FILE: keyFile };
+    const env = {
+      KELP_COORDINATOR: ensemble().connectString,
+      KELP_COORDINATOR_TLS: "off",
+      KELP_KEY_FILE: keyFile,
+    };
     return runKelp(args, { env });
   }
 
