@@ -242,7 +242,7 @@ test("bad input changes nothing", async () => {
   await createKeyFile(otherKey);
   const backUp = (path: string) =>
     kelp("backup", "--out", file, "--coordinator", coordinator, "--key-file", path);
-  expect((await backUp(otherKey)).exitCode).not.toBe(0);
+  expect((await backUp(otherKey)).exitCode).toBe(1);
   expect((await readdir(directory)).sort()).toEqual(["1", "key", "other-key"]);
   await backUp(keyFile);
   await monitor.stop();
