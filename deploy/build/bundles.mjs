@@ -47,8 +47,7 @@ const ENTRY_POINTS = [
 ];
 
 /** These packages locate files of their own, or are large and loaded only on demand. */
-const EXTERNAL =
-  /^(?:level|tinypool|jose|nodemailer|openid-client|reflect-metadata|@peculiar\/.*|@grpc\/.*)$/;
+const EXTERNAL = /^(?:level|tinypool|jose|nodemailer|openid-client|@grpc\/.*)$/;
 
 export async function buildBundles() {
   await updateBundles();
