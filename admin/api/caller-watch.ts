@@ -52,10 +52,12 @@ export class CallerWatch {
   #watch(signIn: SignIn, onRevoked: (error: OperationError) => void): () => void {
     const { clock, users, listProviders } = this.#options;
     const deny = (reason: string) => onRevoked(new OperationError("DENIED", reason));
+    let providerUnverifiedSinceMs: number | undefined;
     const check = (): void => {
       const reason = findRevocation(signIn, users.byId(signIn.user.id));
+      const nowMs = clock.nowMs();
       const unverifiedMs =
-        users.staleSinceMs === undefined ? 0 : clock.nowMs() - users.staleSinceMs;
+        nowMs - Math.min(users.staleSinceMs ?? nowMs, providerUnverifiedSinceMs ?? nowMs);
       if (reason !== undefined) deny(reason);
       else if (unverifiedMs >= MAX_UNVERIFIED_MS) {
         const problem = "Stopped, because the monitors cannot confirm your access. Try again.";
@@ -63,9 +65,12 @@ export class CallerWatch {
       }
     };
     const checkProvider = async (): Promise<void> => {
-      // If the monitors are unreachable, `check` stops the operation.
+      providerUnverifiedSinceMs ??= clock.nowMs();
+      // If the providers stay unreadable, `check` stops the operation.
       const providers = await listProviders().catch(() => undefined);
-      if (providers?.every(({ name }) => name !== signIn.source))
+      if (providers === undefined) return;
+      providerUnverifiedSinceMs = undefined;
+      if (providers.every(({ name }) => name !== signIn.source))
         deny(`OIDC provider ${signIn.source} has been removed.`);
     };
     const poll = (): void => {

@@ -22,9 +22,9 @@ const ANN = newUser({
 
 function setUp(method: SignIn["method"]) {
   const clock = new FakeClock();
-  const state = { user: ANN as User | undefined, providers: [{ name: "key" }] };
+  const state = { user: ANN as User | undefined, listProviders: async () => [{ name: "key" }] };
   const users = { staleSinceMs: undefined as number | undefined, byId: () => state.user };
-  const watch = new CallerWatch({ clock, users, listProviders: async () => state.providers });
+  const watch = new CallerWatch({ clock, users, listProviders: () => state.listProviders() });
   const account = watch.accountOf({ user: ANN, method, source: "key" });
   const context = new OperationContext({} as Session, { role: "apiAdmin", author: "ann", account });
   const records: string[] = [];
@@ -115,9 +115,27 @@ test("an operation outlasts an election, but not a long loss of the coordinator"
 test("the removal of an OIDC provider stops the operations of its sign-ins", async () => {
   const { account, clock, state } = setUp("oidc");
   const revoked = new Promise((resolve) => account.watch(resolve));
-  state.providers = [];
+  state.listProviders = async () => [];
   clock.advance(1_000);
   expect(await revoked).toMatchObject({ code: "DENIED" });
+});
+
+test("an operation of an OIDC sign-in stops if the providers stay unreadable", async () => {
+  const { account, clock, state } = setUp("oidc");
+  const reasons: unknown[] = [];
+  account.watch(({ reason }) => reasons.push(reason));
+  const pass = async (durationMs: number) => {
+    for (let ms = 0; ms < durationMs; ms += 1_000) {
+      clock.advance(1_000);
+      await new Promise(setImmediate);
+    }
+  };
+  await pass(2 * MAX_UNVERIFIED_MS);
+  state.listProviders = () => Promise.reject(new Error("corrupt record"));
+  await pass(MAX_UNVERIFIED_MS);
+  expect(reasons).toEqual([]);
+  await pass(1_000);
+  expect(reasons).toEqual(["NoQuorum"]);
 });
 
 test("a user waits for its rate limit until that is lifted, and an admin does not wait", async () => {

@@ -21,6 +21,14 @@ export const REVOCATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: WATCH, title: "outlasts an election" },
   },
   {
+    name: "revocation/unreadable-providers-ignored",
+    invariant: "A18: an operation stops if the removal of its OIDC provider could be missed.",
+    file: "admin/api/caller-watch.ts",
+    find: "providerUnverifiedSinceMs ??= clock.nowMs();",
+    replace: "providerUnverifiedSinceMs = clock.nowMs();",
+    killedBy: { test: WATCH, title: "providers stay unreadable" },
+  },
+  {
     name: "revocation/restore-outlasts-suspension",
     invariant: "A18: a brief suspension stops a restore.",
     file: "admin/s3/users.ts",
