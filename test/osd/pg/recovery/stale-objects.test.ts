@@ -1,4 +1,5 @@
 /** A full OSD frees the space of deleted and outdated objects (invariant O25). */
+import fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
@@ -184,6 +185,30 @@ test("a late discard does not remove an object that has been recovered since", a
     Promise.resolve(cluster.pgOn(full)?.replica?.discard({ ...discard, sequence: 99 })),
   );
   expect(await stored()).toEqual(["one", "2", undefined, "2"]);
+});
+
+test("a forged discard does not remove a current object", async () => {
+  const { cluster, full, restart, stored, expectToHeal } = await missWrites(2);
+  const discards: OsdMessage[] = [];
+  cluster.shouldDrop = (message) => message.type === "discard" && discards.push(message) === 0;
+  await restart({ isAtFailsafe: true });
+  await expectToHeal();
+  const [discard] = discards;
+  if (discard?.type !== "discard") throw new Error("no discard was sent");
+  const hashes = discard.objects.map(({ hash }) => hash);
+  const objectRef = fc.record({
+    object: fc.oneof(fc.constantFrom(...NAMES), fc.string({ unit: "binary" })),
+    hash: fc.oneof(fc.constantFrom(...hashes), fc.nat(2 ** 32 - 1)),
+  });
+  let { sequence } = discard;
+  const property = fc.asyncProperty(fc.array(objectRef), async (objects) => {
+    sequence += 1;
+    const forged = { ...discard, sequence, objects };
+    const response = Promise.resolve(cluster.pgOn(full)?.replica?.discard(forged));
+    expect(await cluster.waitFor(response)).toEqual({ type: "done" });
+    expect(await stored()).toEqual(["one", "2", undefined, "2"]);
+  });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test("a duplicate discard does not remove an object that backfill has pushed ahead", async () => {
