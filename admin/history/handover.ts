@@ -23,5 +23,8 @@ export function describeHandover(source: OwnedTarget, destination: OwnedTarget):
  * destination between the question and the answer.
  */
 export function isUnseenHandover(warning: string, shownWarnings: string | undefined): boolean {
-  return warning.startsWith(PREFIX) && shownWarnings?.includes(warning) === false;
+  // A script that confirms in advance has seen no warnings, and accepts all of them.
+  if (shownWarnings === undefined) return false;
+  const isHandover = warning.startsWith(PREFIX);
+  return isHandover && !shownWarnings.includes(warning);
 }

@@ -167,31 +167,55 @@ function findObstacle(
   causes: readonly Cause[],
 ): Obstacle | undefined {
   if (!findCheck(explained, ...RECOVERY_CODES)) return undefined;
-  // A planned outage is itself the reason why its copies are not rebuilt.
-  const isPlanned = cause.isExpected && !cause.isRepaired && cause.consequences.length > 0;
-  const blocked = isPlanned ? undefined : findCheck(explained, "RECOVERY_BLOCKED");
-  const [reason = blocked?.summary, remedy] = splitObstacle(blocked);
-  const cannotRebuild = `Kelp cannot rebuild: ${reason}.`;
-
-  const blocker = findBlocker(explained, health.checks);
-  const owner = blocker && causes.find((each) => explains(each, blocker.check));
-  if (blocker && owner) {
-    const delay = `Some data cannot be copied, because ${blocker.reason}.`;
-    const activity = blocked ? cannotRebuild : joinSentences(cause.activity, delay);
-    return { activity, nextStep: `Follow the advice for "${owner.headline}".`, isElsewhere: true };
-  }
-  if (blocked === undefined) return undefined;
-  const nextStep = remedy ? `To rebuild, ${remedy}.` : TOPICS.recovery;
-  return { activity: cannotRebuild, nextStep, command: blocked.command, isElsewhere: false };
+  const own = findOwnObstacle(cause, explained);
+  const blocker = findPausingFlag(explained, health.checks) ?? findFullDisk(health.checks);
+  if (blocker === undefined) return own;
+  const other = causes.find((each) => explains(each, blocker.check));
+  if (other === undefined) return own;
+  const delay = `Some data cannot be copied, because ${blocker.reason}.`;
+  return {
+    activity: own?.activity ?? joinSentences(cause.activity, delay),
+    nextStep: `Follow the advice for "${other.headline}".`,
+    isElsewhere: true,
+  };
 }
 
-/** Searches all checks, because a full disk or a flag belongs to an incident of its own. */
-function findBlocker(explained: readonly HealthCheck[], all: readonly HealthCheck[]) {
-  const flags = findCheck(all, "OSDMAP_FLAGS");
+/** Returns the obstacle that the incident's own RECOVERY_BLOCKED check reports. */
+function findOwnObstacle(cause: Cause, explained: readonly HealthCheck[]): Obstacle | undefined {
+  // A planned outage is itself the reason why its copies are not rebuilt.
+  const isPlanned = cause.isExpected && !cause.isRepaired && cause.consequences.length > 0;
+  if (isPlanned) return undefined;
+  const blocked = findCheck(explained, "RECOVERY_BLOCKED");
+  if (blocked === undefined) return undefined;
+  const [reason = blocked.summary, remedy] = splitObstacle(blocked);
+  return {
+    activity: `Kelp cannot rebuild: ${reason}.`,
+    nextStep: remedy ? `To rebuild, ${remedy}.` : TOPICS.recovery,
+    command: blocked.command,
+    isElsewhere: false,
+  };
+}
+
+/** A check that stops data from being copied, and that belongs to an incident of its own. */
+interface Blocker {
+  readonly check: HealthCheck;
+  readonly reason: string;
+}
+
+function findPausingFlag(
+  explained: readonly HealthCheck[],
+  all: readonly HealthCheck[],
+): Blocker | undefined {
+  const check = findCheck(all, "OSDMAP_FLAGS");
+  if (check === undefined) return undefined;
   const pausing = ["norecover", "nobackfill"];
   if (findCheck(explained, "OBJECT_MISPLACED")) pausing.push("norebalance");
-  const flag = pausing.find((name) => flags?.summary.includes(name));
-  if (flags && flag) return { check: flags, reason: `${flag} is set` };
+  // As in Ceph, only the check's summary names the flags.
+  const flag = pausing.find((name) => check.summary.includes(name));
+  return flag === undefined ? undefined : { check, reason: `${flag} is set` };
+}
+
+function findFullDisk(all: readonly HealthCheck[]): Blocker | undefined {
   const check = findCheck(all, ...NO_SPACE_CODES);
   return check && { check, reason: "a disk is too full" };
 }

@@ -35,22 +35,18 @@ export async function openKeyringAt(
   location: KeyLocation,
   hosts?: readonly string[],
 ): Promise<Keyring> {
-  const tls = await chooseTlsSettings(location);
+  const tls = await findTlsSettings(location);
   const keyring = await Keyring.open(location.keyFile, { ...tls, hosts });
   // Load the X.509 library now, so that this does not count against a connection timeout.
   if (tls.mode === "always" || tls.coordinator === "always") await keyring.certificate();
   return keyring;
 }
 
-/**
- * A layout's settings for an external ZooKeeper apply only to the keys in its directory. Any other
- * coordinator must prove that it holds the cluster key, unless the operator has named it and has
- * chosen other settings (invariant S33).
- */
-async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<TlsSettings> {
+async function findTlsSettings({ keyFile, directory }: KeyLocation): Promise<TlsSettings> {
   const home = findHomeOfKey(keyFile);
   const isForeign = directory !== undefined && directory !== home?.directory;
   const layout = isForeign ? readLayout(directory) : home?.layout;
+  // A layout's settings for an external ZooKeeper apply only to the keys in its directory.
   if (isForeign && layout?.member?.externalTls !== undefined) {
     throw errorWithHint(
       "INVALID",
@@ -59,11 +55,18 @@ async function chooseTlsSettings({ keyFile, directory }: KeyLocation): Promise<T
     );
   }
   if (layout?.tls) return hostTlsSettings(layout.member?.externalTls);
-  const settings = await readTlsSettings();
   const isNamedByOperator = !isForeign && layout === undefined;
-  if (isNamedByOperator && (settings.coordinator !== undefined || settings.mode !== "auto"))
-    return settings;
-  // Any local user can listen on the port of a stopped monitor.
+  return requireVerification(await readTlsSettings(), isNamedByOperator);
+}
+
+/**
+ * Any local user can listen on the port of a stopped monitor. A coordinator must therefore prove
+ * that it holds the cluster key, unless the operator has named it and has chosen other settings
+ * (invariant S33).
+ */
+function requireVerification(settings: TlsSettings, isNamedByOperator: boolean): TlsSettings {
+  const isDefault = settings.mode === "auto" && settings.coordinator === undefined;
+  if (isNamedByOperator && !isDefault) return settings;
   return { mode: settings.mode, coordinator: "verified" };
 }
 

@@ -180,22 +180,33 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
     const isLate = waitedMs >= deadlineMs;
     if (!isLate && (hasProbed || !isTlsFailure(client.lastFailure))) continue;
     hasProbed = true;
-    const members = await Promise.all(
-      parseConnectString(options.server).servers.map((address) =>
-        probeMember({ name: address, address }, PROBE_TIMEOUT_MS, options.network),
-      ),
-    );
+    const members = await probeServers(options);
     if (!isLate && !members.every(({ problem }) => isTlsFailure(problem))) continue;
     const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
-    // A majority that is running may only be slow.
-    const running = members.filter((member, index) => isRunning(member) || hung[index]);
-    const isRefused = isTlsFailure(client.lastFailure) && !client.lastFailure.includes("timed out");
-    const isSlow = running.length > members.length / 2 && !isRefused;
     deadlineMs *= 2;
-    if (isSlow && deadlineMs <= maxDeadlineMs) continue;
+    if (deadlineMs <= maxDeadlineMs && mayBeSlow(members, hung, client.lastFailure)) continue;
     if (client.status === "connected") continue;
     throw diagnose(members, client.lastFailure, hung.includes(true), options);
   }
+}
+
+function probeServers({ server, network }: WaitOptions): Promise<ProbedMember[]> {
+  const probes = parseConnectString(server).servers.map((address) =>
+    probeMember({ name: address, address }, PROBE_TIMEOUT_MS, network),
+  );
+  return Promise.all(probes);
+}
+
+/** Whether waiting longer can help: a majority is running, and the client was not refused. */
+function mayBeSlow(
+  members: readonly ProbedMember[],
+  hung: readonly boolean[],
+  lastFailure: string,
+): boolean {
+  const isRefused = isTlsFailure(lastFailure) && !lastFailure.includes("timed out");
+  if (isRefused) return false;
+  const running = members.filter((member, index) => isRunning(member) || hung[index]);
+  return running.length > members.length / 2;
 }
 
 export const isQuorumLoss = (error: unknown): boolean =>
