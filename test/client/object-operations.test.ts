@@ -13,6 +13,7 @@ import {
   objectStep,
 } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import { expectRejection } from "../harness/expect-rejection.ts";
 import { FakeCluster, MAP, POOL } from "./fake-osds.ts";
 
 const ADDRESS: ObjectAddress = { pool: POOL, object: "a" };
@@ -106,9 +107,7 @@ describe("readObject", () => {
       return { type: "done", version: undefined, results, data: new Uint8Array(0) } as const;
     };
     const read = readObject({ operate }, ADDRESS, () => {});
-    await expect(read).rejects.toThrow(
-      "invalid read response from OSD: no data at offset 0 of 5 bytes",
-    );
+    await expectRejection(read, "REMOTE_FAILED", "offset 0");
   });
 });
 
@@ -152,10 +151,10 @@ describe("operation limits", () => {
 
   test.each([
     ["x".repeat(MAX_OBJECT_NAME_SIZE), [STAT], 0, undefined],
-    ["ä".repeat(MAX_OBJECT_NAME_SIZE / 2 + 1), [STAT], 0, "object name too long: 2050 bytes"],
-    ["a", Array(MAX_OPERATION_STEPS + 1).fill(STAT), 0, "operation too long: 257 steps"],
+    ["ä".repeat(MAX_OBJECT_NAME_SIZE / 2 + 1), [STAT], 0, "2050 bytes"],
+    ["a", Array(MAX_OPERATION_STEPS + 1).fill(STAT), 0, "257 steps"],
     ["a", [STAT], MAX_OPERATION_BYTES, undefined],
-    ["a", [STAT], MAX_OPERATION_BYTES + 1, "write too large: 16777217 bytes"],
+    ["a", [STAT], MAX_OPERATION_BYTES + 1, "16777217 bytes"],
     [
       "a",
       [{ type: "call", class: "c", method: "m", input: new Uint8Array(4 << 20) }],

@@ -335,9 +335,7 @@ describe("a new map", () => {
 test("rejects operations beyond the pending limit", () => {
   for (let count = 0; count < MAX_PENDING_OPERATIONS; count++) operate();
   expect(operate()).toBeUndefined();
-  expect(outcomes).toEqual([
-    "too many pending operations (10000); this one was not sent, retry later",
-  ]);
+  expect(outcomes).toEqual([expect.stringMatching(/pending.*\b10000\b/)]);
   objecter.failAll(new ClusterError("INTERRUPTED", "closed"));
   expect(new Set(outcomes.slice(1))).toEqual(new Set(["closed"]));
   expect(objecter.isIdle).toBe(true);

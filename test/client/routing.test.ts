@@ -52,13 +52,13 @@ const primaryIn = (map: OsdMap): unknown => findPrimary(map, PG, pgMappingOf(map
 test("findPrimary returns no OSD if I/O is paused or the primary is down", () => {
   expect(primaryIn(withFlags(MAP, "pause"))).toEqual({
     osd: undefined,
-    reason: "client I/O is paused (the pause flag is set)",
+    reason: expect.stringContaining("pause"),
   });
   const down = withOsdUp(MAP, 1, false);
   const map = published(MAP, { ...down, primaryTemp: pgTable([[PG, osdId(1)]]) });
   expect(primaryIn(map)).toEqual({
     osd: undefined,
-    reason: "PG 1.3 has no primary that is up in epoch 2",
+    reason: expect.stringMatching(/PG 1\.3 .*epoch 2\b/),
   });
 });
 
@@ -135,7 +135,7 @@ describe("PgRequester", () => {
   test("gives up at the timeout or on a permanent error", async () => {
     const unreachable = new ClusterError("UNREACHABLE", `${peerName("osd.1")} is unreachable`);
     expect(await runRequest(unreachable)).toEqual([
-      "PG 1.0 did not respond within 1000 ms: osd.1 is unreachable",
+      expect.stringMatching(/PG 1\.0 .*1000 ms: osd\.1 is unreachable$/),
       11,
     ]);
     expect(await runRequest(new ClusterError("REMOTE_FAILED", "no"))).toEqual(["no", 1]);

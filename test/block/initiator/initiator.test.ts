@@ -1,4 +1,5 @@
 /** The initiator's decisions on a fake host. test/interop/vm runs it on a kernel. */
+
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
@@ -6,6 +7,7 @@ import { Initiator } from "../../../block/initiator/initiator.ts";
 import { NOT_INSTALLED, type Run, runProgram } from "../../../block/initiator/programs.ts";
 import { MULTIPATH_CONFIG, SESSION_SETTINGS } from "../../../block/initiator/settings.ts";
 import { targetNameOf } from "../../../block/volume/initiators.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const target = targetNameOf({ name: "data", id: "1" });
@@ -137,7 +139,7 @@ test("reports that open-iscsi is missing", async () => {
   const initiator = new Initiator({
     run: (file, args) => runProgram(`/nonexistent/${file}`, args),
   });
-  await expect(initiator.readName()).rejects.toThrow("open-iscsi is not installed");
+  await expectRejection(initiator.readName(), "REJECTED", "apt install open-iscsi");
 });
 
 test("the guide has the settings that Kelp applies", () => {

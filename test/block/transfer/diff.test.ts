@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { importDiff } from "../../../block/transfer/import-diff.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import {
   buildDiff,
   dataAt,
@@ -84,10 +85,10 @@ test(
     await expect(apply()).rejects.toThrow("attached by server");
     await disk.write(SIZE - 1, Uint8Array.of(1));
     await disk.close();
-    await expect(apply()).rejects.toThrow("has changed since snapshot one");
+    await expectRejection(apply(), "BUSY", "snapshot one");
     await volumes.rollback("a", "one");
     await volumes.resize("a", SIZE - 512);
-    await expect(apply()).rejects.toThrow("has changed since snapshot one");
+    await expectRejection(apply(), "BUSY", "snapshot one");
     await volumes.rollback("a", "one");
     expect((await apply()).volume.snapshots.map(({ name }) => name)).toEqual(["one", "two"]);
   }),

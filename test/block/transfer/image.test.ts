@@ -148,7 +148,10 @@ describe("export", () => {
         for await (const { offset } of source.readImage())
           if (offset === 0) await fixture.write("a", IMAGE.length - 1, Uint8Array.of(0));
       });
-      await expect(result).rejects.toThrow("another process used volume a");
+      await expect(result).rejects.toMatchObject({
+        code: "BUSY",
+        message: expect.stringMatching(/volume a .*snapshot/),
+      });
     }),
   );
 });

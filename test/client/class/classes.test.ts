@@ -42,8 +42,12 @@ test("call encodes a step and decodeOutput decodes its result", () => {
 });
 
 test("decodeOutput throws on a result of the wrong type", () => {
-  const message = "expected the output of fake.double but the OSD returned a result of type done";
-  expect(() => decodeOutput(fakeClass.double, { type: "done" })).toThrow(message);
+  expect(() => decodeOutput(fakeClass.double, { type: "done" })).toThrow(
+    expect.objectContaining({
+      code: "REMOTE_FAILED",
+      message: expect.stringMatching(/fake\.double.*\bdone\b/),
+    }),
+  );
   expect(() => decodeOutput(fakeClass.double, undefined)).toThrow("returned nothing");
 });
 

@@ -77,7 +77,10 @@ describe("the key file", () => {
 
     test("does not overwrite an existing file", async () => {
       await writeFile(path, "precious");
-      await expectRejection(createKeyFile(path), "CONFIG_INVALID", "will not be overwritten");
+      await expect(createKeyFile(path)).rejects.toMatchObject({
+        code: "CONFIG_INVALID",
+        cause: { code: "EEXIST" },
+      });
       expect(await readFile(path, "utf8")).toBe("precious");
       expect(await readdir(directory)).toEqual(["key"]);
     });

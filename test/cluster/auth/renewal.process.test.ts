@@ -107,7 +107,7 @@ test("a process keeps its credential if the file is truncated or swapped", async
   const { credential } = keyring;
   for (const [text, problem] of [
     [(await readFile(path, "utf8")).slice(0, -40), "is damaged"],
-    ["", "does not hold a cluster key"],
+    ["", "openssl rand -hex 32"],
     [await readFile(cluster.pathOf("osd.0"), "utf8"), "no longer holds"],
     [await readFile(cluster.pathOf("key"), "utf8"), "no longer holds"],
     [await credentialText(newClusterKeyring(), "gateway", "steady"), "no longer holds"],

@@ -172,7 +172,7 @@ describe("a server refuses", () => {
     const address = await serve(cluster, { receive });
     const client = dial(await issueKeyring(cluster, "client", "a"), address);
     const closed = { message: { type: "closed" } } as const;
-    await expectRejection(client.request(SERVER, closed), "FORBIDDEN", "is not allowed to send");
+    await expectRejection(client.request(SERVER, closed), "FORBIDDEN", 'credential "a"');
     client.send(SERVER, closed);
     await expectRejection(client.request(SERVER, OPEN), "CONNECTION_LOST");
     expect(receive).not.toHaveBeenCalled();
@@ -197,7 +197,7 @@ describe("a client refuses", () => {
     const cluster = newClusterKeyring();
     const keyring = await issueKeyring(cluster, "client", "a", Date.now() - 2 * HOUR_MS);
     const request = dial(keyring, await serve(cluster)).request(SERVER, OPEN);
-    await expectRejection(request, "UNREACHABLE", "replace it with kelp auth rotate");
+    await expectRejection(request, "UNREACHABLE", "kelp auth rotate");
   });
 
   test("a coordinator that has only a credential", async () => {

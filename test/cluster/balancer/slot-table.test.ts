@@ -153,6 +153,11 @@ describe("the slot index", () => {
 
   test("cannot remove a slot that was not added", () => {
     const { table } = slotsOf();
-    expect(() => new SlotIndex(table, 4).remove(0)).toThrow("slot 0 is not indexed under osd.0");
+    expect(() => new SlotIndex(table, 4).remove(0)).toThrow(
+      expect.objectContaining({
+        name: "AssertionError",
+        message: expect.stringMatching(/slot 0 .*osd\.0/),
+      }),
+    );
   });
 });

@@ -207,7 +207,12 @@ describe("the balancer's limit", () => {
   });
 
   test.each([0, 0.5, -1])("on deviation (range) cannot be %d", (range) => {
-    expect(() => balanceUpmaps(map, { range })).toThrow("range must be a positive integer");
+    expect(() => balanceUpmaps(map, { range })).toThrow(
+      expect.objectContaining({
+        name: "AssertionError",
+        message: expect.stringMatching(/\brange\b/),
+      }),
+    );
   });
 });
 

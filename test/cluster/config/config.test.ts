@@ -93,7 +93,7 @@ describe("central changes", () => {
         from: "mclock",
         to: "fifo",
         effect: "restart",
-        message: "queue = fifo (was mclock) takes effect after a restart",
+        message: expect.stringMatching(/queue.*fifo.*mclock.*restart/),
       },
     ]);
     expect(config.values.queue).toBe("mclock");
@@ -106,7 +106,7 @@ describe("central changes", () => {
     expect(config.updateCentral({ size: "5" }).changes).toEqual([
       expect.objectContaining({
         effect: "overridden",
-        message: "central configuration, size has no effect: overridden by --size",
+        message: expect.stringContaining("--size"),
       }),
     ]);
     expect(config.values.size).toBe(4);

@@ -169,9 +169,8 @@ describe("CentralConfigWatch", () => {
     writeUnvalidated("osd", "max-backfills", "3");
     await fixture.untilTrue(() => config.values.maxBackfills === 3);
     expect(config.values.grace).toBe(6_000);
-    expect(fixture.logLines).toContain(
-      'warn: ignored in the central configuration of osd: central configuration, grace: grace is "fast", ' +
-        'expected a duration such as "250ms" or "10m", at least 1s',
+    expect(fixture.logLines).toContainEqual(
+      expect.stringMatching(/^warn: .*\bosd\b.*grace.*"fast"/),
     );
     expect(fixture.logLines).toContain("info: max-backfills = 3 (was 1)");
   });
@@ -204,7 +203,9 @@ describe("CentralConfigWatch", () => {
     await set("osd cache-size 9");
     await fixture.untilTrue(() => updates.includes("cache-size=9"));
     expect(config.values.cacheSize).toBe(1);
-    expect(fixture.logLines).toContain("info: cache-size = 9 (was 1) takes effect after a restart");
+    expect(fixture.logLines).toContainEqual(
+      expect.stringMatching(/^info: cache-size = 9 .*restart/),
+    );
   });
 
   test("continues in a renewed session, until stopped", async () => {

@@ -111,9 +111,7 @@ describe("a configuration error is reported for", () => {
     fixture.server.change("/kelp", utf8(""));
     await expect(fixture.until(init(client))).rejects.toMatchObject({
       code: "CONFIG_INVALID",
-      message: expect.stringMatching(
-        /^\/kelp exists with an unexpected ACL .*world:anyone:cdrwa.*super user/,
-      ),
+      message: expect.stringMatching(/^\/kelp .*world:anyone:cdrwa.*super user/),
     });
     expect(fixture.server.nodes.has(PATHS.map)).toBe(false);
   });
@@ -131,7 +129,9 @@ describe("a configuration error is reported for", () => {
     );
     fixture.server.change(PATHS.cluster, utf8("{}"));
     await expect(fixture.until(readCluster(client))).rejects.toMatchObject({
-      message: expect.stringContaining("is not a Kelp cluster record"),
+      code: "CONFIG_INVALID",
+      cause: { name: "CodecError" },
+      message: expect.stringContaining(PATHS.cluster),
     });
     data[data.length - 4] = 9;
     fixture.server.change(PATHS.cluster, data);

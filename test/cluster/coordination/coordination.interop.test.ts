@@ -127,7 +127,11 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     const outsider = connect({ keyring });
     await expectRejection(readCluster(outsider), "CONFIG_INVALID");
     const attempt = initCluster(outsider, { id, wallMs: 7 });
-    await expectRejection(attempt, "CONFIG_INVALID", "not accessible with this key");
+    await expect(attempt).rejects.toMatchObject({
+      code: "CONFIG_INVALID",
+      cause: { code: "NOAUTH" },
+      message: expect.stringContaining("--key-file"),
+    });
   });
 
   test("delivers every epoch to all subscribers, including large ones, and can be trimmed", async () => {

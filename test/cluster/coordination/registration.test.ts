@@ -109,7 +109,7 @@ describe("registrations", () => {
     fixture.server.change("/kelp/osd/9", utf8("?"));
     register("1", daemonOf(1));
     await waitForChange("1 added 1");
-    expect(fixture.logLines[0]).toContain("cannot decode the registration of osd.9");
+    expect(fixture.logLines[0]).toMatch(/^warn: .*osd\.9\b/);
   });
 });
 

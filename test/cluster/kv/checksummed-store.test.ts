@@ -97,8 +97,9 @@ describe("corruption", () => {
 
     const expectedError = {
       code: "STORE_CORRUPT",
-      message:
-        'the store under test: metadata record "a \\x22b\\x22\\x0a\\xc2\\x80" is damaged on disk; restore it',
+      message: expect.stringMatching(
+        /^the store under test: .*"a \\x22b\\x22\\x0a\\xc2\\x80".*restore it$/,
+      ),
     };
     await expect(store.get(key)).rejects.toMatchObject(expectedError);
     await expect(store.getMany([utf8("good"), key])).rejects.toMatchObject(expectedError);

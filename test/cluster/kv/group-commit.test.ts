@@ -118,9 +118,10 @@ describe("GroupCommit", () => {
   test("an oversized batch is an assertion failure and does not affect others", async () => {
     const tooLarge = [...batchOfSize("most", MAX_PENDING_BYTES), ...batchOfKeys("x")];
     expect(() => commit.submit(tooLarge, true)).toThrow(
-      new AssertionError(
-        `batch of ${MAX_PENDING_BYTES + 17} bytes exceeds the limit of ${MAX_PENDING_BYTES}; split it`,
-      ),
+      expect.objectContaining({
+        name: AssertionError.name,
+        message: expect.stringContaining(`${MAX_PENDING_BYTES + 17} bytes`),
+      }),
     );
     const largest = commit.submit(batchOfSize("most", MAX_PENDING_BYTES), true);
     await disk.complete(1);

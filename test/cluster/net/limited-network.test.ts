@@ -22,7 +22,7 @@ test("queues dials per address, starts the newest first, and drops cancelled one
   const queued = [dial(), dial(), dial()] as const;
   expect(dial("osd:2").hasStarted()).toBe(true);
   queued[2].end.abort();
-  expect(String(await queued[2].failure)).toContain("behind other connection attempts");
+  expect(await queued[2].failure).toMatchObject({ code: "UNREACHABLE" });
   running[0]?.end.abort();
   await setImmediate();
   expect(queued.map((each) => each.hasStarted())).toEqual([false, true, false]);

@@ -196,12 +196,8 @@ test("an oversized message throws in the sender without affecting other requests
   await fixture.request(a, B, "hello");
   const other = a.messenger.request(B, note("small"));
   const payload = new Uint8Array((16 << 20) + 1);
-  expect(() => a.messenger.send(B, { ...note("large"), payload })).toThrow(
-    /exceeds the limit of 16777216/,
-  );
-  expect(() => a.messenger.send(B, note("x".repeat((4 << 20) + 1)))).toThrow(
-    /exceeds the limit of 4194304/,
-  );
+  expect(() => a.messenger.send(B, { ...note("large"), payload })).toThrow(/payload.* 16777216$/);
+  expect(() => a.messenger.send(B, note("x".repeat((4 << 20) + 1)))).toThrow(/message.* 4194304$/);
   expect(await fixture.runUntilSettled(other)).toMatchObject({ message: { text: "SMALL" } });
 });
 
@@ -209,7 +205,10 @@ test.each([0, -5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 33])(
   "a request timeout of %d ms fails an assertion",
   async (timeoutMs) => {
     expect(() => a.messenger.request(B, note("x"), { timeoutMs })).toThrow(
-      /request timeout must be/,
+      expect.objectContaining({
+        name: "AssertionError",
+        message: expect.stringContaining(`${timeoutMs} ms`),
+      }),
     );
   },
 );

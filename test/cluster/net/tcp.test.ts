@@ -122,7 +122,11 @@ test("closing a listener keeps existing connections open", async () => {
 test("listening on a port in use fails with the address in the message", async () => {
   const listener = await tcpNetwork.listen("127.0.0.1:0", () => {});
   const result = tcpNetwork.listen(listener.address, () => {});
-  await expectRejection(result, "CANNOT_LISTEN", `${listener.address}: address already in use`);
+  await expect(result).rejects.toMatchObject({
+    code: "CANNOT_LISTEN",
+    cause: { code: "EADDRINUSE" },
+    message: expect.stringContaining(listener.address),
+  });
   await listener.close();
 });
 

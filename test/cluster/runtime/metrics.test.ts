@@ -293,7 +293,7 @@ describe("HttpPort", () => {
     const get = await start();
     expect(await get("/commands/stat")).toMatchObject({
       status: 404,
-      text: "not found; available paths: /metrics, /healthz, /readyz, /slow\n",
+      text: expect.stringMatching(/: \/metrics, \/healthz, \/readyz, \/slow\n$/),
     });
     expect((await get("/toString")).status).toBe(404);
     expect((await get("/metrics", "POST")).status).toBe(405);

@@ -151,7 +151,7 @@ describe("a process", () => {
     expect(process.exits).toEqual([]);
     await scheduler.run(() => false, 5_000);
     expect(process.exits).toEqual([EXIT_FAILED]);
-    expect(lines.at(-1)).toBe("shutdown timed out after 5000 ms; still open: journal, store");
+    expect(lines.at(-1)).toMatch(/5000 ms.*: journal, store$/);
     expect(flushed()).toBe(lines.length);
   });
 

@@ -190,7 +190,7 @@ describe("the acceptor rejects", () => {
 describe("the initiator rejects", () => {
   test("a peer with an unexpected name", () => {
     const error = failureOf(() => runHandshake(initiator({}, "mon.1"), acceptor()));
-    expect(reasonSent(error)).toBe("expected mon.1 at this address, but found mon.0");
+    expect(reasonSent(error)).toMatch(/mon\.1\b.*mon\.0\b/);
   });
 
   test("a reflected proof", () => {

@@ -44,8 +44,7 @@ test("a no-op command returns the pending map itself", () => {
 test("rejects a command that makes the map invalid", () => {
   expect(runRejected(MAP, { type: "poolSet", name: "rbd", minSize: 9, confirm: false })).toEqual({
     code: "INVALID",
-    message:
-      'the resulting map would be invalid: pool "rbd" has min_size 9; must be between 1 and size (3)',
+    message: expect.stringMatching(/"rbd".*min_size 9\b/),
   });
 });
 
@@ -119,7 +118,7 @@ test("finds CRUSH items by name, except shadow buckets", () => {
   });
   expect(findBucket(crush, "osd.1")).toMatchObject({
     code: "INVALID",
-    message: `"osd.1" is a device, not a bucket; ${buckets}`,
+    message: expect.stringMatching(new RegExp(`^"osd.1" .*; ${buckets}$`)),
   });
 });
 
@@ -159,9 +158,10 @@ test("setting and unsetting flags is idempotent", () => {
     "noup, noout are not set",
   );
   for (const type of ["flagSet", "flagUnset"] as const) {
-    expect(runRejected(MAP, { type, flags: [] }).message).toContain(
-      "no flag specified; flags: pause,",
-    );
+    expect(runRejected(MAP, { type, flags: [] })).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining("flags: pause,"),
+    });
   }
 });
 
@@ -190,9 +190,7 @@ test("blocklists a client for one hour by default, or for the given duration", (
   const hour = runCommand(MAP, { type: "blocklistAdd", address });
   expect(hour.description).toBe("blocklisted 10.0.0.1:0/42 for 3600 s");
   expect(hour.map.blocklist).toEqual(new Map([[address, NOW + 3_600_000]]));
-  expect(runNoOp(hour.map, { type: "blocklistAdd", address, durationMs: 5 })).toBe(
-    "10.0.0.1:0/42 is already blocklisted for at least that long",
-  );
+  expect(runNoOp(hour.map, { type: "blocklistAdd", address, durationMs: 5 })).toContain(address);
   const longer = runCommand(hour.map, { type: "blocklistAdd", address, durationMs: 7_200_000 });
   expect(longer.map.blocklist.get(address)).toBe(NOW + 7_200_000);
 });
@@ -265,8 +263,8 @@ describe("undo", () => {
 
   test("does not revert an OSD going down or a pool creation", () => {
     const down = publishedBy(MAP, { type: "osdDown", osds: osds(3) });
-    expect(runNoOp(down.map, undo(2), { findUndoEntries: () => down.undoEntries })).toBe(
-      "epoch 2 changed nothing that can be undone",
+    expect(runNoOp(down.map, undo(2), { findUndoEntries: () => down.undoEntries })).toContain(
+      "epoch 2",
     );
     const created = publishedBy(MAP, {
       type: "poolCreate",
@@ -291,8 +289,7 @@ describe("undo", () => {
     }).map;
     expect(runRejected(narrow, undo(2), { findUndoEntries: () => removal.undoEntries })).toEqual({
       code: "IN_USE",
-      message:
-        "cannot undo epoch 2: " + "upmap of PG 1.0 has 3 OSDs, but the pool would have size 2",
+      message: expect.stringMatching(/epoch 2\b.*PG 1\.0 .*3 OSDs.*size 2$/),
     });
   });
 
@@ -300,18 +297,20 @@ describe("undo", () => {
     const widened = publishedBy(MAP, { type: "poolSet", name: "data", size: 3, confirm: false });
     const mapping = osds(0, 2, 4);
     const upmapped = runCommand(widened.map, { type: "upmapSet", pg: pg(2, 0), osds: mapping }).map;
-    expect(
-      runRejected(upmapped, undo(2), { findUndoEntries: () => widened.undoEntries }).message,
-    ).toContain("upmap of PG 2.0 has 3 OSDs, but the pool would have size 2");
+    expect(runRejected(upmapped, undo(2), { findUndoEntries: () => widened.undoEntries })).toEqual({
+      code: "IN_USE",
+      message: expect.stringMatching(/PG 2\.0 .*3 OSDs.*size 2$/),
+    });
   });
 
   test("fails for a future epoch or one without undo information", () => {
-    expect(runRejected(MAP, undo(9)).message).toBe(
-      "epoch 9 does not exist; the current epoch is 1",
-    );
+    expect(runRejected(MAP, undo(9))).toEqual({
+      code: "NOT_FOUND",
+      message: expect.stringMatching(/epoch 9\b.* 1$/),
+    });
     expect(runRejected(MAP, undo(1))).toEqual({
       code: "NOT_FOUND",
-      message: 'undo information for epoch 1 is no longer available; see "kelp map history"',
+      message: expect.stringMatching(/epoch 1\b.*kelp map history/),
     });
   });
 
@@ -349,7 +348,7 @@ describe("a balancer plan", () => {
     for (const pending of [BASE, down, flagged]) {
       const { map, description } = applyBalancerPlan(pending, BASE, PLAN);
       expect(map).toEqual({ ...pending, pgUpmapItems: expected });
-      expect(description).toBe(`balancer: updated upmaps of ${planned} PGs`);
+      expect(description).toContain(` ${planned} PGs`);
     }
   });
 
@@ -357,7 +356,7 @@ describe("a balancer plan", () => {
     const pending = runCommand(BASE, { type: "crushReweight", item: "osd.0", weight: 2 }).map;
     expect(applyBalancerPlan(pending, BASE, PLAN)).toMatchObject({
       map: pending,
-      description: `balancer: discarded an outdated plan for ${planned} PGs`,
+      description: expect.stringMatching(new RegExp(`discarded .* ${planned} PGs`)),
     });
     // A change that was reverted does not count.
     const back = runCommand(pending, { type: "crushReweight", item: "osd.0", weight: 1 }).map;

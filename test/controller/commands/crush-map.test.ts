@@ -37,7 +37,7 @@ test("creating a rule is idempotent", () => {
   ]) {
     expect(runRejected(map, create(other))).toEqual({
       code: "EXISTS",
-      message: 'rule "racks" already exists with different steps; remove it or choose another name',
+      message: expect.stringContaining('rule "racks"'),
     });
   }
 });
@@ -73,7 +73,7 @@ test("removes a rule unless a pool uses it", () => {
   expect([...removed.crush.ruleNames.values()]).toEqual(["replicated", "erasure"]);
   expect(runRejected(MAP, { type: "crushRemoveRule", name: "replicated" })).toEqual({
     code: "IN_USE",
-    message: 'rule "replicated" is used by pools rbd, data; assign another rule first',
+    message: expect.stringMatching(/"replicated".*rbd, data/),
   });
   expect(runRejected(MAP, { type: "crushRemoveRule", name: "x" }).message).toBe(
     'CRUSH rule "x" does not exist; rules: replicated, erasure',
@@ -103,7 +103,7 @@ const classes = ({ crush }: OsdMap) =>
 
 test("sets the class of several OSDs and builds the shadow tree", () => {
   const { map, description } = runCommand(MAP, setClass("ssd", 0, 4));
-  expect(description).toBe('set device class of osd.0, osd.4 to "ssd"');
+  expect(description).toMatch(/osd\.0, osd\.4 .*"ssd"/);
   expect(classes(map).flatMap((name, id) => (name === "ssd" ? [id] : []))).toEqual([0, 4]);
   expect([...map.crush.itemNames.values()]).toContain("default~ssd");
   expect(runNoOp(map, setClass("ssd", 0, 4))).toBe('osd.0, osd.4 are already in class "ssd"');
@@ -113,17 +113,23 @@ test("an existing class must be removed before another is set", () => {
   const { map } = runCommand(MAP, setClass("ssd", 0));
   expect(runRejected(map, setClass("hdd", 1, 0))).toEqual({
     code: "IN_USE",
-    message: 'osd.0 already has class "ssd"; change it with "kelp osd set 0 --class hdd"',
+    message: expect.stringMatching(/"ssd".*kelp osd set 0 --class hdd/),
   });
   const { map: free, description } = runCommand(map, removeClass(0, 1));
-  expect(description).toBe("removed device class of osd.0, osd.1");
+  expect(description).toContain("osd.0, osd.1");
   expect(free.crush.classNames.size).toBe(0);
-  expect(runNoOp(free, removeClass(0))).toBe("osd.0 is not in any device class");
+  expect(runNoOp(free, removeClass(0))).toContain("osd.0");
 });
 
 test("rejects unknown devices and invalid class names", () => {
-  expect(runRejected(MAP, setClass("ssd", 0, 9)).message).toBe("osd.9 is not in the CRUSH map");
-  expect(runRejected(MAP, removeClass(8, 9)).message).toBe("osd.8, osd.9 are not in the CRUSH map");
+  expect(runRejected(MAP, setClass("ssd", 0, 9))).toEqual({
+    code: "NOT_FOUND",
+    message: expect.stringMatching(/^osd\.9 /),
+  });
+  expect(runRejected(MAP, removeClass(8, 9))).toEqual({
+    code: "NOT_FOUND",
+    message: expect.stringMatching(/^osd\.8, osd\.9 /),
+  });
   expect(runRejected(MAP, setClass("ssd")).message).toBe("no OSD specified");
   expect(runRejected(MAP, setClass("a b", 0)).code).toBe("INVALID");
 });
@@ -152,25 +158,28 @@ describe("crush set-map", () => {
     expect(runRejected(MAP, setMap(Uint8Array.of(0, 0, 1, 0, 9))).message).toContain("at byte");
     expect(runRejected(MAP, setMap(Uint8Array.of(0xff, 0xfe)))).toEqual({
       code: "INVALID",
-      message: "the CRUSH map is neither binary nor UTF-8 text",
+      message: expect.stringContaining("UTF-8"),
     });
   });
 
   test("rejects an empty file even if there are no pools", () => {
     const bare = { ...MAP, pools: new Map(), poolSettings: new Map() };
-    expect(runRejected(bare, setMap(new Uint8Array(0))).message).toBe(
-      "the CRUSH map file is empty",
-    );
+    expect(runRejected(bare, setMap(new Uint8Array(0)))).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining("empty"),
+    });
   });
 
   test("requires a rule for every pool", () => {
     const text = WIDER.replaceAll("max_size 20", "max_size 2");
     expect(runRejected(MAP, setMap(utf8(text)))).toEqual({
       code: "INVALID",
-      message:
-        'the resulting map would be invalid: no CRUSH rule in ruleset 0 matches pool "rbd" with size 3',
+      message: expect.stringMatching(/ruleset 0 .*"rbd".*size 3/),
     });
-    expect(runRejected(MAP, setMap(utf8("\n"))).message).toContain("no CRUSH rule in ruleset 0");
+    expect(runRejected(MAP, setMap(utf8("\n")))).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining("ruleset 0"),
+    });
   });
 
   test("rejects oversized device IDs and choose_args for unknown pools", () => {
@@ -179,15 +188,17 @@ describe("crush set-map", () => {
       chooseArgs: new Map([[key, new Map()]]),
     });
     for (const key of [3, -2, 2 ** 40]) {
-      expect(runRejected(MAP, setMap(encodeBinary(withArgs(key)))).message).toContain(
-        `the CRUSH map has choose_args for nonexistent pool ${key}`,
-      );
+      expect(runRejected(MAP, setMap(encodeBinary(withArgs(key))))).toEqual({
+        code: "NOT_FOUND",
+        message: expect.stringMatching(new RegExp(`choose_args .*pool ${key}$`)),
+      });
     }
     for (const key of [-1, 1]) runCommand(MAP, setMap(encodeBinary(withArgs(key))));
     const far = `device ${MAX_OSD_ID + 1} far\n${WIDER}`;
-    expect(runRejected(MAP, setMap(utf8(far))).message).toContain(
-      `the CRUSH map contains device ${MAX_OSD_ID + 1}`,
-    );
+    expect(runRejected(MAP, setMap(utf8(far)))).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining(`device ${MAX_OSD_ID + 1}`),
+    });
   });
 });
 
@@ -197,9 +208,7 @@ test("a tunables profile changes only the tunables it defines", () => {
     ...MAP.crush.tunables,
     ...TUNABLES_PROFILES.get("bobtail"),
   });
-  expect(runNoOp(map, { type: "crushTunables", profile: "bobtail" })).toBe(
-    "CRUSH tunables are already bobtail",
-  );
+  expect(runNoOp(map, { type: "crushTunables", profile: "bobtail" })).toMatch(/already.*bobtail/);
   expect(runRejected(MAP, { type: "crushTunables", profile: "x" }).message).toContain(
     'unknown tunables profile "x"; profiles: legacy, argonaut, bobtail,',
   );

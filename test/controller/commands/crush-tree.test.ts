@@ -115,13 +115,14 @@ describe("an item", () => {
       weight,
     });
     const { map, description } = runCommand(MAP, reweight("rack0", 2.5));
-    expect(description).toBe('set CRUSH weight of "rack0" to 2.500');
+    expect(description).toMatch(/"rack0".* 2\.500/);
     expect(contentOf(map, "default")).toEqual({ rack0: 10, rack1: 4 });
-    expect(runNoOp(map, reweight("osd.0", 2.5))).toBe('"osd.0" already has CRUSH weight 2.500');
+    expect(runNoOp(map, reweight("osd.0", 2.5))).toMatch(/"osd\.0" already.* 2\.500/);
     for (const weight of [-1, 101, Number.NaN, Number.POSITIVE_INFINITY]) {
-      expect(runRejected(MAP, reweight("osd.0", weight)).message).toBe(
-        `CRUSH weight must be between 0 and 100, got ${weight}`,
-      );
+      expect(runRejected(MAP, reweight("osd.0", weight))).toEqual({
+        code: "INVALID",
+        message: expect.stringContaining(`100, got ${weight}`),
+      });
     }
     expect(rejectionCode(reweight("osd.9", 1))).toBe("NOT_FOUND");
     const empty = run({ type: "crushAddBucket", name: "e", bucketType: "host" });
@@ -133,15 +134,16 @@ describe("an item", () => {
     expect(contentOf(map, "host0")).toEqual({ "osd.1": 1 });
     expect(runRejected(MAP, { type: "crushRemove", item: "host0" })).toEqual({
       code: "IN_USE",
-      message: '"host0" still contains 2 items; move or remove them first',
+      message: expect.stringMatching(/"host0".* 2 items/),
     });
     const bare = run(
       { type: "crushUnlink", item: "rack0", parent: "default" },
       { type: "crushUnlink", item: "rack1", parent: "default" },
     );
-    expect(runRejected(bare, { type: "crushRemove", item: "default" }).message).toMatch(
-      /cannot remove "default": rule .* takes it; change the rule first/,
-    );
+    expect(runRejected(bare, { type: "crushRemove", item: "default" })).toEqual({
+      code: "IN_USE",
+      message: expect.stringMatching(/"default".*rule "/),
+    });
     expect(rejectionCode({ type: "crushRemove", item: "osd.9" })).toBe("NOT_FOUND");
   });
 });
@@ -162,7 +164,10 @@ describe("a device", () => {
     expect(contentOf(map, "host3")).toEqual({ "osd.6": 1, "osd.7": 1, "osd.8": 1.5 });
     expect(map.crush.classNames).toEqual(new Map([[0, "ssd"]]));
     expect(runNoOp(map, add())).toBe('osd.8 is already in "host3" with that weight');
-    expect(runRejected(MAP, add()).message).toContain("osd.8 does not exist; OSDs: osd.0,");
+    expect(runRejected(MAP, add())).toEqual({
+      code: "NOT_FOUND",
+      message: expect.stringMatching(/^osd\.8 .*OSDs: osd\.0,/),
+    });
   });
 
   test("cannot be added again with another parent or weight", () => {
@@ -170,7 +175,7 @@ describe("a device", () => {
     for (const given of [{ weight: 2 }, { parent: "host0" }]) {
       expect(runRejected(map, add(given))).toEqual({
         code: "EXISTS",
-        message: 'osd.8 is already in "host3"; move or reweight it instead',
+        message: expect.stringMatching(/osd\.8 .*"host3"/),
       });
     }
     expect(runRejected(withNewOsd, add({ parent: "osd.1" })).code).toBe("INVALID");

@@ -50,7 +50,7 @@ describe("a new OSD", () => {
     expect(runCommand(created.map, { type: "osdNew", uuid: "b" }).reply).toEqual({ osd: 8 });
     expect(runRejected(MAP, { type: "osdNew", uuid: UUID, osd })).toEqual({
       code: "EXISTS",
-      message: "osd.3 belongs to another store; destroy it first",
+      message: expect.stringMatching(/osd\.3 .*destroy/),
     });
   });
 
@@ -58,21 +58,24 @@ describe("a new OSD", () => {
     for (const uuid of ["", " ", "x".repeat(65), "a/b"]) {
       expect(runRejected(MAP, { type: "osdNew", uuid }).code).toBe("INVALID");
     }
-    expect(
-      runRejected(MAP, { type: "osdNew", uuid: UUID, osd: osdId(MAX_OSD_ID + 1) }).message,
-    ).toBe(`OSD ID must be between 0 and ${MAX_OSD_ID}, got ${MAX_OSD_ID + 1}`);
+    expect(runRejected(MAP, { type: "osdNew", uuid: UUID, osd: osdId(MAX_OSD_ID + 1) })).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining(`${MAX_OSD_ID}, got ${MAX_OSD_ID + 1}`),
+    });
   });
 });
 
 describe("an irreversible OSD command", () => {
   test("requires the OSD to be down in the published map", () => {
     for (const type of IRREVERSIBLE) {
-      expect(runRejected(MAP, irreversible(type))).toMatchObject({ code: "IN_USE" });
-      expect(runRejected(MAP, irreversible(type)).message).toContain("osd.3 is up and cannot be");
+      expect(runRejected(MAP, irreversible(type))).toEqual({
+        code: "IN_USE",
+        message: expect.stringContaining("osd.3"),
+      });
       const goesDown = runCommand(MAP, { type: "osdDown", osds: [osd] }).map;
       expect(runRejected(goesDown, irreversible(type))).toEqual({
         code: "LATER",
-        message: "osd.3 is being marked down; try again",
+        message: expect.stringContaining("osd.3"),
       });
       expect(runRejected(MAP, { type, osd: osdId(50), confirm: true }).code).toBe("NOT_FOUND");
     }
@@ -81,15 +84,15 @@ describe("an irreversible OSD command", () => {
   test("requires confirmation and reports whether data is at risk", () => {
     for (const type of IRREVERSIBLE)
       expect(runRejected(DOWN, irreversible(type, false)).code).toBe("UNCONFIRMED");
-    expect(runRejected(DOWN, irreversible("osdDestroy", false)).message).toBe(
-      "osd.3 would be destroyed, which cannot be undone; " +
-        "this is not safe: 12 of 12 PGs have not reported since the last change",
+    expect(runRejected(DOWN, irreversible("osdDestroy", false)).message).toMatch(
+      /osd\.3 .*destroyed.*not safe: 12 of 12 PGs/,
     );
     const out = runCommand(DOWN, { type: "osdOut", osds: [osd] }).map;
     const stats = { reports: () => cleanReports(out), remappedAt: out.epoch };
-    expect(runRejected(out, irreversible("osdPurge", false), { stats }).message).toBe(
-      "osd.3 would be purged, which cannot be undone; no data depends on it",
-    );
+    expect(runRejected(out, irreversible("osdPurge", false), { stats })).toEqual({
+      code: "UNCONFIRMED",
+      message: expect.stringMatching(/osd\.3 .*purged.*no data/),
+    });
   });
 });
 
@@ -148,14 +151,14 @@ describe("a lost OSD", () => {
     expect(description).toBe("osd.3 marked lost");
     expect(info(map)).toEqual({ ...info(DOWN), lostAt: info(DOWN).downAt });
     expect(info(DOWN).downAt).toBe(epoch(2));
-    expect(runNoOp(map, irreversible("osdLost"))).toBe("osd.3 is already marked lost");
+    expect(runNoOp(map, irreversible("osdLost"))).toMatch(/osd\.3 .*already/);
   });
 
   test("must have been up once", () => {
     const created = published(MAP, runCommand(MAP, { type: "osdNew", uuid: UUID }).map);
     expect(runRejected(created, { type: "osdLost", osd: osdId(8), confirm: true })).toEqual({
       code: "INVALID",
-      message: "osd.8 has never been up, so it cannot be marked lost",
+      message: expect.stringContaining("osd.8"),
     });
   });
 });

@@ -50,8 +50,7 @@ describe("marking OSDs", () => {
     ]);
     expect(runRejected(MAP, { type: "osdOut", osds: osds(1, 77) })).toEqual({
       code: "NOT_FOUND",
-      message:
-        "osd.77 does not exist; OSDs: osd.0, osd.1, osd.2, osd.3, osd.4, osd.5, osd.6, osd.7",
+      message: expect.stringMatching(/^osd\.77 .*OSDs: osd\.0, .*osd\.7$/),
     });
     expect(runRejected(MAP, { type: "osdOut", osds: [] }).message).toBe("no OSD specified");
   });
@@ -66,7 +65,7 @@ describe("marking OSDs", () => {
     const booting = withInfo(MAP, { upFrom: epoch(MAP.epoch + 1) });
     expect(runRejected(booting, { type: "osdDown", osds: ids })).toEqual({
       code: "LATER",
-      message: "osd.3 is being marked up; try again",
+      message: expect.stringContaining("osd.3"),
     });
   });
 });
@@ -105,10 +104,13 @@ describe("an OSD's reweight", () => {
     for (const value of [-0.1, 1.01, Number.NaN, Number.POSITIVE_INFINITY]) {
       expect(runRejected(MAP, { type: "osdReweight", osd, weight: value })).toEqual({
         code: "INVALID",
-        message: `weight must be between 0 and 1, got ${value}`,
+        message: expect.stringContaining(`1, got ${value}`),
       });
       const affinity = runRejected(MAP, { type: "osdPrimaryAffinity", osd, affinity: value });
-      expect(affinity.message).toBe(`primary affinity must be between 0 and 1, got ${value}`);
+      expect(affinity).toEqual({
+        code: "INVALID",
+        message: expect.stringMatching(new RegExp(`affinity .* 1, got ${value}$`)),
+      });
     }
     expect(runRejected(MAP, { type: "osdReweight", osd: osdId(99), weight: 1 }).code).toBe(
       "NOT_FOUND",

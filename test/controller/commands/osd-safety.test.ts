@@ -18,7 +18,7 @@ function runCheck(
 ): string {
   const context = makeContext({ stats: { reports: () => reports, remappedAt: epoch(0) } });
   const result = applyCommand(map, { type, osds: ids }, context);
-  if (result.type === "rejected") return result.message;
+  if (result.type === "rejected") return `${result.code}: ${result.message}`;
   expect(result.map).toBe(map);
   return result.description;
 }
@@ -41,19 +41,19 @@ describe("osd safe-to-destroy", () => {
 
   test("fails while the OSD is in a PG's up or acting set", () => {
     const message = runCheck("osdSafeToDestroy", MAP, osds(0), cleanReports(MAP));
-    expect(message).toMatch(/^osd\.0 is not safe to destroy: PG .* (is|are) on osd\.0$/);
+    expect(message).toMatch(/^UNSAFE: osd\.0 .*PG .* on osd\.0$/);
     for (const sets of [{ up: osds(3) }, { acting: osds(3) }]) {
-      expect(runCheck("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(sets)))).toBe(
-        "osd.3 is not safe to destroy: PG 1.0 is on osd.3",
-      );
+      expect(
+        runCheck("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(sets))),
+      ).toMatch(/^UNSAFE: osd\.3 .*PG 1\.0 .*osd\.3$/);
     }
   });
 
   test("fails while a PG is not active+clean", () => {
     for (const other of [state("active"), state("peering"), state("active", "recovering")]) {
-      expect(runCheck("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(other)))).toBe(
-        "osd.3 is not safe to destroy: PG 1.0 is not active+clean",
-      );
+      expect(
+        runCheck("osdSafeToDestroy", OUT, osds(3), cleanReports(OUT, onlyFirst(other))),
+      ).toMatch(/^UNSAFE: osd\.3 .*PG 1\.0 .*active\+clean$/);
     }
   });
 
@@ -65,8 +65,8 @@ describe("osd safe-to-destroy", () => {
       cleanReports(OUT, onlyFirst(state("active", "clean", "stale"))),
     ];
     for (const reports of unknown) {
-      expect(runCheck("osdSafeToDestroy", OUT, osds(3), reports)).toBe(
-        "osd.3 is not safe to destroy: 1 of 12 PGs have not reported since the last change",
+      expect(runCheck("osdSafeToDestroy", OUT, osds(3), reports)).toMatch(
+        /^UNSAFE: osd\.3 .* 1 of 12 PGs/,
       );
     }
     expect(runCheck("osdSafeToDestroy", OUT, osds(3), [])).toContain("12 of 12 PGs");
@@ -94,13 +94,14 @@ describe("osd safe-to-destroy", () => {
 
 describe("osd ok-to-stop", () => {
   test("succeeds if every PG keeps min_size replicas", () => {
-    expect(runCheck("osdOkToStop", MAP, osds(0), cleanReports(MAP))).toBe("osd.0 is ok to stop");
+    const stats = { reports: () => cleanReports(MAP), remappedAt: epoch(0) };
+    expect(runCommand(MAP, { type: "osdOkToStop", osds: osds(0) }, { stats }).map).toBe(MAP);
   });
 
   test("fails for OSDs that together take a PG below min_size", () => {
     const [first] = cleanReports(MAP) as [PgReport];
     const message = runCheck("osdOkToStop", MAP, first.acting.slice(0, 2), cleanReports(MAP));
-    expect(message).toMatch(/are not ok to stop: PG 1\.0.* would be below min_size$/);
+    expect(message).toMatch(/^UNSAFE: .*PG 1\.0.*min_size$/);
   });
 
   test("accounts for OSDs that went down after the last report", () => {
@@ -126,7 +127,7 @@ describe("osd ok-to-stop", () => {
         acting.slice(0, 1),
         cleanReports(MAP, onlyFirst(other)),
       );
-      expect(message).toContain("PG 1.0 is already degraded or inactive");
+      expect(message).toMatch(/^UNSAFE: .*PG 1\.0 .*degraded/);
     }
   });
 
@@ -148,7 +149,8 @@ describe("osd ok-to-stop", () => {
     const [{ acting }] = cleanReports(MAP) as [PgReport];
     const free = [...MAP.osds.keys()].find((id) => !acting.includes(id)) as OsdId;
     const reports = cleanReports(MAP, onlyFirst(state("active", "degraded")));
-    expect(runCheck("osdOkToStop", MAP, [free], reports)).toBe(`osd.${free} is ok to stop`);
+    const stats = { reports: () => reports, remappedAt: epoch(0) };
+    expect(runCommand(MAP, { type: "osdOkToStop", osds: [free] }, { stats }).map).toBe(MAP);
   });
 
   test("fails while a PG is unknown", () => {

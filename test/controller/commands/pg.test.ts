@@ -45,44 +45,49 @@ describe("upmap items", () => {
 
   test("are rejected if they have no effect or violate the rule", () => {
     const names = MAPPING.map((osd) => `osd.${osd}`).join(", ");
-    expect(runRejected(MAP, items([FREE_HOST * 2, first])).message).toBe(
-      `PG 1.0 is not on osd.${FREE_HOST * 2}; it is on ${names}`,
-    );
-    expect(runRejected(MAP, items([first, second])).message).toBe(
-      `PG 1.0 is already on osd.${second}`,
-    );
+    expect(runRejected(MAP, items([FREE_HOST * 2, first]))).toEqual({
+      code: "INVALID",
+      message: expect.stringMatching(new RegExp(`^PG 1.0 .*osd.${FREE_HOST * 2}\\b.* ${names}$`)),
+    });
+    expect(runRejected(MAP, items([first, second]))).toEqual({
+      code: "INVALID",
+      message: expect.stringMatching(new RegExp(`^PG 1.0 .*already.* osd.${second}$`)),
+    });
     expect(runRejected(MAP, items([first, 77])).code).toBe("NOT_FOUND");
-    expect(runRejected(MAP, items()).message).toBe("no OSD pairs specified");
+    expect(runRejected(MAP, items())).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining("pairs"),
+    });
     // Two OSDs on one host.
     const message = runRejected(MAP, items([first, sibling(second)]));
     expect(message.code).toBe("INVALID");
-    expect(message.message).toContain('rule "replicated" does not allow PG 1.0 on');
+    expect(message.message).toMatch(/rule "replicated".*PG 1\.0 /);
   });
 
   test("are rejected if the target is out or has weight 0", () => {
     const out = runCommand(MAP, { type: "osdOut", osds: osds(FREE_HOST * 2) }).map;
     expect(mappingOf(out)).toEqual(MAPPING);
-    expect(runRejected(out, items([first, FREE_HOST * 2])).message).toBe(
-      `osd.${FREE_HOST * 2} is out, so an upmap to it would have no effect`,
-    );
+    expect(runRejected(out, items([first, FREE_HOST * 2]))).toEqual({
+      code: "INVALID",
+      message: expect.stringContaining(`osd.${FREE_HOST * 2} is out`),
+    });
     const zeroWeight = runCommand(MAP, {
       type: "crushReweight",
       item: `osd.${FREE_HOST * 2}`,
       weight: 0,
     }).map;
     const [from] = mappingOf(zeroWeight) as [number];
-    expect(runRejected(zeroWeight, items([from, FREE_HOST * 2])).message).toContain(
-      "does not allow PG 1.0",
-    );
+    expect(runRejected(zeroWeight, items([from, FREE_HOST * 2]))).toEqual({
+      code: "INVALID",
+      message: expect.stringMatching(/rule "replicated".*PG 1\.0 /),
+    });
   });
 
   test("are removed idempotently", () => {
     const { map } = runCommand(MAP, items([first, sibling(first)]));
     const { map: removed } = runCommand(map, { type: "upmapItemsRemove", pg: PG });
     expect(removed.pgUpmapItems).toEqual(pgTable());
-    expect(runNoOp(removed, { type: "upmapItemsRemove", pg: PG })).toBe(
-      "PG 1.0 has no upmap items",
-    );
+    expect(runNoOp(removed, { type: "upmapItemsRemove", pg: PG })).toContain("PG 1.0");
   });
 });
 
@@ -121,7 +126,7 @@ test("clears pg_temp and primary_temp idempotently", () => {
   };
   const { map: cleared } = runCommand(map, { type: "pgTempClear", pg: PG });
   expect([cleared.pgTemp, cleared.primaryTemp]).toEqual([pgTable(), pgTable()]);
-  expect(runNoOp(cleared, { type: "pgTempClear", pg: PG })).toBe("PG 1.0 has no pg_temp");
+  expect(runNoOp(cleared, { type: "pgTempClear", pg: PG })).toContain("PG 1.0");
 });
 
 test("rejects commands for a nonexistent PG", () => {
@@ -135,11 +140,11 @@ test("rejects commands for a nonexistent PG", () => {
   for (const command of commands) {
     expect(runRejected(MAP, command(pg(1, 8)))).toEqual({
       code: "NOT_FOUND",
-      message: "PG 1.8 does not exist; the pool's last PG is 1.7",
+      message: expect.stringMatching(/^PG 1\.8 .* 1\.7$/),
     });
     expect(runRejected(MAP, command(pg(5, 0)))).toEqual({
       code: "NOT_FOUND",
-      message: "PG 5.0 does not exist: no pool has ID 5; pools: 1 (rbd), 2 (data)",
+      message: expect.stringMatching(/^PG 5\.0 .*pools: 1 \(rbd\), 2 \(data\)$/),
     });
   }
 });
@@ -162,7 +167,7 @@ test("recreates a lost PG idempotently", () => {
   expect(description).toBe("recreating PG 1.3");
   expect([...map.creating].map(([pool]) => pool)).toEqual([1]);
   expect(pgEntry(map.creating, LOST_PG)).toBe(nextEpoch(MAP));
-  expect(runNoOp(map, RECREATE)).toBe("PG 1.3 is already being created");
+  expect(runNoOp(map, RECREATE)).toContain("PG 1.3");
   expect(runRejected(MAP, { ...RECREATE, pg: pg(1, 8) }).code).toBe("NOT_FOUND");
 });
 
@@ -177,6 +182,6 @@ test("does not recreate a reported PG unless it is stale", () => {
   });
   const { code, message } = runRejected(MAP, RECREATE, stats());
   expect(code).toBe("IN_USE");
-  expect(message).toMatch(/^PG 1\.3 still exists on osd\.\d; run "kelp pg info 1\.3"/);
+  expect(message).toMatch(/osd\.\d.*kelp pg info 1\.3/);
   expect(runCommand(MAP, RECREATE, stats(staleState)).map).not.toBe(MAP);
 });

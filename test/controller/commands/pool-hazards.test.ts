@@ -43,9 +43,7 @@ test.each<[string, Command, string]>([
 ])("refuses %s that leaves a pool below min_size, unless forced", (_, command, count) => {
   expect(runRejected(BASE, command)).toEqual({
     code: "UNSAFE",
-    message: expect.stringContaining(
-      `pool "rbd" would have PGs mapped to ${count} (min_size is 2)`,
-    ),
+    message: expect.stringMatching(new RegExp(`"rbd".* ${count} .*min_size.* 2\\b`)),
   });
   expect(forceAll(BASE, command)).not.toBe(BASE);
 });

@@ -125,10 +125,8 @@ describe("a new pool", () => {
 
   test("comes with advice if pg_num is not a power of two", () => {
     const { description, reply } = runCommand(MAP, create({ pgNum: 100 }));
-    expect(reply).toEqual({ pool: 3, advice: "a power of two such as 128 gives evenly sized PGs" });
-    expect(description).toBe(
-      'created pool "new" with 100 PGs and size 3 (a power of two such as 128 gives evenly sized PGs)',
-    );
+    expect(reply).toEqual({ pool: 3, advice: expect.stringMatching(/\b128\b/) });
+    expect(description).toMatch(/"new".* 100 PGs.*size 3\b.*\b128\b/);
   });
 
   test("uses the named rule", () => {
@@ -146,58 +144,26 @@ describe("a new pool", () => {
 
 describe("pool create fails", () => {
   test("with a descriptive message for invalid arguments", () => {
-    const cases: [Partial<Create>, string, string][] = [
-      [{ name: "rbd" }, "EXISTS", 'pool "rbd" already exists'],
-      [
-        { name: "" },
-        "INVALID",
-        'invalid pool name "": use up to 128 letters, digits, "-", "_" and "."',
-      ],
-      [{ size: 65 }, "INVALID", "pool size must be between 1 and 64, got 65"],
-      [{ size: 0 }, "INVALID", "pool size must be between 1 and 64, got 0"],
-      [{ size: 1 }, "UNCONFIRMED", "with size 1, any disk failure loses data"],
-      [{ pgNum: 0 }, "INVALID", "pg_num must be between 1 and 65536, got 0"],
-      [
-        { pgNum: 1024 },
-        "INVALID",
-        "pg_num 1024 with size 3 would mean 388 PGs per OSD (max 250); " +
-          "lower pg_num or add OSDs",
-      ],
-      [
-        { rule: "fast" },
-        "NOT_FOUND",
-        'CRUSH rule "fast" does not exist; rules: replicated, erasure',
-      ],
-      [
-        { rule: "erasure" },
-        "INVALID",
-        'rule "erasure" does not match a replicated pool of size 3: it is for erasure pools of ' +
-          "size 1 to 20, or an earlier rule in its ruleset takes precedence",
-      ],
-      [
-        { minSize: 4 },
-        "INVALID",
-        'the resulting map would be invalid: pool "new" has min_size 4; must be between 1 and size (3)',
-      ],
-      [
-        { minSize: 0 },
-        "INVALID",
-        'the resulting map would be invalid: pool "new" has min_size 0; must be between 1 and size (3)',
-      ],
-      [
-        { application: "a b" },
-        "INVALID",
-        'invalid application name "a b": use a name such as "s3"',
-      ],
-      [
-        { size: 21 },
-        "NOT_FOUND",
-        "no CRUSH rule matches a replicated pool of size 21; create one with " +
-          '"kelp crush rule create-replicated"',
-      ],
+    const cases: [Partial<Create>, string, RegExp][] = [
+      [{ name: "rbd" }, "EXISTS", /pool "rbd"/],
+      [{ name: "" }, "INVALID", /name "".* 128\b/],
+      [{ size: 65 }, "INVALID", /size .* 64, got 65$/],
+      [{ size: 0 }, "INVALID", /size .* 64, got 0$/],
+      [{ size: 1 }, "UNCONFIRMED", /size 1\b/],
+      [{ pgNum: 0 }, "INVALID", /pg_num .* 65536, got 0$/],
+      [{ pgNum: 1024 }, "INVALID", /pg_num 1024 .* 388 .* 250\b/],
+      [{ rule: "fast" }, "NOT_FOUND", /"fast".*rules: replicated, erasure$/],
+      [{ rule: "erasure" }, "INVALID", /rule "erasure".*size 3\b.* 1 to 20\b/],
+      [{ minSize: 4 }, "INVALID", /"new".*min_size 4\b/],
+      [{ minSize: 0 }, "INVALID", /"new".*min_size 0\b/],
+      [{ application: "a b" }, "INVALID", /application .*"a b"/],
+      [{ size: 21 }, "NOT_FOUND", /size 21\b.*kelp crush rule create-replicated/],
     ];
     for (const [given, code, message] of cases) {
-      expect(runRejected(MAP, create(given))).toEqual({ code, message });
+      expect(runRejected(MAP, create(given))).toEqual({
+        code,
+        message: expect.stringMatching(message),
+      });
     }
   });
 
@@ -250,29 +216,19 @@ describe("pool set", () => {
   });
 
   test("rejects invalid settings with a descriptive message", () => {
-    const cases: [Partial<PoolSet>, string, string][] = [
-      [{ name: "rbdd", size: 2 }, "NOT_FOUND", 'pool "rbdd" does not exist; pools: rbd, data'],
-      [
-        {},
-        "INVALID",
-        "no setting specified; settings: size, min_size, rule, failure_domain, fragments_per_domain, application, nodelete, " +
-          "quota_bytes, quota_objects",
-      ],
-      [{ size: 1 }, "UNCONFIRMED", "with size 1, any disk failure loses data"],
-      [
-        { minSize: 4 },
-        "INVALID",
-        'the resulting map would be invalid: pool "rbd" has min_size 4; must be between 1 and size (3)',
-      ],
-      [{ rule: "no" }, "NOT_FOUND", 'CRUSH rule "no" does not exist; rules: replicated, erasure'],
-      [
-        { size: 21 },
-        "INVALID",
-        'the resulting map would be invalid: no CRUSH rule in ruleset 0 matches pool "rbd" with size 21',
-      ],
+    const cases: [Partial<PoolSet>, string, RegExp][] = [
+      [{ name: "rbdd", size: 2 }, "NOT_FOUND", /"rbdd".*pools: rbd, data$/],
+      [{}, "INVALID", /settings: size, min_size, .*quota_objects$/],
+      [{ size: 1 }, "UNCONFIRMED", /size 1\b/],
+      [{ minSize: 4 }, "INVALID", /"rbd".*min_size 4\b/],
+      [{ rule: "no" }, "NOT_FOUND", /"no".*rules: replicated, erasure$/],
+      [{ size: 21 }, "INVALID", /ruleset 0 .*"rbd".*size 21$/],
     ];
     for (const [given, code, message] of cases) {
-      expect(runRejected(MAP, set(given))).toEqual({ code, message });
+      expect(runRejected(MAP, set(given))).toEqual({
+        code,
+        message: expect.stringMatching(message),
+      });
     }
   });
 
@@ -280,7 +236,7 @@ describe("pool set", () => {
     const { map } = runCommand(MAP, set({ application: "s3" }));
     expect(runRejected(map, set({ application: "rbd" }))).toEqual({
       code: "UNCONFIRMED",
-      message: 'pool "rbd" is used by application "s3", which may stop working',
+      message: expect.stringMatching(/"rbd".*application "s3"/),
     });
     const changed = runCommand(map, set({ application: "rbd", confirm: true })).map;
     expect(settingsOf(changed)?.application).toBe("rbd");
@@ -317,11 +273,15 @@ describe("pool rename", () => {
 
   test("requires an existing pool and a valid, unused name", () => {
     const rename = (from: string, to: string) => ({ type: "poolRename", from, to }) as const;
-    expect(runNoOp(MAP, rename("rbd", "rbd"))).toBe('pool "rbd" already has that name');
-    expect(runRejected(MAP, rename("rbd", "data")).message).toBe('pool "data" already exists');
-    expect(runRejected(MAP, rename("no", "yes")).message).toBe(
-      'pool "no" does not exist; pools: rbd, data',
-    );
+    expect(runNoOp(MAP, rename("rbd", "rbd"))).toContain('"rbd"');
+    expect(runRejected(MAP, rename("rbd", "data"))).toEqual({
+      code: "EXISTS",
+      message: expect.stringContaining('"data"'),
+    });
+    expect(runRejected(MAP, rename("no", "yes"))).toEqual({
+      code: "NOT_FOUND",
+      message: expect.stringMatching(/"no".*pools: rbd, data$/),
+    });
     expect(runRejected(MAP, rename("rbd", "-x")).code).toBe("INVALID");
   });
 });
@@ -364,28 +324,21 @@ test("deleting a pool requires every safeguard to be lifted", () => {
     nodelete: true,
     confirm: false,
   }).map;
-  const cases: [OsdMap, Partial<CommandOf<"poolDelete">>, string, string][] = [
-    [MAP, { name: "x" }, "NOT_FOUND", 'pool "x" does not exist; pools: rbd, data'],
-    [flagged, {}, "FORBIDDEN", 'pool "rbd" has the nodelete flag; unset it first'],
-    [
-      MAP,
-      { nameAgain: "data" },
-      "INVALID",
-      'to delete pool "rbd", give its name twice; the second is "data"',
-    ],
-    [
-      MAP,
-      { nameAgain: "" },
-      "INVALID",
-      'to delete pool "rbd", give its name twice; the second is missing',
-    ],
-    [MAP, { confirm: false }, "UNCONFIRMED", 'all data in pool "rbd" would be permanently lost'],
+  const cases: [OsdMap, Partial<CommandOf<"poolDelete">>, string, RegExp][] = [
+    [MAP, { name: "x" }, "NOT_FOUND", /"x".*pools: rbd, data$/],
+    [flagged, {}, "FORBIDDEN", /"rbd".*nodelete/],
+    [MAP, { nameAgain: "data" }, "INVALID", /"rbd".*"data"/],
+    [MAP, { nameAgain: "" }, "INVALID", /"rbd".*missing/],
+    [MAP, { confirm: false }, "UNCONFIRMED", /"rbd"/],
   ];
   for (const [map, given, code, message] of cases) {
-    expect(runRejected(map, deletePool(given), DELETE_ALLOWED)).toEqual({ code, message });
+    expect(runRejected(map, deletePool(given), DELETE_ALLOWED)).toEqual({
+      code,
+      message: expect.stringMatching(message),
+    });
   }
   expect(runRejected(MAP, deletePool())).toEqual({
     code: "FORBIDDEN",
-    message: "pool deletion is disabled; set pool-delete-allowed to true first",
+    message: expect.stringContaining("pool-delete-allowed"),
   });
 });

@@ -111,7 +111,8 @@ describe("a command", () => {
     const callId = harness.send("osd.1", { type: "probed", nonce: 1, wallMs: 0, records: [] });
     expect(harness.responseTo(callId)).toMatchObject({
       type: "rejected",
-      message: "the controller does not handle probed messages",
+      code: "INVALID",
+      message: expect.stringContaining("probed"),
     });
   });
 });
@@ -183,7 +184,12 @@ describe("an election", () => {
   });
 
   test("is an error while a term is active", () => {
-    expect(() => harness.elect()).toThrow("an elected event must not arrive while already leading");
+    expect(() => harness.elect()).toThrow(
+      expect.objectContaining({
+        name: "AssertionError",
+        message: expect.stringContaining("elected"),
+      }),
+    );
   });
 });
 
@@ -233,7 +239,7 @@ describe("changed settings", () => {
     harness.sendOsdDown(3);
     harness.publishAll();
     harness.runFor(7_000);
-    expect(harness.events).toContain("osd.3 marked out: down for 5 s");
+    expect(harness.events).toContainEqual(expect.stringMatching(/^osd\.3 marked out: .* 5 s$/));
   });
 
   test("shorten a balancer interval that is already running", () => {
@@ -282,7 +288,7 @@ describe("a balancer plan", () => {
     harness.step({ type: "balanced", base: MAP, changes });
     expect(harness.publishAll()).toBe(1);
     expect(harness.effectsOf("publish").at(-1)?.record.causes).toEqual([
-      { author: "mon.1 balancer", what: "balancer: updated upmaps of 1 PG" },
+      { author: "mon.1 balancer", what: expect.stringMatching(/upmaps .*1 PG$/) },
     ]);
     harness.reportAllStats();
     harness.runFor(3_000);

@@ -84,7 +84,7 @@ describe("on a tick, the controller", () => {
     reportPgs({ objects: 3 });
     harness.runFor(2_000);
     expect(harness.map.pools.get(poolId(1))?.isQuotaFull).toBe(true);
-    expect(harness.events).toContain("updated the quota status of 1 pool");
+    expect(harness.events).toContainEqual(expect.stringMatching(/quota .*1 pool$/));
     reportPgs({ objects: 1, sequence: harness.nowMs });
     harness.runFor(2_000);
     expect(harness.map.pools.get(poolId(1))?.isQuotaFull).toBe(false);

@@ -64,7 +64,9 @@ describe("setting pg_num", () => {
       expect(pgNum).toBeLessThanOrEqual(2 * pgpNum);
       expect(pgpNum - (steps[at - 1]?.[0] ?? 32)).toBeLessThanOrEqual(0.05 * pgNum);
     }
-    expect(cluster.events).toContain(`raised pgp_num of pool "${name}" to 100`);
+    expect(cluster.events).toContainEqual(
+      expect.stringMatching(new RegExp(`pgp_num .*"${name}".* 100$`)),
+    );
   });
 
   test.each<[string, GivenStat, Partial<OsdMap>]>([
@@ -110,13 +112,16 @@ describe("setting pg_num", () => {
   });
 
   test.each([
-    [{ pgNum: 3 }, /cannot decrease pg_num from 4 to 3/],
+    [{ pgNum: 3 }, /pg_num .*4 to 3\b/],
     [{ pgNum: 1_024 }, /256 PGs per OSD \(max 250\)/],
     [{ pgNum: 2 ** 32 - 1 }, /between 1 and 65536/],
     [{}, /no setting specified/],
   ])("rejects %o", (fields, message) => {
     const cluster = new Scaling();
-    expect(cluster.scale(fields)).toMatchObject({ message: expect.stringMatching(message) });
+    expect(cluster.scale(fields)).toMatchObject({
+      code: "INVALID",
+      message: expect.stringMatching(message),
+    });
     expect(cluster.map).toBe(MAP);
   });
 

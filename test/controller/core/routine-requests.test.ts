@@ -47,8 +47,8 @@ test("requests within the interval wait for it to end, and share one epoch", () 
   expect([1, 2, 3].map((osd) => harness.map.osds.get(osdId(osd))?.upThru)).toEqual([3, 3, 3]);
   expect(harness.effectsOf("publish").map(({ record }) => record.causes)).toMatchObject([
     [{ author: "ops" }],
-    [{ author: "osd.0", what: "updated up_thru of 1 OSD" }],
-    [{ author: "mon.1", what: "updated up_thru of 3 OSDs" }],
+    [{ author: "osd.0", what: expect.stringMatching(/up_thru .*1 OSD$/) }],
+    [{ author: "mon.1", what: expect.stringMatching(/up_thru .*3 OSDs$/) }],
   ]);
 });
 

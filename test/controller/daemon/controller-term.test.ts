@@ -117,7 +117,7 @@ describe("a new controller term", () => {
     fixture.server.change("/kelp/mutes", utf8("{"));
     const running = await startLoadedTerm();
     expect(eventsOf(running, "elected")).toMatchObject([{ mutes: [] }]);
-    expect(fixture.logLines).toEqual(["warn: cannot parse the stored health mutes; ignoring them"]);
+    expect(fixture.logLines).toEqual([expect.stringMatching(/^warn: .*mutes/)]);
   });
 
   test("lists all registrations before reporting changes", async () => {

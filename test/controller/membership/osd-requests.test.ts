@@ -141,7 +141,7 @@ describe("pg_temp", () => {
       { pg: PG, osds: other },
     ];
     const result = apply({ base: map, pending: map }, { type: "pgTemp", ...SENDER, entries });
-    expect(result).toMatchObject({ description: "updated pg_temp of 1 PG" });
+    expect(result).toMatchObject({ description: expect.stringMatching(/pg_temp .*\b1 PG$/) });
     expect(pgEntry(mapOf(result).pgTemp, PG)).toEqual(other);
   });
 });

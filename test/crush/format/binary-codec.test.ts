@@ -78,34 +78,32 @@ describe("binary codecs", () => {
 });
 
 describe("malformed input", () => {
-  test.each<[string, BinaryCodec<unknown>, number[], string]>([
-    ["a truncated number", u32, [1, 2], "at byte 0: a number takes 4 bytes, but only 2 are left"],
-    [
-      "a truncated string",
-      text,
-      [5, 0, 0, 0, 97],
-      "at byte 4: a name takes 5 bytes, but only 1 are left",
-    ],
-    ["invalid UTF-8", text, [1, 0, 0, 0, 0xff], "at byte 4: a name is not UTF-8"],
+  test.each<[string, BinaryCodec<unknown>, number[], string, number, RegExp]>([
+    ["a truncated number", u32, [1, 2], "MALFORMED", 0, /4 bytes.* 2\b/],
+    ["a truncated string", text, [5, 0, 0, 0, 97], "MALFORMED", 4, /5 bytes.* 1\b/],
+    ["invalid UTF-8", text, [1, 0, 0, 0, 0xff], "MALFORMED", 4, /UTF-8/],
     [
       "a count beyond the input",
       numbers,
       [255, 255, 255, 255],
-      "at byte 4: a count of 4294967295 does not fit into the 0 bytes left",
+      "MALFORMED",
+      4,
+      /4294967295 .* 0 bytes/,
     ],
     [
       "a count above the limit",
       numbers,
       [4, 0, 0, 0, 1, 0, 1, 0, 1, 0, 1, 0],
-      "at byte 4: a count of 4 exceeds the limit of 3",
+      "LIMIT",
+      4,
+      / 4 .*limit.* 3$/,
     ],
-    [
-      "a number of more than 53 bits",
-      s64,
-      [0, 0, 0, 0, 0, 0, 0, 127],
-      "at byte 0: a 64-bit number has more than 53 bits",
-    ],
-  ])("%s", (_, codec, bytes, message) => {
-    expect(failureOf(() => read(codec, bytes)).message).toBe(message);
+    ["a number of more than 53 bits", s64, [0, 0, 0, 0, 0, 0, 0, 127], "LIMIT", 0, /53 bits/],
+  ])("%s", (_, codec, bytes, code, offset, message) => {
+    expect(failureOf(() => read(codec, bytes))).toEqual({
+      code,
+      location: { offset },
+      message: expect.stringMatching(message),
+    });
   });
 });

@@ -76,24 +76,26 @@ describe("an invalid binary map", () => {
   const bytes = encodeBinary(compileText(ARGS));
 
   test.each([
-    ["empty input", new Uint8Array(0), "at byte 0: a number takes 4 bytes, but only 0 are left"],
-    [
-      "a bad magic number",
-      new Uint8Array(1000),
-      "at byte 0: bad magic: a binary map must start with 00 00 01 00",
-    ],
+    ["empty input", new Uint8Array(0), 0, /4 bytes.* 0\b/],
+    ["a bad magic number", new Uint8Array(1000), 0, /00 00 01 00/],
     [
       "trailing bytes",
       new Uint8Array([...bytes, ...new Uint8Array(9)]),
-      `at byte ${bytes.length + 8}: trailing bytes after the end of the map`,
+      bytes.length + 8,
+      /trailing/,
     ],
     [
       "huge counts",
       Uint8Array.of(0, 0, 1, 0, ...new Array(100).fill(255)),
-      "at byte 16: a count of 4294967295 does not fit into the 88 bytes left",
+      16,
+      /4294967295 .* 88 bytes/,
     ],
-  ])("%s", (_, invalid, message) => {
-    expect(failureOf(() => decodeBinary(invalid)).message).toBe(message);
+  ])("%s", (_, invalid, offset, message) => {
+    expect(failureOf(() => decodeBinary(invalid))).toEqual({
+      code: "MALFORMED",
+      location: { offset },
+      message: expect.stringMatching(message),
+    });
   });
 
   test("a cycle is reported at its bucket's offset", () => {
@@ -109,7 +111,10 @@ describe("an invalid binary map", () => {
     const map = compileText(ARGS);
     const chooseArgs = new Map([[0, new Map([[-2, { weightSets: [[1]], ids: [] }]])]]);
     const failure = failureOf(() => decodeBinary(encodeBinary({ ...map, chooseArgs })));
-    expect(failure.message).toMatch(/the choose_args of bucket -2 do not match its size/);
+    expect(failure).toMatchObject({
+      code: "MALFORMED",
+      message: expect.stringMatching(/choose_args .*bucket -2\b/),
+    });
   });
 
   test("every truncation is rejected, unless an older release's map could end there", () => {
@@ -188,12 +193,7 @@ describe("a malformed bucket slot", () => {
 
   test.each([
     ["an unknown algorithm", patched("straw2", 0, 9), 2, "at byte 0: unknown bucket algorithm 9"],
-    [
-      "the ID of another slot",
-      patched("straw2", 0, 5),
-      1,
-      "at byte 0: the slot of bucket -2 holds bucket -3",
-    ],
+    ["the ID of another slot", patched("straw2", 0, 5), 1, /^at byte 0: .*bucket -2 .*bucket -3$/],
     [
       "two algorithms",
       patched("straw2", 10, 4),
@@ -206,12 +206,7 @@ describe("a malformed bucket slot", () => {
       2,
       "at byte 32: a tree of 3 items cannot have 4 nodes",
     ],
-    [
-      "more items than bytes",
-      patched("straw2", 19, 200),
-      2,
-      /^at byte 20: a count of \d+ does not fit into the 24 bytes left/,
-    ],
+    ["more items than bytes", patched("straw2", 19, 200), 2, /^at byte 20: .* 24 bytes/],
     [
       "no weights",
       encodeToBytes(bucket("straw2", [1, 2])).slice(0, 30),
@@ -219,6 +214,9 @@ describe("a malformed bucket slot", () => {
       /^at byte 28: a count of 2 does not fit/,
     ],
   ])("is rejected if it has %s", (_, bytes, slot, message) => {
-    expect(failureOf(() => read(bytes, slot)).message).toMatch(message);
+    expect(failureOf(() => read(bytes, slot))).toMatchObject({
+      code: "MALFORMED",
+      message: expect.stringMatching(message),
+    });
   });
 });

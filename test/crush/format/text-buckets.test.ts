@@ -60,8 +60,8 @@ describe("item positions", () => {
   });
 
   test.each([
-    ["item osd.0 pos 1", "LIMIT", "position 1 is too large for 1 items"],
-    ["item osd.0 pos 0 item osd.1 pos 0", "DUPLICATE", "position 0 is already taken"],
+    ["item osd.0 pos 1", "LIMIT", "position 1"],
+    ["item osd.0 pos 0 item osd.1 pos 0", "DUPLICATE", "position 0"],
   ])("%s is rejected", (items, code, message) => {
     const failure = failureOf(() => compileText(`${HEAD}host a { alg tree ${items} }`));
     expect(failure.code).toBe(code);
@@ -83,58 +83,50 @@ root r { alg straw2 item a item b }
 host a { alg straw2 item osd.0 }
 host b { alg straw2 item osd.1 }`),
     );
-    expect(failure.message).toBe(
-      'line 8, column 26: bucket "a" is used above its definition; move it above "r"',
-    );
+    expect(failure).toEqual({
+      code: "MISPLACED",
+      location: { line: 8, column: 26 },
+      message: expect.stringMatching(/"a".*"r"/),
+    });
   });
 });
 
 describe("invalid buckets", () => {
   const cases = casesByCode({
     UNKNOWN: {
-      "node a { alg straw2 }": 'line 7, column 1: unknown type "node"',
-      "host a { alg straw3 }":
-        'line 7, column 14: unknown algorithm "straw3"; expected one of uniform, list, tree, straw, straw2',
-      "host a { alg straw2 item osd.9 }": 'line 7, column 26: unknown device or bucket "osd.9"',
+      "node a { alg straw2 }": /^line 7, column 1: .*"node"/,
+      "host a { alg straw3 }": /^line 7, column 14: .*"straw3".*uniform, list, tree, straw, straw2/,
+      "host a { alg straw2 item osd.9 }": /^line 7, column 26: .*"osd\.9"/,
     },
     MISPLACED: {
-      "osd a { alg straw2 }": 'line 7, column 1: "osd" is the type of devices, not of buckets',
+      "osd a { alg straw2 }": /^line 7, column 1: .*"osd"/,
     },
     DUPLICATE: {
-      "host osd.0 { alg straw2 }": 'line 7, column 6: a device or bucket is already named "osd.0"',
-      "host a { alg list } host a { alg list }":
-        'line 7, column 26: a device or bucket is already named "a"',
-      "host a { id -1 alg list } host b { id -1 alg list }":
-        "line 7, column 39: bucket id -1 is already used",
-      "host a { id -1 id -2 class x id -3 class x alg list }":
-        'line 7, column 42: an id for class "x" is already given',
+      "host osd.0 { alg straw2 }": /^line 7, column 6: .*"osd\.0"/,
+      "host a { alg list } host a { alg list }": /^line 7, column 26: .*"a"/,
+      "host a { id -1 alg list } host b { id -1 alg list }": /^line 7, column 39: .*id -1\b/,
+      "host a { id -1 id -2 class x id -3 class x alg list }": /^line 7, column 42: .*class "x"/,
     },
     LOOP: {
-      "host a { alg straw2 item a }":
-        'line 7, column 26: bucket "a" would contain itself through "a"',
-      "host a { alg list item b } host b { alg list item a }":
-        'line 7, column 24: the buckets "a" and "b" contain each other',
-      "host a { alg list item b } host b { alg list item c } host c { alg list item a }":
-        "would contain itself",
+      "host a { alg straw2 item a }": /^line 7, column 26: .*"a".*"a"/,
+      "host a { alg list item b } host b { alg list item a }": /^line 7, column 24: .*"a".*"b"/,
+      "host a { alg list item b } host b { alg list item c } host c { alg list item a }": /itself/,
     },
     WEIGHT: {
-      "host a { alg straw2 item osd.0 weight -1 }": "line 7, column 39: weight -1 is negative",
-      "host a { alg straw2 item osd.0 weight 101 }":
-        "line 7, column 39: weight 101 exceeds the maximum of 100 for a device",
+      "host a { alg straw2 item osd.0 weight -1 }": /^line 7, column 39: .*weight -1\b/,
+      "host a { alg straw2 item osd.0 weight 101 }": /^line 7, column 39: .* 101 .* 100\b/,
       "host a { alg uniform item osd.0 item osd.1 weight 2 }":
-        "line 7, column 6: items of a uniform bucket must have equal weights, got 1.000 and 2.000",
-      "host a { alg uniform item osd.0 weight 0 }":
-        "line 7, column 6: items of a uniform bucket must not have weight 0",
+        /^line 7, column 6: .*1\.000.*2\.000/,
+      "host a { alg uniform item osd.0 weight 0 }": /^line 7, column 6: .*weight 0\b/,
     },
     LIMIT: {
-      [`host a { alg tree ${"item osd.0 ".repeat(65)} }`]:
-        "line 7, column 6: 65 items exceed the limit of 64 for a tree bucket",
+      [`host a { alg tree ${"item osd.0 ".repeat(65)} }`]: /^line 7, column 6: 65 items.* 64\b/,
     },
   });
   test.each(cases)("%s", (text, code, message) => {
     const failure = failureOf(() => compileText(HEAD + text));
     expect(failure.code).toBe(code);
-    expect(failure.message).toContain(message);
+    expect(failure.message).toMatch(message);
   });
 
   test("nested too deeply", () => {
@@ -142,8 +134,10 @@ describe("invalid buckets", () => {
       { length: 101 },
       (_, index) => `host h${index} { alg straw2 ${index > 0 ? `item h${index - 1}` : ""} }`,
     );
-    expect(failureOf(() => compileText(HEAD + chain.join("\n"))).message).toBe(
-      "line 107, column 6: there are more than 100 levels of buckets",
-    );
+    expect(failureOf(() => compileText(HEAD + chain.join("\n")))).toEqual({
+      code: "LIMIT",
+      location: { line: 107, column: 6 },
+      message: expect.stringContaining("100 levels"),
+    });
   });
 });

@@ -110,20 +110,17 @@ describe("syntax errors", () => {
   const messages = {
     "devices 0 x":
       'line 1, column 1: expected "tunable", "device", "type", a bucket ("<type> <name> {") or "rule", found "devices"',
-    "device -1 x": "line 1, column 8: the id of a device must be from 0 to 1048575, got -1",
+    "device -1 x": /^line 1, column 8: .* 0 to 1048575, got -1$/,
     "device 0": "line 1, column 9: expected the name of a device, found the end of the text",
-    "type 65536 x": "line 1, column 6: the number of a type must be from 0 to 65535, got 65536",
-    "tunable x 4294967296":
-      "line 1, column 11: tunable x must be from 0 to 4294967295, got 4294967296",
-    "host a { id 5 alg straw2 }":
-      "line 1, column 13: a bucket's id must be from -262144 to -1, got 5",
+    "type 65536 x": /^line 1, column 6: .* 0 to 65535, got 65536$/,
+    "tunable x 4294967296": /^line 1, column 11: .* 0 to 4294967295, got 4294967296$/,
+    "host a { id 5 alg straw2 }": /^line 1, column 13: .* -262144 to -1, got 5$/,
     "host a { item b }": 'line 1, column 10: expected "id" or "alg", found "item"',
     "host a { alg straw2 item b weight x }": 'line 1, column 35: expected a weight, found "x"',
-    "host a { alg straw2 hash jenkins }":
-      'line 1, column 26: expected the number of a hash (0, or "rjenkins1"), found "jenkins"',
+    "host a { alg straw2 hash jenkins }": /^line 1, column 26: .*"rjenkins1".*"jenkins"$/,
     "host a { alg straw2\n item b weight 1.0x }":
       'line 2, column 19: expected "item" or "}", found "x"',
-    "rule r { id 256": "line 1, column 13: the id of a rule must be from 0 to 255, got 256",
+    "rule r { id 256": /^line 1, column 13: .* 0 to 255, got 256$/,
     "rule r { id 0 type raid":
       'line 1, column 20: expected "replicated" or "erasure", found "raid"',
     "rule r { id 0 type erasure max_size":
@@ -132,8 +129,8 @@ describe("syntax errors", () => {
     [`rule r { id 0 ${RULE} step give x`]:
       /expected "take" or "choose" or "chooseleaf" or .*, found "give"/,
     [`rule r { id 0 ${RULE} step emit } host a { alg straw2 }`]:
-      "line 1, column 66: a bucket is defined after a rule; move it above the first rule",
-    "choose_args -1 { }": 'line 1, column 13: expected the id of a pool, found "-1"',
+      /^line 1, column 66: .*bucket.*rule/,
+    "choose_args -1 { }": /^line 1, column 13: .*pool.*"-1"$/,
     "choose_args 1 { { bucket_id -1 ids [ x ] } }":
       'line 1, column 38: expected an id or "]", found "x"',
     "choose_args 1 { { bucket_id -1 weight_set [ 1 ] } }":

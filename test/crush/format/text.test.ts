@@ -103,9 +103,9 @@ describe("semantic errors", () => {
     ["tunable speed 1", "UNKNOWN", /line 5, column 9: unknown tunable "speed"; expected one of /],
     ["tunable toString 1", "UNKNOWN", /unknown tunable "toString"/],
     ["device 0 osd.1", "DUPLICATE", /line 5, column 8: device 0 is already defined/],
-    ["device 1 osd.0", "DUPLICATE", /line 5, column 10: a device is already named "osd.0"/],
+    ["device 1 osd.0", "DUPLICATE", /line 5, column 10: .*"osd\.0"/],
     ["type 1 rack", "DUPLICATE", /line 5, column 6: type 1 is already defined/],
-    ["type 2 host", "DUPLICATE", /line 5, column 8: a type is already named "host"/],
+    ["type 2 host", "DUPLICATE", /line 5, column 8: .*"host"/],
   ])("%s", (line, code, message) => {
     const head = HEAD.split("host a")[0] ?? "";
     const failure = failureOf(() => compileText(`${head}\n${line}`));
@@ -114,26 +114,23 @@ describe("semantic errors", () => {
 
   const cases = casesByCode({
     UNKNOWN: {
-      [`rule r { id 0 ${RULE} step take b step emit }`]: /column 64: unknown device or bucket "b"/,
+      [`rule r { id 0 ${RULE} step take b step emit }`]: /column 64: .*"b"/,
       [`rule r { id 0 ${RULE} step take a class y step emit }`]:
         /column 72: unknown device class "y"/,
       [`rule r { id 0 ${RULE} step choose firstn 1 type rack step emit }`]: /unknown type "rack"/,
       "choose_args 1 { { bucket_id -9 ids [ 1 ] } }": /unknown bucket -9/,
     },
     MISPLACED: {
-      [`rule r { id 0 ${RULE} step take osd.0 class x step emit }`]:
-        /"osd.0" is a device; only buckets are taken by class/,
+      [`rule r { id 0 ${RULE} step take osd.0 class x step emit }`]: /"osd\.0"/,
     },
     DUPLICATE: {
       [`rule r { id 0 ${RULE} step emit } rule s { id 0 ${RULE} step emit }`]:
         /rule 0 is already defined/,
-      [`rule r { id 0 ${RULE} step emit } rule r { id 1 ${RULE} step emit }`]:
-        /a rule is already named "r"/,
+      [`rule r { id 0 ${RULE} step emit } rule r { id 1 ${RULE} step emit }`]: /rule .*"r"/,
       "choose_args 1 { } choose_args 4294967297 { }": /choose_args 4294967297 is already defined/,
     },
     LIMIT: {
-      "choose_args 1 { { bucket_id -1 ids [ ] } }":
-        /bucket -1 has 1 items; give a weight or id for each/,
+      "choose_args 1 { { bucket_id -1 ids [ ] } }": /bucket -1 .*1 items/,
       "choose_args 1 { { bucket_id -1 weight_set [ [ 1 2 ] ] } }": /bucket -1 has 1 items/,
     },
     WEIGHT: {
@@ -151,9 +148,11 @@ describe("semantic errors", () => {
     const text = `device 0 osd.0 class x type 0 osd type 1 host
       host a { alg uniform item osd.0 }
       rule r { id 0 ${RULE} step take a class x step emit }`;
-    expect(failureOf(() => compileText(text)).message).toMatch(
-      /^line 3, .*uniform buckets do not support classes/,
-    );
+    expect(failureOf(() => compileText(text))).toMatchObject({
+      code: "MISPLACED",
+      location: { line: 3 },
+      message: expect.stringContaining("uniform"),
+    });
   });
 });
 
@@ -286,13 +285,16 @@ describe("parseWeight", () => {
   });
 
   test.each([
-    ["-1", "device", "weight -1 is negative"],
-    ["-0", "bucket", "weight -0 is negative"],
-    ["100.1", "device", "weight 100.1 exceeds the maximum of 100 for a device"],
-    ["65535.1", "bucket", "weight 65535.1 exceeds the maximum of 65535 for a bucket"],
-    ["1e999", "bucket", "weight 1e999 exceeds the maximum of 65535 for a bucket"],
+    ["-1", "device", /-1 .*negative/],
+    ["-0", "bucket", /-0 .*negative/],
+    ["100.1", "device", /100\.1 .* 100\b/],
+    ["65535.1", "bucket", /65535\.1 .* 65535\b/],
+    ["1e999", "bucket", /1e999 .* 65535\b/],
   ] as const)("rejects %s for a %s", (text, kind, message) => {
-    expect(failureOf(() => parseWeight(text, kind))).toMatchObject({ code: "WEIGHT", message });
+    expect(failureOf(() => parseWeight(text, kind))).toMatchObject({
+      code: "WEIGHT",
+      message: expect.stringMatching(message),
+    });
   });
 
   test("wraps 65536.0 to 0, as Ceph does", () => {

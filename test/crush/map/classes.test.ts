@@ -120,13 +120,13 @@ describe("shadow trees", () => {
   });
 
   test.each([
-    [{ item: -1, className: "nvme" }, 'unknown device class "nvme"'],
-    [{ item: 0, className: "ssd" }, '"osd.0" is a device; only buckets are taken by class'],
-    [
-      { item: -9, className: "ssd" },
-      '"default~ssd" has no shadow bucket for class "ssd": uniform buckets do not support classes',
-    ],
-  ])("resolveShadowId rejects %j", (request, message) => {
-    expect(failureOf(() => resolveShadowId(compileText(SAMPLE), request)).message).toBe(message);
+    [{ item: -1, className: "nvme" }, "UNKNOWN", /class "nvme"/],
+    [{ item: 0, className: "ssd" }, "MISPLACED", /"osd\.0".*device/],
+    [{ item: -9, className: "ssd" }, "MISPLACED", /"default~ssd".*class "ssd"/],
+  ])("resolveShadowId rejects %j", (request, code, message) => {
+    expect(failureOf(() => resolveShadowId(compileText(SAMPLE), request))).toMatchObject({
+      code,
+      message: expect.stringMatching(message),
+    });
   });
 });

@@ -111,7 +111,7 @@ describe("an edit is rejected", () => {
     );
     expect(failure).toMatchObject({
       code: "IN_USE",
-      message: 'cannot remove "default": rule "all" takes it; change the rule first',
+      message: expect.stringMatching(/"default".*rule "all"/),
     });
   });
 

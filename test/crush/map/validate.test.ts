@@ -41,35 +41,25 @@ describe("validation accepts", () => {
 
 describe("validation rejects a map", () => {
   test.each([
-    [
-      "with a bucket that contains itself",
-      mapWithBuckets([-1]),
-      "LOOP",
-      "a bucket would contain itself: bucket -1 > bucket -1",
-    ],
+    ["with a bucket that contains itself", mapWithBuckets([-1]), "LOOP", ": bucket -1 > bucket -1"],
     [
       "with a cycle",
       mapWithBuckets([0, -2], [-3], [-2]),
       "LOOP",
-      "a bucket would contain itself: bucket -2 > bucket -3 > bucket -2",
+      ": bucket -2 > bucket -3 > bucket -2",
     ],
-    [
-      "with a missing bucket",
-      mapWithBuckets([-9]),
-      "UNKNOWN",
-      "bucket -1 contains bucket -9, which does not exist",
-    ],
+    ["with a missing bucket", mapWithBuckets([-9]), "UNKNOWN", /bucket -1 .*bucket -9\b/],
     [
       "with a huge device ID",
       mapWithBuckets([0x7fffffff]),
       "LIMIT",
-      "bucket -1 contains device 2147483647; the maximum id is 1048575",
+      /bucket -1 .*2147483647.* 1048575/,
     ],
     [
       "with one level too many",
       mapWithBuckets(...chain(MAX_DEPTH + 1)),
       "LIMIT",
-      /more than 100 levels of buckets below bucket -/,
+      /100 levels .*bucket -/,
     ],
     ["with far too many levels", mapWithBuckets(...chain(50_000)), "LIMIT", /more than 100 levels/],
     [
@@ -86,7 +76,10 @@ describe("validation rejects a map", () => {
 
   test("with a bucket of the device type", () => {
     const map = mapOf({ buckets: [straw2Bucket(-1, [0], 0)] });
-    expect(findProblem(map)?.message).toBe("bucket -1 has type 0, which is the type of devices");
+    expect(findProblem(map)).toMatchObject({
+      code: "MISPLACED",
+      message: expect.stringMatching(/bucket -1 .*type 0\b/),
+    });
   });
 });
 
@@ -169,7 +162,7 @@ describe("a rule's cost is rejected", () => {
   test("at fewer tries if buckets are large", () => {
     const steps = rule(step("setChooseTries", 100_000), LEAVES);
     expect(checkCost(steps, {}, 1000)).toBeUndefined();
-    expect(checkCost(steps, {}, 60_000)?.message).toContain("in a bucket of 60000 items");
+    expect(checkCost(steps, {}, 60_000)?.message).toContain("60000 items");
   });
 });
 

@@ -32,6 +32,7 @@ import {
 } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { createCheckContext } from "../../harness/check-context.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { LAYOUT, MemoryStorage, ROOT } from "../core/fixture.ts";
 import { ServerFixture } from "../server/fixture.ts";
 
@@ -300,7 +301,7 @@ describe("the consistency check", () => {
           await fixture.serve((fs) => createFile(fs, `${name}`));
       });
     expect(await checkWithTrims(4)).toEqual([]);
-    await expect(checkWithTrims(100)).rejects.toThrow("fell behind the journal");
+    await expectRejection(checkWithTrims(100), "OVERLOADED", "journal");
   });
 });
 

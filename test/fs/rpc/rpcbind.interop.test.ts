@@ -34,7 +34,10 @@ interopTool({ command: "rpcbind", debianPackage: "rpcbind" })("rpcbind", () => {
       await unregister();
       expect(list()).toEqual([]);
       const unreachable = registerPrograms([NFS], "0.0.0.0:2049", `${socket}.missing`);
-      await expect(unreachable).rejects.toThrow("check that rpcbind is running");
+      await expect(unreachable).rejects.toMatchObject({
+        code: "CANNOT_LISTEN",
+        cause: { code: "ENOENT" },
+      });
     },
   );
 });

@@ -119,5 +119,6 @@ test("logs requests to standard output, and keeps serving when that is not read"
 test("does not start if it cannot write the access log", async () => {
   const gateway = start("--access-log", "--access-log-file", "/nowhere/access.log");
   await gateway.waitForExit();
-  expect(gateway.stderr).toContain("cannot write the access log");
+  expect(gateway.exitCode).toBe(1);
+  expect(gateway.stderr).toMatch(/\/nowhere\/access\.log.*--access-log-file.*CONFIG_INVALID/s);
 });

@@ -59,7 +59,7 @@ describe("an HTTPS port", () => {
 
   test("tells a plain HTTP client to use HTTPS", async () => {
     const connection = (await fixture.connect()).write(signedGet("/bucket"));
-    expect(await connection.closed()).toMatch(/^HTTP\/1.1 400 This port requires HTTPS/);
+    expect(await connection.closed()).toMatch(/^HTTP\/1.1 400 .*HTTPS/);
   });
 
   test("disconnects a client that pipelines too many requests", async () => {

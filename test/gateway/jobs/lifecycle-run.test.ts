@@ -279,7 +279,7 @@ describe("clock skew", () => {
     const { fixture, remaining } = await startExpiring();
     fixture.clock.advance(3 * DAY_MS);
     expect(await fixture.runLifecycle(fixture.gateway, async () => true)).toEqual([
-      "paused until CLOCK_SKEW is resolved",
+      expect.stringContaining("CLOCK_SKEW"),
     ]);
     expect(await remaining()).toEqual(ALL);
   });

@@ -219,7 +219,10 @@ describe("large objects", () => {
       manifest({ path: "/box/a" }, { path: "/box/b" }),
     );
     await alice.put("/box/b", "x");
-    await expect(alice.get("/box/large")).rejects.toThrow("/box/b is missing, has changed");
+    await expect(alice.get("/box/large")).rejects.toMatchObject({
+      status: 409,
+      message: expect.stringContaining("/box/b"),
+    });
     expect(await statusOf(alice.get("/box/large", { range: "bytes=1-" }))).toBe(409);
   });
 

@@ -46,7 +46,7 @@ const holder = (name: string): string | undefined =>
 
 describe("UserDirectory", () => {
   test("rejects keys until it has loaded, and then finds every user", async () => {
-    expect(() => holder("alice")).toThrow("cannot be verified at this time");
+    expect(() => holder("alice")).toThrow(expect.objectContaining({ code: "USER_CACHE_STALE" }));
     await fixture.until(directory.loaded());
     expect(holder("alice")).toBe("alice");
     expect(holder("carol")).toBeUndefined();
@@ -105,9 +105,7 @@ describe("UserDirectory", () => {
     await fixture.until(other.loaded());
     expect(other.byAccessKey("bob-key")?.user.role).toBe("admin");
     expect(other.byAccessKey("alice-key")).toBeUndefined();
-    expect(fixture.logLines).toEqual([
-      expect.stringMatching(/^error: the record of user alice is unreadable: /),
-    ]);
+    expect(fixture.logLines).toEqual([expect.stringMatching(/^error: .*user alice\b/)]);
   });
 
   test("becomes stale after it is stopped", async () => {

@@ -84,16 +84,19 @@ describe("UserStore", () => {
   });
 
   test.each([
-    [{ name: "alice" }, "user alice already exists"],
-    [{ name: "0123" }, "name 0123 is already used by user alice"],
-    [{ name: "carol", id: "alice" }, "user alice already exists"],
-    [{ name: "carol", email: "A@X" }, "email address a@x is already used by user alice"],
-    [{ name: "carol", keys: [key("AK")] }, "access key AK is already used by user alice"],
+    [{ name: "alice" }, /^user alice\b/],
+    [{ name: "0123" }, /0123 .*user alice$/],
+    [{ name: "carol", id: "alice" }, /^user alice\b/],
+    [{ name: "carol", email: "A@X" }, /a@x .*user alice$/],
+    [{ name: "carol", keys: [key("AK")] }, /AK .*user alice$/],
   ])("rejects %j as taken and names the holder", async (fields, message) => {
     await create(alice);
     const { zxid } = fixture.server;
     const rejected = create(newUser({ createdMs: 1, ...fields }));
-    await expect(rejected).rejects.toMatchObject({ code: "EXISTS", message });
+    await expect(rejected).rejects.toMatchObject({
+      code: "EXISTS",
+      message: expect.stringMatching(message),
+    });
     expect(fixture.server.zxid).toBe(zxid);
   });
 

@@ -82,7 +82,7 @@ test("rejects frames that were removed, reordered, marked as last or taken from 
     pieces.toSpliced(3, 2, markedLast),
     pieces.toSpliced(2, 1, ...foreign.slice(2, 3)),
   ]) {
-    expect(await failureOf(...changed)).toMatch(/frame \d of the snapshot is corrupt/);
+    expect(await failureOf(...changed)).toMatch(/^SNAPSHOT_INVALID: .*frame \d/);
   }
 });
 

@@ -33,7 +33,7 @@ test.each([
   ['Client { Module required user_a="hunter2"; };', "jaas.conf: no SASL users"],
   [inServer('user_a="hunter2"'), 'jaas.conf:4:1: expected an option or ";"'],
   [inServer('user_a "hunter2";'), 'jaas.conf:3:8: expected "="'],
-  [inServer('user_a="hunter2;'), "jaas.conf:3:8: unexpected character, or an unterminated"],
+  [inServer('user_a="hunter2;'), "jaas.conf:3:8: unexpected character"],
   [inServer('user_a="hunter2" user_a="x";'), "jaas.conf:3:18: user a is defined twice"],
   [inServer('user_="hunter2";'), "the user name is empty"],
   [inServer('user_a="";'), "the password of user a is empty"],

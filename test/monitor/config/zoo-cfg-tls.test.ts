@@ -13,7 +13,7 @@ test.each([
   [[], /has no certificate/],
   [["ssl.keyStore.location=a.pem"], /trusts no CA/],
   [[KEY, "clientPort=9"], /are both 9/],
-  [[KEY, "ssl.clientAuth=false"], /expected none, want or need/],
+  [[KEY, "ssl.clientAuth=false"], /ssl\.clientAuth.*none.*want.*need/],
   [[KEY, "ssl.keyStore.location=a.jks"], /keytool -importkeystore -srckeystore a.jks .* -nodes/],
   [[KEY, "ssl.trustStore.location=a", "ssl.trustStore.type=pkcs12"], /pkcs12 -in a -nokeys/],
   [[KEY, "ssl.crl=true"], /ssl.crl: Kelp cannot enforce/],

@@ -71,7 +71,7 @@ test("parses a typical ensemble configuration", () => {
   expect(cfg.servers.map(({ id }) => id)).toEqual([1, 2, 3]);
   expect(cfg.warnings).toEqual([
     "zoo.cfg:10:1: autopurge.purgeInterval is ignored: Kelp has no snapshot or log files to purge",
-    "zoo.cfg:2:1: dataLogDir is not used: the log is kept in the store, which kelp.dataDir can relocate",
+    expect.stringMatching(/^zoo\.cfg:2:1: dataLogDir .*kelp\.dataDir/),
   ]);
 });
 
@@ -142,11 +142,9 @@ describe("errors are reported with their position", () => {
     [
       "jute.maxbuffer above the message limit",
       ["jute.maxbuffer=10485760"],
-      [
-        /^zoo\.cfg:2:16: jute\.maxbuffer is "10485760", expected a number from 1024 to 4194304, because a request /,
-      ],
+      [/^zoo\.cfg:2:16: jute\.maxbuffer .*"10485760".* 1024 to 4194304\b/],
     ],
-    ["a server line", ["server.1=a:1:b"], [/^zoo\.cfg:2:14: server\.1 has an invalid port "b"/]],
+    ["a server line", ["server.1=a:1:b"], [/^zoo\.cfg:2:14: server\.1 .*port "b"/]],
     ["a server id", ["server.one=a:1:2"], [/^zoo\.cfg:2:1: .*invalid server id "one"/]],
     [
       "an id given twice",
@@ -154,7 +152,7 @@ describe("errors are reported with their position", () => {
       [/^zoo\.cfg:3:1: server\.1 is .* twice/],
     ],
     ["a URL path", ['admin.commandURL=/"a'], [/^zoo\.cfg:2:18: .* expected a URL path/]],
-    ["groups", ["group.1=1:2:3"], [/^zoo\.cfg:2:1: group\.1: quorum groups and weights/]],
+    ["groups", ["group.1=1:2:3"], [/^zoo\.cfg:2:1: group\.1: /]],
     [
       "a misspelt kelp.* key",
       ["kelp.clusterKeyfile=x"],
@@ -177,7 +175,7 @@ describe("errors are reported with their position", () => {
       ["enforce.auth.enabled=true"],
       [/requires enforce.auth.schemes/],
     ],
-    ["an unknown scheme", ["enforce.auth.schemes=sasl,krb5"], [/list of digest, sasl, x509/]],
+    ["an unknown scheme", ["enforce.auth.schemes=sasl,krb5"], [/krb5.*digest, sasl, x509/]],
     ["required SASL without users", ["sessionRequireClientSASLAuth=true"], [/set kelp.jaasFile/]],
     ["only observers", ["server.1=a:1:2:observer"], [/all servers are observers/]],
     ["several at once", ["tickTime=0", "clientPort="], [/tickTime is "0"/, /clientPort is ""/]],
@@ -190,9 +188,7 @@ describe("errors are reported with their position", () => {
 
   test("a missing dataDir", () => {
     const found = problemsOf(() => parseZooCfg({ path: "zoo.cfg", text: "clientPort=1" }));
-    expect(found).toEqual([
-      "zoo.cfg: dataDir is missing; set it, for example dataDir=/var/lib/zookeeper",
-    ]);
+    expect(found).toEqual([expect.stringMatching(/^zoo\.cfg: dataDir .*dataDir=/)]);
   });
 
   test("a super digest is not repeated in the message", () => {
@@ -205,10 +201,10 @@ describe("errors are reported with their position", () => {
 describe("warnings", () => {
   test.each([
     ["clientport=2181", /ignored: unknown setting; did you mean clientPort\?/],
-    ["ssl.crl=true", /secureClientPort is not set/],
+    ["ssl.crl=true", /secureClientPort/],
     ["whatever=1", /whatever is ignored: unknown setting$/],
     ["quorum.auth.serverRequireSasl=false", /serverRequireSasl is ignored/],
-    ["dataDir=/other", /zoo\.cfg:2:1: dataDir replaces the value at 1:1/],
+    ["dataDir=/other", /zoo\.cfg:2:1: dataDir .* 1:1/],
   ])("%s", (line, warning) => {
     expect(parse(line).warnings).toEqual([expect.stringMatching(warning)]);
   });

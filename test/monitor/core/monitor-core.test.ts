@@ -96,7 +96,7 @@ describe("a follower", () => {
     expect(core.takeEffects()).toEqual([]);
     core.receiveSession(3, { type: "forward" }, Uint8Array.of(0, 0, 0, 1, 99));
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
-    expect(JSON.stringify(core.effects)).toContain("invalid message from mon.3");
+    expect(core.effects).toMatchObject([{ message: expect.stringContaining("mon.3") }]);
   });
 
   test("drops oversized entries, both its own and forwarded ones", () => {
@@ -111,7 +111,9 @@ describe("a follower", () => {
     const large: Entry = { type: "request", ...source, body };
     core.receiveSession(3, { type: "forward" }, encodeEntries([large]));
     expect(core.effects).toMatchObject([{ type: "log", level: "error" }]);
-    expect(JSON.stringify(core.effects)).toContain(`exceeds the limit of ${MAX_ENTRY_BYTES}`);
+    expect(core.effects).toMatchObject([
+      { message: expect.stringMatching(new RegExp(`\\b${MAX_ENTRY_BYTES}\\b`)) },
+    ]);
   });
 
   test("rejects a session with a zero timeout", () => {

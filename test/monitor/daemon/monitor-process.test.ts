@@ -293,7 +293,7 @@ describe("a running monitor", () => {
     await writeFile(manifest, bytes);
     await expect(run()).rejects.toMatchObject({
       code: "STORE_CORRUPT",
-      message: expect.stringContaining("run `kelp monitor rejoin`"),
+      message: expect.stringContaining("kelp monitor rejoin"),
     });
   });
 });

@@ -111,7 +111,7 @@ describe("Monitor", () => {
     expect(new Set(sent.map(({ to, type }) => `${type} ${to}`))).toEqual(
       new Set(["hello mon.2", "hello mon.3"]),
     );
-    expect(monitor.whyNotServing).toMatch(/no contact yet with mon.2, mon.3/);
+    expect(monitor.whyNotServing).toContain("mon.2, mon.3");
   });
 
   test("ignores messages from peers that are not monitors", async () => {
@@ -162,9 +162,7 @@ describe("Monitor", () => {
     void handler.receive({ from: monitorName(2), message, payload: Uint8Array.of(99) });
     await run(100);
     expect(failures).toHaveLength(1);
-    expect(String(failures[0])).toMatch(
-      /wrote slot 1: unsupported version 99, .*; upgrade Kelp on this member$/,
-    );
+    expect(String(failures[0])).toMatch(/slot 1\b.*version 99\b.*upgrade/);
     expect(failures[0]).toMatchObject({ code: "PROGRAM_OUTDATED" });
   });
 

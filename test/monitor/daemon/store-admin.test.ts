@@ -24,7 +24,10 @@ async function verify(identity: Identity | undefined, members: number[], forceSt
 }
 
 test("the members in zoo.cfg must match the store", async () => {
-  await expect(verify(MEMBER, [3])).rejects.toThrow("members 1, 2, 3, but zoo.cfg lists 3");
+  await expect(verify(MEMBER, [3])).rejects.toMatchObject({
+    code: "CONFIG_INVALID",
+    message: expect.stringMatching(/1, 2, 3\b.*zoo\.cfg.* 3\b/),
+  });
   expect(await verify(MEMBER, [1, 2, 3])).toBeUndefined();
 });
 

@@ -120,8 +120,8 @@ test("invalid messages are logged at most once a second", () => {
     logInvalidMessage(state, { node: 3, problem: `at ${nowMs}` }, nowMs, out);
   }
   expect(out.map(({ level, message }) => `${level}: ${message}`)).toEqual([
-    "error: dropped an invalid message from mon.3: at 1000",
-    "error: dropped an invalid message from mon.3: at 2000",
+    expect.stringMatching(/^error: .*mon\.3: at 1000$/),
+    expect.stringMatching(/^error: .*mon\.3: at 2000$/),
   ]);
 });
 

@@ -137,12 +137,12 @@ describe("a member with a corrupt store", () => {
       await flipBit(path, Math.floor(size / 2));
 
       const stderr = await expectStartFailure(corrupted);
-      expect(stderr).toContain("run `kelp monitor rejoin`");
+      expect(stderr).toMatch(/kelp monitor rejoin.*STORE_CORRUPT/s);
       paths.push(await write(client, 10));
 
       const rejoined = await corrupted.rejoin();
       expect(rejoined).toMatchObject({ code: 0, stderr: "" });
-      expect(rejoined.stdout).toContain(`moved the store to ${corrupted.storeDir}.set-aside-`);
+      expect(rejoined.stdout).toContain(`${corrupted.storeDir}.set-aside-`);
       corrupted.start();
       await corrupted.untilServing();
       expect(corrupted.daemon.stderr).toContain("the store is empty but the ensemble exists");
@@ -153,7 +153,7 @@ describe("a member with a corrupt store", () => {
   test("is not set aside while it is running", async () => {
     const { code, stderr } = await ensemble.member(1).rejoin();
     expect(code).toBe(1);
-    expect(stderr).toContain("the data directory is in use by another process");
+    expect(stderr).toContain("STORE_LOCKED");
     await write(ensemble.client([ensemble.member(1)]), 1);
   });
 });
@@ -189,7 +189,7 @@ describe("a member with the wrong data directory", () => {
       await otherEnsemble.close();
     }
     const stderr = await expectStartFailure(member);
-    expect(stderr).toContain("kelp: this store belongs to a different ensemble than members 1, 2");
+    expect(stderr).toMatch(/members 1, 2\b.*dataDir.*CONFIG_INVALID/s);
     const pathWrittenMeanwhile = await write(ensemble.client([ensemble.member(1)]), 1);
     expect(await member.rejoin()).toMatchObject({ code: 0 });
     member.start();
@@ -207,7 +207,7 @@ describe("a member with the wrong data directory", () => {
     await rm(third.storeDir, { recursive: true });
     await cp(first.storeDir, third.storeDir, { recursive: true });
     const stderr = await expectStartFailure(third);
-    expect(stderr).toContain("the store was written by mon.1, but this is mon.3");
+    expect(stderr).toMatch(/mon\.1\b.*mon\.3\b.*myid.*CONFIG_INVALID/s);
     expect(await third.rejoin()).toMatchObject({ code: 0 });
   });
 });
@@ -263,10 +263,10 @@ describe.skipIf(!canMountTmpfs())("a member whose disk is full (needs root)", ()
     disk.fill();
     const [exit] = await Promise.all([full.daemon.waitForExit(), writeMegabytes(client, 8)]);
     expect(exit.code).toBe(1);
-    expect(exit.stderr).toMatch(/kelp: cannot write .*the disk is full; free space/);
+    expect(exit.stderr).toMatch(/kelp: .*write.*STORE_FULL/);
     paths.push(await write(client, 20));
 
-    expect(await expectStartFailure(full)).toContain("the disk is full; free space");
+    expect(await expectStartFailure(full)).toContain("STORE_FULL");
 
     disk.free();
     full.start();

@@ -75,5 +75,7 @@ test("a larger jute.maxbuffer is rejected", async () => {
   onTestFinished(() => ensemble.close());
   const member = ensemble.member(1);
   const stderr = await expectStartFailure(member);
-  expect(stderr).toContain("a request has to fit into one message between monitors");
+  expect(stderr).toMatch(
+    new RegExp(`jute.maxbuffer.*"${MAX_REQUEST_BYTES + 1}".* ${MAX_REQUEST_BYTES}\\b`),
+  );
 });

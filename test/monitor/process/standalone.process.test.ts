@@ -80,8 +80,8 @@ describe("a standalone monitor", () => {
     const second = await Ensemble.create({ size: 1, dataDirs: new Map([[1, member.dataDir]]) });
     onTestFinished(() => second.close());
     const stderr = await expectStartFailure(second.member(1));
-    expect(stderr).toContain(`kelp: cannot open the store in ${member.storeDir}`);
-    expect(stderr).toContain("the data directory is in use by another process");
+    expect(stderr).toContain(member.storeDir);
+    expect(stderr).toContain("STORE_LOCKED");
     expect(member.configFile).not.toBe(second.member(1).configFile);
     await ensemble.client().create("/after");
   });
@@ -96,7 +96,9 @@ describe("a standalone monitor", () => {
       `dataDir=${second.member(1).dataDir}\nclientPort=${member.port}\nclientPortAddress=127.0.0.1\n`,
     );
     const stderr = await expectStartFailure(second.member(1));
-    expect(stderr).toContain(`cannot listen on ${member.address}: address already in use`);
+    expect(stderr).toContain("CANNOT_LISTEN");
+    expect(stderr).toContain(member.address);
+    expect(stderr).toContain("EADDRINUSE");
   });
 });
 
@@ -105,7 +107,7 @@ test("a standalone monitor reserves file descriptors for its store", async () =>
   await member.addLine("maxClientCnxns=0");
   member.start({ maxOpenFiles: 200 });
   await member.untilServing();
-  await member.untilLogged("limiting client connections to 100 instead of 20000");
+  await member.untilLogged(/\b100\b.*\b20000\b.*ulimit -n/);
   const client = ensemble.client();
   await client.create("/filled");
   const sockets = Array.from({ length: 200 }, () => connect(member.port, "127.0.0.1"));
@@ -161,11 +163,11 @@ describe("corruption in a standalone monitor's store", () => {
       const { code, stdout, stderr } = await member.daemon.waitForExit();
       expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
       expect(stderr).toContain(member.storeDir);
-      expect(stderr).toContain("run `kelp monitor rejoin`");
+      expect(stderr).toMatch(/kelp monitor rejoin.*STORE_CORRUPT/s);
       expect(stderr).not.toMatch(/^ {4}at /m);
       const rejoined = await member.rejoin();
       expect(rejoined.code).toBe(1);
-      expect(rejoined.stderr).toContain("mon.1 is the only member");
+      expect(rejoined.stderr).toMatch(/mon\.1\b.*backup/s);
     },
   );
 });

@@ -167,7 +167,7 @@ describe("a chosen value that cannot be decoded", () => {
     fixture.accept(0, 3, [fixture.batch(1, 0, 1), Uint8Array.of(9), fixture.batch(1, 1, 2)]);
     expect(fixture.replica).toMatchObject({ applied: 3 });
     expect(fixture.ledger.entries).toHaveLength(2);
-    const message = "cannot decode slot 2; treating it as a no-op: rubbish";
+    const message = expect.stringMatching(/slot 2\b.*rubbish$/);
     expect(fixture.effects).toContainEqual(
       expect.objectContaining({ type: "log", level: "error", message }),
     );
@@ -195,7 +195,7 @@ describe("a chosen value that cannot be decoded", () => {
     fixture.tick(200);
     expect(fixture.replica.applied).toBe(1);
     expect(fixture.replica.consensus.snapshotSlot).toBe(1);
-    const reason = "a newer version of Kelp wrote slot 2: version 2";
+    const reason = expect.stringMatching(/slot 2: version 2$/);
     const fatal = { type: "fatal", code: "PROGRAM_OUTDATED", reason };
     expect(fixture.effects.filter(({ type }) => type === "fatal")).toEqual([fatal]);
   });

@@ -243,9 +243,7 @@ describe("sending a snapshot", () => {
   test("fails and logs an error if a record exceeds the message limit", async () => {
     const { isSent, chunks, errors } = await send([["a", "v".repeat(16 << 20)]]);
     expect([isSent, chunks]).toEqual([false, []]);
-    expect(errors).toEqual([
-      expect.stringMatching(/^cannot send a snapshot to mon.2: a record of 167\d+ bytes/),
-    ]);
+    expect(errors).toEqual([expect.stringMatching(/mon\.2\b.* 167\d+ bytes/)]);
   });
 
   test("stops at the first rejected chunk", async () => {

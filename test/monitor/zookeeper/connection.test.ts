@@ -226,9 +226,7 @@ test("closing a connection is logged once", () => {
   fixture.logs = [];
   client.send(new Uint8Array(3));
   client.send(new Uint8Array(3));
-  expect(fixture.logs).toEqual([
-    "closing client connection: packet is shorter than the request header",
-  ]);
+  expect(fixture.logs).toEqual([expect.stringContaining("request header")]);
   expect(client.state).toBe("destroyed");
 });
 

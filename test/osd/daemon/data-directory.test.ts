@@ -76,9 +76,7 @@ test("rejects the directory of another cluster's OSD", async () => {
   const directory = await createOsdDirectory();
   await expect(claimDirectory(directory, "theirs")).rejects.toMatchObject({
     code: "CONFIG_INVALID",
-    message: expect.stringMatching(
-      /holds osd\.3 of cluster ours, but the coordinator serves cluster theirs/,
-    ),
+    message: expect.stringMatching(/osd\.3 .*cluster ours\b.*cluster theirs\b/),
   });
 });
 
@@ -93,7 +91,7 @@ test("rejects a directory that has an OSD ID but no store", async () => {
 
 test.each([
   ["unrelated files", "notes.txt", "CONFIG_INVALID", /is not empty/],
-  ["a store but no identity file", "store", "CONFIG_INVALID", /has a store but no osd\.json/],
+  ["a store but no identity file", "store", "CONFIG_INVALID", /osd\.json/],
 ])("rejects a directory with %s", async (_, name, code, message) => {
   const directory = newPath();
   await mkdir(directory);

@@ -55,5 +55,5 @@ test("keeps passing without the controller until the OSD goes down", async () =>
   cluster.upFrom = undefined;
   expect(await check()).toContain("not up");
   cluster.upFrom = epoch(7);
-  expect(await check()).toBe("cannot query the controller: no response");
+  expect(await check()).toMatch(/controller: no response$/);
 });

@@ -215,7 +215,10 @@ describe("data limits", () => {
   test("explicit zeros count towards the write limit", () => {
     const draft = new DataDraft(MAX_OBJECT_SIZE);
     expect(() => draft.zero(0, MAX_OPERATION_BYTES + 1)).toThrow(
-      "zeroed range too large: 16777217 bytes",
+      expect.objectContaining({
+        code: "INVALID",
+        message: expect.stringMatching(/^zeroed .* 16777217 bytes/),
+      }),
     );
     draft.zero(0, MAX_OPERATION_BYTES);
     expect(() => draft.zero(0, 1)).toThrow("write too large: 16777217 bytes");

@@ -12,6 +12,7 @@ import {
   type OmapRange,
 } from "../../../osd/op/omap-draft.ts";
 import { compareEnds } from "../../../osd/store/position.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { EMPTY_OBJECT, fakeStore, openFake } from "./fake-object.ts";
 
 const key = (number: number) => Buffer.from(String(number).padStart(5, "0"));
@@ -118,10 +119,16 @@ describe("omap limits", () => {
   test("on keys and values", async () => {
     const { draft } = draftOf(0);
     draft.set(longKey.subarray(1), new Uint8Array(MAX_OMAP_VALUE_SIZE));
-    expect(() => draft.set(longKey, value)).toThrow("omap key too long: 4097 bytes");
-    await expect(draft.getOmapValues([longKey])).rejects.toThrow("omap key too long: 4097 bytes");
+    const keyError = { code: "INVALID", message: expect.stringMatching(/key .* 4097 bytes/) };
+    expect(() => draft.set(longKey, value)).toThrow(expect.objectContaining(keyError));
+    await expect(draft.getOmapValues([longKey])).rejects.toMatchObject(keyError);
     const long = new Uint8Array(MAX_OMAP_VALUE_SIZE + 1);
-    expect(() => draft.set(key(1), long)).toThrow("omap value too large: 1048577 bytes");
+    expect(() => draft.set(key(1), long)).toThrow(
+      expect.objectContaining({
+        code: "INVALID",
+        message: expect.stringContaining("1048577 bytes"),
+      }),
+    );
   });
 
   test("on range bounds, which may be one byte longer than a key", async () => {
@@ -142,7 +149,12 @@ describe("omap limits", () => {
     const write = () => {
       for (let number = 0; number < 4; number++) draft.set(key(number), large);
     };
-    expect(write).toThrow("omap change too large: 3145770 bytes");
+    expect(write).toThrow(
+      expect.objectContaining({
+        code: "INVALID",
+        message: expect.stringContaining("3145770 bytes"),
+      }),
+    );
   });
 
   test("on the entries changed", () => {
@@ -150,7 +162,9 @@ describe("omap limits", () => {
     const write = () => {
       for (let number = 0; number <= 40_000; number++) draft.set(key(number), undefined);
     };
-    expect(write).toThrow("omap change too large: 40001 omap entries (limit 40000)");
+    expect(write).toThrow(
+      expect.objectContaining({ code: "INVALID", message: expect.stringMatching(/40001 .*40000/) }),
+    );
   });
 
   test("on the ranges removed", () => {
@@ -160,18 +174,18 @@ describe("omap limits", () => {
         draft.removeRange({ from: key(number), until: key(number + 1) });
       }
     };
-    expect(remove).toThrow("omap removal too large: 257 ranges");
+    expect(remove).toThrow(
+      expect.objectContaining({ code: "INVALID", message: expect.stringContaining("257 ranges") }),
+    );
   });
 
   test("on lookups, including misses", async () => {
     const { draft } = draftOf(0);
     const keys = Array.from({ length: 10_000 }, (_, number) => key(number));
     for (let times = 0; times < 4; times++) await draft.getOmapValues(keys);
-    await expect(draft.getOmapValues(keys)).rejects.toThrow(
-      "omap read too large: 40001 omap entries",
-    );
+    await expectRejection(draft.getOmapValues(keys), "INVALID", "40001 omap entries");
     const { draft: other } = draftOf(17, new Uint8Array(MAX_OMAP_VALUE_SIZE));
-    await expect(other.getOmapValues(keys)).rejects.toThrow("omap read too large: 17825792 bytes");
+    await expectRejection(other.getOmapValues(keys), "INVALID", "17825792 bytes");
   });
 });
 

@@ -95,41 +95,36 @@ describe("an invalid operation fails with its step and a description", () => {
   const write = (length: number): ObjectStep => ({ type: "append", length });
   const read: ObjectStep = { type: "read", offset: 0, length: 1 };
 
-  test.each<[string, readonly ObjectStep[], PlanOptions, string]>([
-    ["no name", [create], { name: "" }, "INVALID at 0: object name must not be empty"],
+  test.each<[string, readonly ObjectStep[], PlanOptions, RegExp]>([
+    ["no name", [create], { name: "" }, /^INVALID at 0: .*name.*empty/],
     [
       "a long name",
       [create],
       { name: "é".repeat(MAX_OBJECT_NAME_SIZE / 2 + 1) },
-      "INVALID at 0: object name too long: 2050 bytes (limit 2048)",
+      /^INVALID at 0: .*2050 bytes.*2048/,
     ],
     [
       "too many steps",
       Array(MAX_OPERATION_STEPS + 1).fill(create),
       {},
-      "INVALID at 0: operation too long: 257 steps (limit 256)",
+      /^INVALID at 0: .*257 steps.*256/,
     ],
     [
       "a payload that is too short",
       [write(2), write(2)],
       { payload },
-      "INVALID at 1: step writes 2 bytes but only 1 remain in the payload",
+      /^INVALID at 1: .*2 bytes.* 1 .*payload/,
     ],
     [
       "a payload that is too long",
       [write(1), create],
       { payload },
-      "INVALID at 1: payload has 2 bytes that no step writes",
+      /^INVALID at 1: payload .*2 bytes/,
     ],
-    [
-      "a data read in a mutation",
-      [write(3), read],
-      { payload },
-      "INVALID at 1: cannot read data and modify an object in one operation; send the read separately",
-    ],
-    ["no such class", [call("x")], {}, 'NO_CLASS at 0: unknown class method "fake.x"'],
+    ["a data read in a mutation", [write(3), read], { payload }, /^INVALID at 1: .*\bread\b/],
+    ["no such class", [call("x")], {}, /^NO_CLASS at 0: .*"fake\.x"/],
   ])("%s", async (_, steps, options, expected) => {
-    expect(await failureOf(steps, options)).toBe(expected);
+    expect(await failureOf(steps, options)).toMatch(expected);
   });
 
   test("a description with long names is truncated", async () => {

@@ -127,7 +127,9 @@ describe("fsck", () => {
       expect(await runFsck()).toEqual([]);
       expect(await corrupt("large")).toBe(true);
       expect(await runFsck()).toEqual([
-        'object: object "large" in pool 1: 75712 bytes at offset 524288 are missing or corrupt',
+        expect.stringMatching(
+          /^object: object "large" in pool 1: 75712 bytes at offset 524288\b[^;]*$/,
+        ),
       ]);
     });
 
@@ -135,8 +137,9 @@ describe("fsck", () => {
       await blobs.write([{ number: 1, bytes: patternOf(262_144, 2) }]);
       await blobs.delete([3]);
       expect(await runFsck()).toEqual([
-        'object: object "large" in pool 1: 262144 bytes at offset 0 are missing or corrupt; ' +
-          "75712 bytes at offset 524288 are missing or corrupt",
+        expect.stringMatching(
+          /^object: object "large" in pool 1: 262144 bytes at offset 0\b[^;]*; 75712 bytes at offset 524288\b[^;]*$/,
+        ),
       ]);
     });
 

@@ -6,6 +6,7 @@ import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
 import { nodePlatform } from "../../../osd/store/store-platform.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const CREATE = { create: true, ...nodePlatform };
@@ -133,9 +134,7 @@ test("rejects a truncated file", async () => {
   const created = await openJournalFile(path, CREATE);
   await created.close();
   await truncate(path, created.size / 2);
-  await expect(openJournalFile(path, CREATE)).rejects.toThrow(
-    "file size does not match its header",
-  );
+  await expectRejection(openJournalFile(path, CREATE), "STORE_CORRUPT", "truncated");
 });
 
 test("errors include the file's path", async () => {
@@ -148,7 +147,5 @@ test("errors include the file's path", async () => {
   await expect(file.read()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
   await file.close();
   await truncate(path, 0);
-  await expect(openJournalFile(path, CREATE)).rejects.toThrow(
-    "file size does not match its header",
-  );
+  await expectRejection(openJournalFile(path, CREATE), "STORE_CORRUPT", "truncated");
 });

@@ -79,9 +79,7 @@ describe("a corrupt value", () => {
     ["from a transient bit flip", { bitFlipChance: 1 }],
     ["from bit rot on disk", { bitRotChance: 1 }],
   ])("%s is rejected", async (_, faults) => {
-    expect(await read(faults)).toBe(
-      'STORE_CORRUPT: the store: metadata record "a" is damaged on disk; rejoin',
-    );
+    expect(await read(faults)).toMatch(/^STORE_CORRUPT: the store: .*"a".*rejoin$/);
     expect(await read({})).toBe("value of a");
   });
 

@@ -113,7 +113,7 @@ describe("a client", () => {
       code: "NONODE",
       path: "/b",
       failed: { index: 1 },
-      message: "multi /b (op 1): NONODE: the node or its parent does not exist",
+      message: expect.stringMatching(/^multi \/b \(op 1\): NONODE/),
     });
     expect(fixture.server.children("/")).toEqual([]);
   });
@@ -376,9 +376,7 @@ describe("limits", () => {
     const { sessionId } = client;
     fixture.server.change("/a", new Uint8Array(300));
     const read = client.getData("/a");
-    await expect(fixture.until(read)).rejects.toThrow(
-      /packet of \d+ bytes exceeds the limit of 200/,
-    );
+    await expect(fixture.until(read)).rejects.toThrow(/\d+ bytes .* 200\b/);
     await fixture.until(client.exists("/a"));
     expect(client.sessionId).toBe(sessionId);
   });

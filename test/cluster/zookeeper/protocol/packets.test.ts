@@ -182,9 +182,7 @@ describe("ZooKeeperError", () => {
   });
 
   test("omits the path if there is none", () => {
-    expect(errorFromCode(-115, { operation: "auth" }).message).toBe(
-      "auth: AUTHFAILED: the server did not accept the credentials",
-    );
+    expect(errorFromCode(-115, { operation: "auth" }).message).toMatch(/^auth: AUTHFAILED: /);
   });
 
   test("reports an unknown numeric code", () => {

@@ -70,19 +70,21 @@ describe("multivalued keys", () => {
 });
 
 test.each([
-  ["StringAlmost", "s3:prefix", "x", "Invalid Condition type: StringAlmost"],
-  ["toString", "s3:prefix", "x", "Invalid Condition type: toString"],
-  ["NullIfExists", "s3:prefix", "true", "Invalid Condition type: NullIfExists"],
-  ["StringEquals", "s3:prefx", "x", "invalid condition key: s3:prefx"],
-  ["IpAddress", "aws:SourceIp", "10.0.0.0/40", '"10.0.0.0/40" is not a valid value'],
-  ["NumericEquals", "s3:max-keys", "many", '"many" is not a valid value'],
-  ["DateEquals", "aws:CurrentTime", "soon", '"soon" is not a valid value'],
-  ["Bool", "aws:SecureTransport", "yes", '"yes" is not a valid value'],
-  ["Null", "s3:prefix", "maybe", "either true or false"],
-  ["StringEquals", "s3:prefix", [], "must be a string, number or boolean"],
-  ["StringEquals", "s3:prefix", { a: 1 }, "must be a string, number or boolean"],
-])("rejects %s %s %j", (operator, key, value, reason) => {
-  expect(() => holds(operator, key, value)).toThrow(reason);
+  ["StringAlmost", "s3:prefix", "x", "type: StringAlmost"],
+  ["toString", "s3:prefix", "x", "type: toString"],
+  ["NullIfExists", "s3:prefix", "true", "type: NullIfExists"],
+  ["StringEquals", "s3:prefx", "x", "key: s3:prefx"],
+  ["IpAddress", "aws:SourceIp", "10.0.0.0/40", '"10.0.0.0/40"'],
+  ["NumericEquals", "s3:max-keys", "many", '"many"'],
+  ["DateEquals", "aws:CurrentTime", "soon", '"soon"'],
+  ["Bool", "aws:SecureTransport", "yes", '"yes"'],
+  ["Null", "s3:prefix", "maybe", "true or false"],
+  ["StringEquals", "s3:prefix", [], "value of s3:prefix"],
+  ["StringEquals", "s3:prefix", { a: 1 }, "value of s3:prefix"],
+])("rejects %s %s %j", (operator, key, value, named) => {
+  expect(() => holds(operator, key, value)).toThrow(
+    expect.objectContaining({ code: "MalformedPolicy", message: expect.stringContaining(named) }),
+  );
 });
 
 test("denies a request whose value is too long to compare", () => {

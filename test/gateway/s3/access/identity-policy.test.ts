@@ -159,15 +159,20 @@ describe("a new policy", () => {
   });
 
   test.each([
-    [identityPolicyJson({ Principal: "*" }), "Only a bucket policy can have a Principal"],
-    [identityPolicyJson({ Action: "sts:AssumeRole" }), "not a valid S3 action"],
-    [identityPolicyJson({ Resource: "arn:aws:s3::ac*:bucket" }), "is not a tenant"],
+    [identityPolicyJson({ Principal: "*" }), "Principal"],
+    [identityPolicyJson({ Action: "sts:AssumeRole" }), '"sts:AssumeRole"'],
+    [identityPolicyJson({ Resource: "arn:aws:s3::ac*:bucket" }), '"ac*"'],
     ['{"Statement":[]}', "Missing required field Statement"],
     ['{"Statement":[],"Statement":[]}', "occurs twice"],
     ['{"Id":"\ud800"}', "not valid Unicode"],
     ["", "not valid JSON"],
   ])("is rejected: %j", (text, message) => {
-    expect(() => compactIdentityPolicy(text, 1_000)).toThrow(message);
+    expect(() => compactIdentityPolicy(text, 1_000)).toThrow(
+      expect.objectContaining({
+        code: "MalformedPolicy",
+        message: expect.stringContaining(message),
+      }),
+    );
   });
 
   test("of a bucket cannot name ListAllMyBuckets, which an older gateway could not parse", () => {

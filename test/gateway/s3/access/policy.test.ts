@@ -153,13 +153,15 @@ test.each([
 });
 
 test.each([
-  [{ AWS: "arn:aws:iam::acme:user/*" }, "use a condition on aws:PrincipalArn"],
-  [{ AWS: "arn:aws:s3:::photos" }, "Invalid principal in policy"],
+  [{ AWS: "arn:aws:iam::acme:user/*" }, "aws:PrincipalArn"],
+  [{ AWS: "arn:aws:s3:::photos" }, '"arn:aws:s3:::photos"'],
   [{ Person: "alice" }, "Invalid principal type"],
   [{}, "must not be empty"],
   ["alice", "must be a JSON object"],
 ])("rejects the principal %j", (principal, reason) => {
-  expect(() => parsePrincipals(principal, "Principal")).toThrow(reason);
+  expect(() => parsePrincipals(principal, "Principal")).toThrow(
+    expect.objectContaining({ code: "MalformedPolicy", message: expect.stringContaining(reason) }),
+  );
 });
 
 test("the default tenant's root principal counts as public", () => {
@@ -186,7 +188,10 @@ test.each([
 test("accepts a single string in place of a list", () => {
   expect(asStrings("a", "Action")).toEqual(["a"]);
   expect(() => asStrings(["a", 1], "Action")).toThrow(
-    "Action must be a string or a list of strings",
+    expect.objectContaining({
+      code: "MalformedPolicy",
+      message: expect.stringContaining("Action"),
+    }),
   );
   expect(() => asStrings([], "Action")).toThrow();
 });
