@@ -60,14 +60,16 @@ afterAll(async () => {
 test("kelp nbd credential writes three files, and replaces nothing", async () => {
   const files = await readdir(cluster.pathOf("alice"));
   expect(files.sort()).toEqual(["ca-cert.pem", "client-cert.pem", "client-key.pem"]);
-  for (const [name, out, message, ...flags] of [
-    ["bob", "alice", "will not be overwritten"],
-    ["alice", "new", "already exists"],
-    ["nbd1", "new", "is not for NBD", "--rotate"],
-    ["agent.host1", "new", "reserved"],
+  for (const [name, out, exitCode, message, ...flags] of [
+    ["bob", "alice", 2, cluster.pathOf("alice")],
+    ["alice", "new", 3, "--rotate"],
+    ["nbd1", "new", 3, "not for NBD", "--rotate"],
+    ["agent.host1", "new", 2, "reserved"],
   ] as const) {
     const args = ["nbd", "credential", name, "--out", cluster.pathOf(out), ...flags];
-    expect((await cluster.kelp("key", ...args)).err.replaceAll(/\s+/g, " ")).toContain(message);
+    const outcome = await cluster.kelp("key", ...args);
+    expect(outcome.exitCode).toBe(exitCode);
+    expect(outcome.err.replaceAll(/\s+/g, " ")).toContain(message);
   }
 });
 
