@@ -36,7 +36,7 @@ test("an unknown command fails with a suggestion", () => {
 test("a usage error goes to stderr without a stack trace", () => {
   const { status, out, err } = kelp("up", "--monitors", "2");
   expect({ status, out }).toEqual({ status: 2, out: "" });
-  expect(err).toContain("--monitors must be 1, 3 or 5");
+  expect(err).toMatch(/--monitors .*1.*3.*5/);
   expect(err).not.toMatch(/^ {4}at /m);
 });
 

@@ -17,6 +17,7 @@ import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { spawnKelp } from "../../harness/cluster/daemon.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { makeHalfConverted } from "../../osd/blob/legacy-segments.ts";
 
@@ -121,7 +122,7 @@ test("recovers from extracts, with a lagging OSD, and then rejects the old monit
   const location = ["--coordinator", second.zookeeper, "--key-file", keyFile];
   const osd = spawnKelp(["osd", "run", "--dir", join(dir, "osd.0"), ...location]);
   cleanUp(() => osd.kill());
-  expect((await osd.waitForExit()).stderr).toContain("was replaced by kelp cluster recover");
+  expect((await osd.waitForExit()).stderr).toMatch(/kelp cluster recover.*MAP_ROLLED_BACK/s);
 });
 
 test("recovers from a backup file or without a snapshot, each time above the last zxid", async () => {
@@ -132,11 +133,11 @@ test("recovers from a backup file or without a snapshot, each time above the las
   const local = (...args: string[]) => kelp("cluster", "recover", "--dir", dir, ...args);
   await expect(local()).rejects.toThrow("is running");
   await first.stop();
-  await expect(local()).rejects.toThrow("1 of 1 monitors still have a store");
+  await expect(local()).rejects.toThrow(/1 of 1 .*--force/s);
   let zxid = 0;
   for (const args of [["--snapshot", backup], ["--snapshot", backup], ["--without-snapshot"]]) {
     await rm(monitorStore, { recursive: true });
-    await expect(start()).rejects.toThrow("have lost their stores");
+    await expectRejection(start(), "REJECTED", `kelp cluster recover --dir ${dir}`);
     await expect(local()).rejects.toThrow("no usable snapshot");
     const report = JSON.parse(await local(...args, "--json"));
     expect(report.zxid).toBeGreaterThan(zxid);
@@ -232,13 +233,15 @@ test("repairs missing and corrupt incrementals from running and stopped OSDs", a
   });
   await expect(readMap()).rejects.toMatchObject({ code: "MAP_CORRUPT" });
   expect(JSON.parse(await repair("--json")).repaired).toEqual([missing, corrupt]);
-  expect(await repair()).toBe("the map history is complete\n");
+  expect(JSON.parse(await repair("--json"))).toEqual({ repaired: [], unavailable: [] });
   await first.stop();
 
   const second = await start();
   await second.killOsd(0);
   await withCluster({ dir }, ({ client }) => client.delete(incPath(missing)));
-  await expect(repair()).rejects.toThrow(`no OSD provided the incremental of epoch ${missing}`);
+  const failed = await runInProcess(["cluster", "recover", "--repair-map", "--dir", dir, "--json"]);
+  expect(failed).toMatchObject({ exitCode: 1, err: expect.stringContaining(`epoch ${missing}`) });
+  expect(JSON.parse(failed.out).unavailable).toEqual([missing]);
   expect(await repair(join(dir, "osd.0"))).toContain(`epoch ${missing}`);
   expect((await readMap()).flags).toContain("noout");
 });
@@ -254,6 +257,6 @@ test("rejects a file that is not a complete extract", async () => {
     [magic, randomBytes(99)],
   ]) {
     await writeFile(out, Buffer.concat(parts));
-    await expect(openExtract(out)).rejects.toThrow("not a complete file from kelp osd extract");
+    await expectRejection(openExtract(out), "CONFIG_INVALID", "kelp osd extract");
   }
 });

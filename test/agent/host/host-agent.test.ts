@@ -308,15 +308,18 @@ test("host rm does not destroy an OSD that was added while it waited", async () 
 test("host rm refuses a key holder whose only successor is down", async () => {
   await addHost("first", ["monitor"]);
   await addHost("second", ["monitor"]);
-  const { err } = await kelp.run("host", "rm", "first", "--timeout", "1s");
-  expect(err).toContain("no other host with the monitor role is running");
+  const refused = await kelp.run("host", "rm", "first", "--timeout", "1s");
+  expect(refused).toMatchObject({ exitCode: 3, err: expect.stringContaining("monitor role") });
   expect((await readJoinedHosts(kelp.client)).get("first")?.isLeaving).toBe(false);
 });
 
 test("a host's OSD creates no store on an empty mount point", async () => {
   await mkdir(diskOf(3));
   const [osd] = listDaemons(layoutOf([3]), root);
-  expect((await kelp.run(...(osd?.args ?? []))).err).toMatch(/holds no OSD\s+Mount its disk/);
+  const { err, exitCode } = await kelp.run(...(osd?.args ?? []));
+  expect(exitCode).toBe(1);
+  expect(err).toContain(diskOf(3));
+  expect(err).toContain("kelp disk replace");
   expect(readdirSync(diskOf(3))).toEqual([]);
 });
 

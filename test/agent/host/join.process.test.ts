@@ -174,15 +174,18 @@ describe("a join changes nothing", () => {
 
   test("with roles that the token does not grant", async () => {
     const token = await newToken(["osd"]);
-    await expectRefusal(/does not grant the monitor role/, { ...token, roles: HOST_ROLES });
+    await expectRefusal(/token .* monitor role/, { ...token, roles: HOST_ROLES });
     const result = await requestJoin(await newToken(["gateway"]), newApplicant({ roles: [] }));
-    expect(result).toEqual({ type: "refused", message: "the token does not grant the osd role" });
+    expect(result).toEqual({
+      type: "refused",
+      message: expect.stringMatching(/token .* osd role/),
+    });
   });
 
   test("with an unreachable cluster, a foreign address or a port in use", async () => {
     const token = await newToken();
     await expectRefusal(/cannot reach.*ECONNREFUSED/, { ...token, servers: [newAddress()] });
-    await expectRefusal(/not an address of this host/, token, "--address", "192.0.2.1");
+    await expectRefusal(/192\.0\.2\.1 .*ip address/, token, "--address", "192.0.2.1");
     const address = newAddress();
     const other = createServer().listen(9000, address);
     onTestFinished(() => void other.close());
@@ -213,7 +216,7 @@ describe("a join changes nothing", () => {
     const token = await newToken();
     await cluster.issue("gateway.manual", "gateway");
     await expectRefusal(/host first already exists/, token, "--name", "first");
-    await expectRefusal(/CRUSH map already has/, token, "--name", "default");
+    await expectRefusal(/CRUSH .* default.*--name/, token, "--name", "default");
     await expectRefusal(/"gateway.manual" already exists/, token, "--name", "manual");
     expect(await requestJoin(token, newApplicant({ address: FIRST }))).toMatchObject({
       message: expect.stringContaining("belongs to host first"),

@@ -212,7 +212,7 @@ async function addAndRemoveStorageHost(guide: Guide): Promise<void> {
   const host = guide.host(5);
   await timed("add host5", () => guide.follow("Add a host without the cluster key"));
   expect(existsSync(host.pathOf("var/lib/kelp/key"))).toBe(false);
-  await guide.expectRefusal(5, "kelp status", /has no cluster key/);
+  await guide.expectRefusal(5, "kelp status", /host5 .*--key-file/s);
   await guide.expectRefusal(2, "kelp disk add host5:/mnt", /overlaps disk/);
   const added = await guide.follow("Manage a host without the key");
   const [, osd] = /osd\.(\d+) added on host5/.exec(added) ?? [];

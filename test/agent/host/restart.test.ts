@@ -45,7 +45,8 @@ test("goes no further while an OSD has not recovered, also when it is run again"
   onStop = () => executeCommand(kelp, "test", { type: "osdDown", osds: [osdId(0)] });
   const first = await restart();
   expect(first.exitCode).toBe(75);
-  expect(unwrap(first.err)).toMatch(/timed out after 1s: .*osd\.0 was restarted, but has not/);
+  expect(unwrap(first.err)).toMatch(/1s: .*osd\.0 was restarted/);
+  expect(stopped).toEqual(["osd.0"]);
   expect(unwrap((await restart()).err)).toMatch(/not ok to stop.*osd\.0 was not restarted/);
   expect(stopped).toEqual(["osd.0"]);
 });

@@ -42,7 +42,7 @@ interopTool(APACHE_TOOL)("--coordinator", () => {
     expect((await first.try(bootstrap(2))).err).toContain("does not exist");
     await first.run(`kelp znode create /storage --server ${ensemble.connectString}`);
     const { token } = await first.json(bootstrap(2));
-    expect((await second.try(bootstrap(3))).err).toContain("a cluster already exists");
+    expect((await second.try(bootstrap(3))).err).toMatch(/kelp join.*--coordinator/);
     expect(existsSync(second.pathOf("var/lib/kelp"))).toBe(false);
     await second.run(`KELP_TOKEN=${token} kelp join --address ${addressOf(3)} --disk /mnt/disk1`);
 

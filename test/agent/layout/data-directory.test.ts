@@ -28,7 +28,9 @@ test("the directory is --dir, then KELP_DIR, then .kelp", () => {
 test("an empty name never resolves to the working directory", () => {
   vi.stubEnv("KELP_DIR", "");
   expect(resolveDirectory(undefined)).toBe(resolve(".kelp"));
-  expect(() => resolveDirectory("")).toThrow(/--dir must not be empty/);
+  expect(() => resolveDirectory("")).toThrow(
+    expect.objectContaining({ code: "INVALID", message: expect.stringContaining("--dir") }),
+  );
 });
 
 test("a layout round-trips and produces monitor configurations", async () => {

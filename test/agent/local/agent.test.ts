@@ -16,6 +16,7 @@ import {
 } from "../../../cluster/coordination/agent-requests.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
@@ -68,7 +69,7 @@ const killedOsds = () =>
 
 test("a killed OSD is recorded in the layout until it is started", async () => {
   const response = await send({ type: "killOsd", osd });
-  expect(response.text).toMatch(/restart it with kelp osd start 1/);
+  expect(response.text).toContain("kelp osd start 1");
   expect(killedOsds()).toEqual([1]);
   await send({ type: "killOsd", osd });
   await send({ type: "startOsd", osd });
@@ -79,7 +80,7 @@ test("a killed OSD is recorded in the layout until it is started", async () => {
 
 test("a stopped OSD shuts down gracefully and is recorded in the layout", async () => {
   const response = await send({ type: "stopOsd", osd });
-  expect(response.text).toBe("osd.1 stopped; restart it with kelp osd start 1");
+  expect(response.text).toMatch(/^osd\.1 stopped.*kelp osd start 1$/);
   expect(killedOsds()).toEqual([1]);
   await send({ type: "startOsd", osd });
   expect(killedOsds()).toEqual([]);
@@ -133,7 +134,7 @@ test("removes an OSD and its directory only after it was killed", async () => {
   expect(osdsOf(assertDefined(readLayout(directory), "the layout")).map(({ id }) => id)).toEqual([
     0,
   ]);
-  await expect(send(remove)).rejects.toThrow(/not managed by this/);
+  await expectRejection(send(remove), "REJECTED", "kelp disk replace 1");
 });
 
 describe("the agent rejects", () => {
@@ -146,7 +147,7 @@ describe("the agent rejects", () => {
 
   test("an unknown OSD and an invalid host name", async () => {
     const foreign = send({ type: "killOsd", osd: osdId(9) });
-    await expect(foreign).rejects.toThrow(/osd\.9 is not managed by this agent/);
+    await expectRejection(foreign, "REJECTED", "kelp disk replace 9");
     const nowhere = send({ type: "addOsd", host: "a b" });
     await expect(nowhere).rejects.toMatchObject({ code: "REJECTED" });
     expect(calls).toEqual([]);
@@ -179,6 +180,6 @@ test("without an agent, a request returns undefined and a command times out", as
   expect(await requestAgent(endpoint, { type: "queryAgent" }, 300)).toBeUndefined();
   await expect(runAgentCommand(endpoint, { type: "shutdown" }, 300)).rejects.toMatchObject({
     code: "TIMEOUT",
-    message: expect.stringContaining("check that kelp up or kelp agent is running"),
+    message: expect.stringMatching(`${endpoint.address}.*kelp agent`),
   });
 });

@@ -6,6 +6,7 @@ import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
@@ -40,7 +41,7 @@ async function startAgent() {
 test("refuses to corrupt a replica in an unclean cluster or on a stopped OSD", async () => {
   await kelp.out("pool", "create", "data");
   const { calls, send } = await startAgent();
-  await expect(send("corruptReplica")).rejects.toThrow("the cluster is not clean");
+  await expectRejection(send("corruptReplica"), "REJECTED", "active+clean");
   await send("killOsd");
   await expect(send("corruptReplica")).rejects.toThrow("osd.1 is stopped");
   expect(calls).toEqual([]);

@@ -141,7 +141,10 @@ test("logs nothing and leaves no handles or listeners after stop", async () => {
 
 test("rejects killing an unknown OSD and starting a running one", async () => {
   const cluster = await start({ osds: 2 });
-  await expect(cluster.killOsd(2)).rejects.toThrow("osd.2 does not exist; OSDs: 0, 1");
+  await expect(cluster.killOsd(2)).rejects.toMatchObject({
+    code: "CONFIG_INVALID",
+    message: expect.stringMatching(/osd\.2 .* 0, 1$/),
+  });
   await expect(cluster.startOsd(1)).rejects.toThrow("osd.1 is already running");
 });
 

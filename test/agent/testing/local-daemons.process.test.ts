@@ -6,6 +6,7 @@ import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { PgRegistry } from "../../../osd/daemon/pg-registry.ts";
 import { osdMap, withOsd } from "../../controller/stats/stats-fixture.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 
 const REGION = "us-east-1";
 
@@ -61,7 +62,7 @@ test("startOsd rejects if the OSD is killed during startup", async () => {
   const daemons = new LocalDaemons(await createMemoryStorage({ osds: 1 }));
   await daemons.start(REGION);
   await daemons.killOsd(0);
-  const starting = expect(daemons.startOsd(0)).rejects.toThrow("osd.0 was killed during startup");
+  const starting = expectRejection(daemons.startOsd(0), "INTERRUPTED", "osd.0");
   await daemons.killOsd(0);
   await starting;
   await daemons.startOsd(0);

@@ -83,7 +83,7 @@ describe("parseDuration", () => {
 
   test.each(["4", "", "-1s", "soon"])("rejects %j with a usage error", (text) => {
     const { text: problem, exitCode } = problemOf(() => parseDuration(text));
-    expect(problem).toContain(`"${text}" is not a duration`);
+    expect(problem).toContain(`"${text}"`);
     expect(exitCode).toBe(2);
   });
 });

@@ -5,13 +5,14 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { writeOutputFile } from "../../../cli/args/output-file.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test("does not replace a pipe or a device", async () => {
   const path = join(temporaryDirectory(), "pipe");
   execFileSync("mkfifo", [path]);
-  await expect(writeOutputFile(path, [Buffer.from("a")])).rejects.toThrow("not a regular file");
+  await expectRejection(writeOutputFile(path, [Buffer.from("a")]), "INVALID", path);
   expect(statSync(path).isFIFO()).toBe(true);
 });
 

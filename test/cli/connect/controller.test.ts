@@ -42,7 +42,7 @@ describe("a controller command", () => {
     const command = await cluster.run("osd", "out", "7", "--timeout", "300ms");
     expect(command).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
     expect(command.err).toContain("no controller is registered");
-    expect(command.err).toContain("check kelp map history before you repeat it");
+    expect(command.err).toContain("kelp map history");
     const query = await cluster.run("df", "--osds", "--timeout", "300ms");
     expect(query.exitCode).toBe(EXIT_CODE.noResponse);
     expect(query.err).not.toContain("repeat");

@@ -15,6 +15,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { withTls } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { ClientPortTlsPolicy } from "../../../monitor/daemon/client-tls.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
 
@@ -48,7 +49,7 @@ describe("resolveCluster", () => {
 
   test("falls back to the data directory if no coordinator is given", async () => {
     const layout = newLayout("x", { monitors: 1 });
-    const remedy = `Run kelp up to start the cluster in ${directory}.`;
+    const remedy = expect.stringMatching(`kelp up .*${directory}`);
     const local = {
       coordinator: "127.0.0.1:2181",
       keyFile,
@@ -70,23 +71,17 @@ describe("resolveCluster", () => {
     vi.stubEnv("KELP_COORDINATOR", "b:2181");
     const flags = await flagsOf("--dir", directory);
     expect(() => resolveCluster(flags)).toThrow(
-      /^no cluster exists in .*; create one with kelp up --dir .*$/,
+      expect.objectContaining({
+        code: "FAILED",
+        message: expect.stringContaining(`kelp up --dir ${directory}`),
+      }),
     );
   });
 
   test.each([
-    [
-      {},
-      /--coordinator .* or set KELP_COORDINATOR\n {2}no cluster key .*--key-file PATH or set KELP_KEY_FILE\n.*kelp up/,
-    ],
-    [
-      { keyFile: "/a" },
-      /^no coordinator specified: use --coordinator .*KELP_COORDINATOR\n.*kelp up/,
-    ],
-    [
-      { coordinator: "a:1", keyFile: "" },
-      /^no cluster key specified: use --key-file PATH or set KELP_KEY_FILE$/,
-    ],
+    [{}, /--coordinator .*KELP_COORDINATOR\n.*--key-file .*KELP_KEY_FILE\n.*kelp up/],
+    [{ keyFile: "/a" }, /^.*--coordinator .*KELP_COORDINATOR\n.*kelp up/],
+    [{ coordinator: "a:1", keyFile: "" }, /^.*--key-file .*KELP_KEY_FILE$/],
   ])("reports what is missing from %o", (flags, message) => {
     expect(() => resolveCluster(flags)).toThrow(message);
     expect(() => resolveCluster(flags)).toThrow(expect.objectContaining({ code: "INVALID" }));
@@ -149,9 +144,7 @@ describe("withCluster", () => {
 
   test("suggests kelp cluster init if no cluster exists", async () => {
     await restartWithKey();
-    await expect(connect()).rejects.toThrow(
-      /^no cluster exists at .*; create one with kelp cluster init$/,
-    );
+    await expectRejection(connect(), "FAILED", "kelp cluster init");
   });
 
   test("suggests waiting if kelp up has not created the cluster yet", async () => {
@@ -174,9 +167,10 @@ describe("withCluster", () => {
   test("reports an unreachable coordinator and names the option", async () => {
     await createKeyFile(keyFile);
     await coordinator.stop();
-    await expect(connect()).rejects.toThrow(
-      /cannot connect to a monitor or ZooKeeper at .*\n.*--coordinator host:port/,
-    );
+    await expect(connect()).rejects.toMatchObject({
+      code: "FAILED",
+      message: expect.stringMatching(/ECONNREFUSED.*\n.*--coordinator host:port/),
+    });
   });
 });
 

@@ -10,7 +10,7 @@ describe("withOsds", () => {
     await cluster.out("pool", "create", "data");
     const result = await cluster.run("object", "get", "data", "photo", "--timeout", "300ms");
     expect(result).toMatchObject({ out: "", exitCode: EXIT_CODE.noResponse });
-    expect(result.err).toContain("\n  Run kelp health --detail to diagnose the cluster.\n");
+    expect(result.err).toContain("kelp health --detail");
   });
 
   test("provides the current map and propagates errors from the callback", async () => {

@@ -28,7 +28,7 @@ test("finds a local cluster with --dir, but --server takes precedence", async ()
   const dir = ["--dir", directory];
   expect(await listRoot(...dir)).toMatchObject({
     exitCode: 1,
-    err: expect.stringMatching(/no cluster exists in .*; create one with kelp up --dir/),
+    err: expect.stringContaining(`kelp up --dir ${directory}`),
   });
   const { port } = coordinator;
   const layout = newLayout("x", { monitors: 1 });
@@ -39,7 +39,10 @@ test("finds a local cluster with --dir, but --server takes precedence", async ()
     exitCode: 0,
     err: "",
   });
-  expect((await listRoot(...dir)).err).toContain("Run kelp up to start the cluster in");
+  expect(await listRoot(...dir)).toMatchObject({
+    exitCode: 1,
+    err: expect.stringMatching(/127\.0\.0\.1:1: .*ECONNREFUSED.*kelp up/s),
+  });
 });
 
 test("reports the cause and a remedy if no server is reachable", async () => {
@@ -47,9 +50,7 @@ test("reports the cause and a remedy if no server is reachable", async () => {
   await coordinator.stop();
   const { err, exitCode } = await listRoot("--server", address);
   expect(exitCode).toBe(1);
-  expect(err).toMatch(
-    /^kelp: cannot connect to a monitor or ZooKeeper at 127\.0\.0\.1:\d+: .*ECONNREFUSED/,
-  );
+  expect(err).toMatch(new RegExp(`^kelp: .* ${address}: .*ECONNREFUSED`));
   expect(err).toContain("--server host:port,host:port");
 });
 

@@ -10,6 +10,6 @@ test("a command fails if only part of its output fits in the redirected file", (
   const args = ["-c", script, "sh", process.execPath, UNBUNDLED_SCRIPT];
   expect(spawnSync("sh", args, { cwd: directory, encoding: "utf8" })).toMatchObject({
     status: 1,
-    stderr: expect.stringMatching(/^kelp: cannot write standard output: EFBIG/),
+    stderr: expect.stringMatching(/^kelp: .*standard output: EFBIG/),
   });
 });

@@ -96,17 +96,17 @@ describe("changes nothing when it refuses", () => {
   test.each([
     ["create A --role osd --out @new", usage, "lower-case letters"],
     ["create a --role root --out @new", usage, "Allowed choices"],
-    ["create a --role osd --pool data --out @new", usage, "--pool needs --role client"],
+    ["create a --role osd --pool data --out @new", usage, "--role client"],
     ["create a --role osd --lifetime 1s --out @new", usage, "10s to 3650d"],
     ["create a --role osd --host a:1 --out @new", usage, "without a port"],
-    ["create a --role osd --out @key", usage, "will not be overwritten"],
+    ["create a --role osd --out @key", usage, "/key"],
     ["create a --role osd --out @new/a", failure, "cannot write"],
     ["create a --role client --pool none --out @new", rejected, 'pool "none" does not exist'],
     ["create osd --role osd --out @new", rejected, "already exists"],
     ["rotate none --out @new", rejected, "does not exist"],
-    ["rotate admin --out @key", usage, "will not be overwritten"],
-    ["rotate admin --out @osd", usage, "will not be overwritten"],
-    ["rotate admin --out @foreign", usage, "will not be overwritten"],
+    ["rotate admin --out @key", usage, "/key"],
+    ["rotate admin --out @osd", usage, "/osd"],
+    ["rotate admin --out @foreign", usage, "/foreign"],
     ["revoke none", rejected, "--force"],
     ["revoke admin", rejected, "cannot revoke itself"],
   ])("%s", async (line, exitCode, text) => {
@@ -121,8 +121,8 @@ describe("changes nothing when it refuses", () => {
     async (line) => {
       const before = await readState();
       const { exitCode, err } = await run(`auth ${line}`, "osd");
-      expect(exitCode).not.toBe(0);
-      expect(err).toContain('osd credential "osd" does not have administrator access');
+      expect(exitCode).toBe(rejected);
+      expect(err).toMatch(/osd credential "osd".*admin credential/s);
       expect(await readState()).toEqual(before);
     },
   );
@@ -241,6 +241,7 @@ describe("a shared credential", () => {
       expect((await run(`auth get-or-create ${line}`)).exitCode).toBe(EXIT_CODE.rejected);
     }
     const overwrite = await run("auth get-or-create replicas --role gateway --out @ordinary");
-    expect(overwrite.err).toContain("will not be overwritten");
+    expect(overwrite.exitCode).toBe(EXIT_CODE.usage);
+    expect(overwrite.err).toContain(cluster.pathOf("ordinary"));
   });
 });

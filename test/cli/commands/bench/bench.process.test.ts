@@ -70,8 +70,8 @@ describe("kelp bench placement", () => {
   });
 
   test.each([
-    [["--racks", "0"], 2, "Expected an integer from 1"],
-    [["--pgs", "1e6"], 2, "Expected an integer from 1"],
+    [["--racks", "0"], 2, "'0'"],
+    [["--pgs", "1e6"], 2, "'1e6'"],
     [["--weights", "odd"], 2, "Allowed choices are equal, uneven"],
     [["--map", "x", "--hosts", "4"], 2, "cannot be used with"],
     [["--scheme", "/nowhere.mjs"], 1, "/nowhere.mjs: ENOENT"],

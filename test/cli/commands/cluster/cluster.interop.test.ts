@@ -26,7 +26,7 @@ eachServer({ name: "kelp cluster", size: 1, tools: [] }, (ensemble) => {
     expect(kelp(["cluster", "info"]).out).toContain(`cluster  ${id}\n`);
     const again = kelp(["cluster", "init"]);
     expect(again).toMatchObject({ status: 1, out: "" });
-    expect(again.err).toContain("a cluster already exists at");
+    expect(again.err).toContain("kelp cluster info");
     const other = join(directory, "other");
     writeFileSync(other, "0".repeat(64), { mode: 0o600 });
     const withWrongKey = kelp(["cluster", "info"], other);

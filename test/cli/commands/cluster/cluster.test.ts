@@ -57,7 +57,8 @@ describe("kelp cluster init", () => {
     for (const file of [keyFile, otherKeyFile]) {
       const { out, err, exitCode } = await cluster("init", "--key-file", file);
       expect({ out, exitCode }).toEqual({ out: "", exitCode: 1 });
-      expect(err).toContain("a cluster already exists at");
+      expect(err).toContain(coordinator.address);
+      expect(err).toContain("kelp cluster info");
       expect(err).toContain("--coordinator host:port/node");
     }
     expect(existsSync(otherKeyFile)).toBe(false);
@@ -124,6 +125,9 @@ describe("kelp cluster info", () => {
     expect(exitCode).toBe(2);
     expect(err).toMatch(/^kelp: no coordinator specified/);
     await createKeyFile(keyFile);
-    expect((await cluster("info")).err).toContain("create one with kelp cluster init");
+    expect(await cluster("info")).toMatchObject({
+      exitCode: 1,
+      err: expect.stringContaining("kelp cluster init"),
+    });
   });
 });

@@ -180,7 +180,7 @@ test("a credential without host names cannot serve HTTPS", async () => {
     "--key-file",
     keyFile,
   );
-  await expect(starting).rejects.toThrow(/has no host names/);
+  await expect(starting).rejects.toThrow(/kelp\s+auth\s+create\s+--host/);
 });
 
 test("issues and revokes the credential of an added OSD", { timeout: TIMEOUT_MS }, async () => {

@@ -31,7 +31,7 @@ describe("kelp up refuses to start", () => {
 
   test.each([
     [["--monitors", "2"], /1, 3 or 5/],
-    [["--port", "70000"], /--port must be at most 65000, got 70000/],
+    [["--port", "70000"], /--port .*65000.*70000/],
     [["--listen", "0.0.0.0:9000"], /--listen/],
     [["--listen", "203.0.113.77"], /203.0.113.77/],
     [["--osds", "0"], /--osds/],
@@ -180,7 +180,7 @@ test("shuts down gracefully on repeated SIGHUP", async () => {
 
 test("kelp down succeeds if no cluster is running", async () => {
   const { out, exitCode } = await runInProcess(["down", "--dir", "/nowhere"]);
-  expect([out, exitCode]).toEqual(["no cluster is running in /nowhere\n", 0]);
+  expect([out, exitCode]).toEqual([expect.stringContaining("/nowhere"), 0]);
 });
 
 test("--single serves preset buckets from one process, and takes new keys and addresses", async () => {

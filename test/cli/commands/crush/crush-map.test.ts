@@ -39,10 +39,16 @@ describe("kelp crush, on the cluster's map", () => {
     await crush("get-map", "-o", text, "--text");
     expect(printText(decodeBinary(await readFile(binary)))).toBe(await readFile(text, "utf8"));
     expect(await crush("get-map", "--text")).toBe(await readFile(text, "utf8"));
-    expect(await crush("set-map", binary)).toContain("the CRUSH map is unchanged");
-    const edited = (await readFile(text, "utf8")).replace("weight 2.000", "weight 3.000");
+    const { epoch } = cluster.map;
+    await crush("set-map", binary);
+    expect(cluster.map.epoch).toBe(epoch);
+    const edited = (await readFile(text, "utf8")).replace(
+      "osd.1 weight 2.000",
+      "osd.1 weight 3.000",
+    );
     await writeFile(text, edited);
-    expect(await crush("set-map", text)).toContain("replaced the CRUSH map");
+    await crush("set-map", text);
+    expect(await crush("get-map", "--text")).toContain("osd.1 weight 3.000");
     await writeFile(text, "no map");
     expect(await cluster.run("crush", "set-map", text)).toMatchObject({ exitCode: 3 });
     await writeFile(text, "x".repeat(4 << 20));
@@ -61,7 +67,8 @@ describe("kelp crush, on the cluster's map", () => {
     const rejected = await cluster.run("crush", "set-map", file);
     expect(rejected).toMatchObject({ exitCode: 3, err: expect.stringContaining('pool "photos"') });
     expect(await crush("get-map", "--text")).toBe(original);
-    expect(await crush("set-map", file, "--force")).toContain("replaced the CRUSH map");
+    await crush("set-map", file, "--force");
+    expect(await crush("get-map", "--text")).toContain("take spare");
   });
 
   test("map dump writes an OSDMap file", async () => {

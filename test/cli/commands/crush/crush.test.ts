@@ -93,11 +93,8 @@ describe("kelp crush test", () => {
 
   test.each([
     [["test", "--show-mappings"], "required option '-i, --infn <map>' not specified"],
-    [["test", "-i", "map.txt"], "nothing to print: pass at least one --show-* option"],
-    [
-      ["test", "-i", "map.txt", "--show-mappings", "--weight", "1"],
-      "--weight requires a device and a weight",
-    ],
+    [["test", "-i", "map.txt"], "--show-*"],
+    [["test", "-i", "map.txt", "--show-mappings", "--weight", "1"], "--weight 3 0.5"],
     [["test", "-i", "map.txt", "--show-mappings", "--weight", "1", "x"], "Expected a number."],
     [["test", "-i", "map.txt", "--num-rep", "2.5"], "Expected an integer."],
     [["test", "-i", "map.txt", "--num-rep", "1000000000"], "Expected at most 4096."],

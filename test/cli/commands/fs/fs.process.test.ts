@@ -191,7 +191,10 @@ test("the admin API manages a file system that has no server", async () => {
   expect(await request("POST", "", body)).toMatchObject({ status: 409, code: "EXISTS" });
   expect(await request("PATCH", "/spare", { readOnly: true })).toMatchObject({ status: 400 });
   expect(await request("GET", "/spare")).toEqual({ status: 200, ...(await json("fs info spare")) });
-  expect((await kelp("fs mount-command spare")).err).toContain("no NFS server of group other");
+  expect(await kelp("fs mount-command spare")).toMatchObject({
+    exitCode: 3,
+    err: expect.stringMatching(/group other.*--server/s),
+  });
   expect(await kelp("fs clients spare")).toMatchObject({ exitCode: 75, out: "" });
   expect(await request("DELETE", "/spare")).toMatchObject({ status: 202, state: "removing" });
   await expect.poll(() => request("GET", "/spare")).toMatchObject({ status: 404 });

@@ -56,9 +56,9 @@ test(
     await put(10);
     s3.close();
     process.kill(gatewayPid, "SIGKILL");
-    await expect(kelp("gateway", "gc", "--now")).rejects.toMatchObject({
+    await expect(kelp("gateway", "gc", "--now", "--json")).rejects.toMatchObject({
       code: EXIT_CODE.noResponse,
-      stderr: expect.stringContaining("did not skip the grace period"),
+      stdout: expect.stringMatching(/"silentGateways":\s*\[\s*"/),
     });
     expect(JSON.parse(await kelp("df", "--json"))).toMatchObject({
       storedBytes: 10,

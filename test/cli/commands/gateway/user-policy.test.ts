@@ -22,9 +22,10 @@ test("sets, prints and removes the policies of a user and of a key", async () =>
   const alice = await cluster.json("user", "info", "alice");
   expect([alice, ...alice.keys].map((each) => each.policy)).toEqual([policy, undefined, policy]);
   expect(await cluster.out("user", "info", "alice")).toMatch(/^key policy +set/m);
-  expect((await cluster.run("user", "modify", "alice", "--admin")).err).toContain(
-    "cannot have a user policy",
-  );
+  expect(await cluster.run("user", "modify", "alice", "--admin")).toMatchObject({
+    exitCode: 2,
+    err: expect.stringMatching(/role admin .*policy/),
+  });
   await cluster.out("user", "policy", "alice", "--off");
   expect((await cluster.run("user", "policy", "alice")).err).toContain("has no policy");
   await cluster.out("user", "policy", "alice", file, "--access-key", accessKey);
@@ -39,6 +40,9 @@ test("an invalid policy, file or key changes nothing", async () => {
   expect(await fail("key", "add", "bob", "--policy", await save("{}"))).toContain("invalid policy");
   expect(await fail("key", "add", "bob", "--policy", "")).toContain("cannot read");
   const file = await save(policy);
-  expect(await fail("policy", "bob", file, "--access-key", "")).toContain("has no access key");
+  expect(await cluster.run("user", "policy", "bob", file, "--access-key", "")).toMatchObject({
+    exitCode: 3,
+    err: expect.stringContaining(before.keys[0].accessKey),
+  });
   expect(await cluster.json("user", "info", "bob")).toEqual(before);
 });

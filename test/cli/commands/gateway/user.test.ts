@@ -65,7 +65,7 @@ describe("kelp user", () => {
     expect(keys).toEqual([expect.objectContaining({ accessKey: added.accessKey })]);
     const again = await cluster.run("user", "key", "rm", "alice", accessKey);
     expect(again).toMatchObject({ out: "", exitCode: 3 });
-    expect(again.err).toContain(`alice has no access key ${accessKey}; keys: ${added.accessKey}`);
+    for (const value of ["alice", accessKey, added.accessKey]) expect(again.err).toContain(value);
   });
 
   test("changes only the given attributes", async () => {
@@ -128,11 +128,11 @@ describe("kelp user", () => {
 
   test("rejects invalid commands without changing anything", async () => {
     await cluster.out("user", "create", "alice", "--access-key", "AK");
-    const invalidCommands: [string[], number, string][] = [
+    const invalidCommands: [string[], number, string | RegExp][] = [
       [["create", "alice"], 3, "user alice already exists"],
-      [["create", "bob", "--access-key", "AK"], 3, "access key AK is already used by user alice"],
+      [["create", "bob", "--access-key", "AK"], 3, /AK .* alice/],
       [["create", "b/b"], 2, "user name must be"],
-      [["create", "bob", "--secret-key", "short"], 2, "secret key must be 8 to 128"],
+      [["create", "bob", "--secret-key", "short"], 2, /secret key .*8 to 128/],
       [["info", "alcie"], 3, 'no such user "alcie" (did you mean alice?)'],
       [["key", "create", "alice", "--rgw-admin"], 2, "needs --api"],
       [["key", "create", "alice", "--api", "--access-key", "K"], 2, "cannot be used with"],
@@ -140,7 +140,7 @@ describe("kelp user", () => {
     for (const [args, exitCode, message] of invalidCommands) {
       const outcome = await cluster.run("user", ...args);
       expect(outcome).toMatchObject({ out: "", exitCode });
-      expect(outcome.err).toContain(message);
+      expect(outcome.err).toMatch(message);
     }
     expect(await cluster.json("user", "ls")).toEqual(["alice"]);
   });

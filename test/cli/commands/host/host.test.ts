@@ -60,7 +60,10 @@ describe("drain", () => {
   test("is refused without enough hosts, even for a host that is down and out", async () => {
     await kelp.out("osd", "out", "0", "3");
     await kelp.out("osd", "down", "3");
-    expect((await run("drain h3")).err).toContain("8 PGs would have too few hosts");
+    expect(await run("drain h3")).toMatchObject({
+      exitCode: 3,
+      err: expect.stringMatching(/ 8 PGs .*kelp host replace h3/s),
+    });
   });
 
   test("is refused if the data would not fit", async () => {
@@ -73,8 +76,8 @@ describe("drain", () => {
 describe("maintenance", () => {
   test("is refused for a second host, and cannot be undone by kelp map undo", async () => {
     await kelp.out("host", "maintenance", "enter", "h0");
-    const { err } = await run("maintenance enter h1");
-    expect(err).toContain("not ok to stop");
+    const { err, exitCode } = await run("maintenance enter h1");
+    expect(exitCode).toBe(3);
     expect(err).toMatch(/below\s+min_size/);
     await kelp.run("map", "undo", `${kelp.map.epoch}`);
     expect([...kelp.map.maintenance]).toEqual(["h0"]);

@@ -18,7 +18,7 @@ test("each undo goes one command further back, and an undo can be redone", async
   expect(flags()).toEqual([]);
   expect(await kelp.run("map", "undo")).toMatchObject({
     exitCode: 3,
-    err: expect.stringContaining("no recent command can be undone"),
+    err: expect.stringContaining("kelp map undo EPOCH"),
   });
 });
 

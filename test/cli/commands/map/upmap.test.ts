@@ -20,7 +20,10 @@ describe("parsing OSD pairs", () => {
 
 test("rejects more pairs than the maximum pool size", () => {
   expect(() => parsePairs(Array.from({ length: 65 }, (_, osd) => `${osd}:${osd + 100}`))).toThrow(
-    "A PG can have at most 64 OSDs.",
+    expect.objectContaining({
+      code: "commander.invalidArgument",
+      message: expect.stringContaining("64 OSDs"),
+    }),
   );
 });
 

@@ -137,7 +137,10 @@ test("a backup of a stopped monitor has its last write, and its old store is fen
   await rename(`${store}.set-aside-1`, store);
   const { failures } = await start(3);
   await waitFor("the old monitor fails", () => failures.length > 0);
-  expect(`${failures[0]}`).toContain("belongs to a different ensemble");
+  expect(failures[0]).toMatchObject({
+    code: "CONFIG_INVALID",
+    message: expect.stringMatching(/members 1, 2.*dataDir/),
+  });
   expect(majority.failures).toEqual([]);
 });
 

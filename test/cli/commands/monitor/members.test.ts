@@ -11,8 +11,8 @@ test.each([
   [["add", ""], 'invalid server line ""'],
   [["add", "server.4=a:1:2;3", "server.4=b:1:2;3"], "server.4 is given twice"],
   [["rm", "osd.1"], 'invalid server id "osd.1"'],
-  [["add", "server.4=a:1:2;3"], "cannot change the monitors of a kelp up cluster"],
-  [["rm", "mon.3", "--json"], "cannot change the monitors of a kelp up cluster"],
+  [["add", "server.4=a:1:2;3"], "--coordinator and --key-file"],
+  [["rm", "mon.3", "--json"], "--coordinator and --key-file"],
 ])("monitor %j is refused before it connects", async (args, problem) => {
   await writeLayout(directory, newLayout("x", { monitors: 3 }));
   expect(await runInProcess(["monitor", ...args, "--dir", directory])).toEqual({

@@ -48,9 +48,8 @@ test("rejoin renames the store and prints its new path", async () => {
   await mkdir(store);
   const { out, err, exitCode } = await kelp("rejoin", "--config", config);
   expect({ err, exitCode }).toEqual({ err: "", exitCode: 0 });
-  expect(out).toBe(
-    `moved the store to ${store}.set-aside-1; mon.2 will sync from the other monitors on its next start\n`,
-  );
+  expect(out).toContain(`${store}.set-aside-1`);
+  expect(out).toContain("mon.2");
   expect(existsSync(store)).toBe(false);
   expect(existsSync(`${store}.set-aside-1`)).toBe(true);
 });
@@ -68,21 +67,22 @@ test("rejoin fails for a standalone monitor and keeps its store", async () => {
   await mkdir(join(directory, "kelp"));
   const { err, exitCode } = await kelp("rejoin", "--config", config);
   expect(exitCode).toBe(1);
-  expect(err).toContain("mon.0 is the only member");
+  expect(err).toContain("mon.0");
+  expect(err).toContain(join(directory, "kelp"));
   expect(existsSync(join(directory, "kelp"))).toBe(true);
 });
 
 test.each([
-  [["form"], 'the "form" action requires --without'],
-  [["run", "--without", "3"], '--without is only valid with the "form" action, not "run"'],
-  [["form", "--without", "three"], 'invalid server IDs "three"; expected e.g. 3 or 3,5'],
-  [["form", "--without", "4"], "zoo.cfg has no server 4; configured servers: 1, 2, 3"],
-  [["form", "--without", "1"], "cannot exclude 1, which is this monitor"],
-  [["form", "--without", "2,3"], "excluding 2, 3 leaves no majority of the 3 members"],
+  [["form"], /"form".*kelp monitor form --without/],
+  [["run", "--without", "3"], /--without .*"form".*"run"/],
+  [["form", "--without", "three"], /--without: .*"three"/],
+  [["form", "--without", "4"], /--without: .* 4.* 1, 2, 3/],
+  [["form", "--without", "1"], /--without: .* 1, .*this monitor/],
+  [["form", "--without", "2,3"], /--without: .* 2, 3 .*majority/],
 ])("%j is a usage error", async (args, problem) => {
   await writeConfig(...SERVERS);
   await writeFile(join(directory, "myid"), "1");
   const { err, exitCode } = await kelp(...args, "--config", config);
-  expect({ exitCode, err }).toEqual({ exitCode: 2, err: expect.stringContaining(problem) });
+  expect({ exitCode, err }).toEqual({ exitCode: 2, err: expect.stringMatching(problem) });
   expect(existsSync(join(directory, "kelp"))).toBe(false);
 });

@@ -78,9 +78,8 @@ describe("kelp object", () => {
     await truncate(path, MAX_OBJECT_SIZE + 1);
     const { exitCode, err } = await kelp.run("object", "put", "rbd", "huge", path);
     expect(exitCode).toBe(2);
-    expect(err).toContain(
-      "exceeds the maximum object size (128 MiB, 134217728 bytes); nothing was sent",
-    );
+    expect(err).toContain(path);
+    expect(err).toContain("134217728 bytes");
     expect(fakeOsds.executed.filter((line) => line.includes("huge"))).toEqual([]);
   });
 

@@ -24,7 +24,7 @@ test("the host's agent kills, stops, starts and adds OSDs", async () => {
   await startAgent();
   await expect.poll(async () => (await kelp.run("osd", "kill", "1")).exitCode).toBe(0);
   expect(await kelp.json("osd", "start", "1")).toEqual({ osd: 1, text: "osd.1 started" });
-  const text = "osd.1 stopped; restart it with kelp osd start 1";
+  const text = expect.stringMatching(/^osd\.1 stopped.*kelp osd start 1$/);
   expect(await kelp.json("osd", "stop", "1")).toEqual({ osd: 1, text });
   expect(await kelp.out("disk", "add", "h5")).toBe("osd.2 added on h5\n");
   expect((await kelp.run("osd", "kill", "9")).err).toMatch(/osd\.9 does not exist/);
@@ -45,9 +45,12 @@ test("explains what to do if no agent is running", async () => {
   const killing = await kelp.run("osd", "kill", "1");
   expect(killing).toMatchObject({
     exitCode: 3,
-    err: expect.stringMatching(/no agent is running on h1/),
+    err: expect.stringMatching(/ h1.*kelp join/s),
   });
-  expect((await kelp.run("disk", "add")).err).toMatch(/cannot choose a host/);
+  expect(await kelp.run("disk", "add")).toMatchObject({
+    exitCode: 3,
+    err: expect.stringMatching(/kelp disk add HOST:PATH.*kelp join/s),
+  });
 });
 
 test("add and its dry run both choose a host that has no OSDs", async () => {

@@ -45,7 +45,7 @@ test("scrub detects and repairs a corrupted replica, also across a restart", asy
     onTestFinished(() => client.destroy());
     const refusal = async (osd: number) =>
       (await kelp("osd", "corrupt", `${osd}`)).err.replaceAll(/\s+/g, " ");
-    await expect.poll(() => refusal(1), POLL).toContain("osd.1 holds no object data");
+    await expect.poll(() => refusal(1), POLL).toMatch(/osd\.1 .*64 KiB/);
     await kelp("pool", "create", "pairs", "1", "--size", "2");
     await kelp("object", "put", "pairs", "a", fileURLToPath(import.meta.url));
     const { acting } = JSON.parse(
@@ -59,7 +59,7 @@ test("scrub detects and repairs a corrupted replica, also across a restart", asy
     const { out } = await kelp("osd", "corrupt", "1");
     const [replica = "no replica"] = /the replica of "\S+" in PG \S+ on osd\.1/.exec(out) ?? [];
     expect(out).toContain(`corrupted ${replica}`);
-    expect(await refusal(2)).toContain("has not been repaired yet");
+    expect(await refusal(2)).toContain(replica);
     const readLog = async () => (await kelp("log")).out;
     await expect.poll(readLog, POLL).toContain("cleared: PG_DAMAGED");
     await untilRepaired();

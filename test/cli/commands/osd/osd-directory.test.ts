@@ -47,7 +47,7 @@ describe("kelp osd mkfs and fsck", () => {
     const rejected = await mkfs("c", "--osd", "7");
     expect(rejected).toMatchObject({
       exitCode: 3,
-      err: expect.stringContaining("osd.7 belongs to another store; destroy it first"),
+      err: expect.stringMatching(/osd\.7 .*destroy/),
     });
     expect(await readdir(at("c"))).toEqual([]);
     await cluster.out("osd", "destroy", "7", "--yes");
@@ -81,7 +81,7 @@ describe("kelp osd mkfs and fsck", () => {
     await closeLevelStores(stores);
     const { out, err, exitCode } = await fsck("d");
     expect(out).toContain('object "photo" in pool 1');
-    expect(err).toContain("found the corruption listed above");
+    expect(err).toContain("--trust-metadata");
     expect(exitCode).toBe(1);
   });
 

@@ -19,12 +19,13 @@ const osds = async (): Promise<number[]> => await kelp.json("osd", "ls");
 
 describe("kelp disk rm without an agent", () => {
   test("rejects a running OSD and purges a down one", async () => {
-    expect((await kelp.run("disk", "rm", "3", "--no-drain", "--yes")).err).toMatch(
-      /is running on h3, which has no agent; stop/,
-    );
+    expect(await kelp.run("disk", "rm", "3", "--no-drain", "--yes")).toMatchObject({
+      exitCode: 3,
+      err: expect.stringMatching(/osd\.3 .* h3.* agent/),
+    });
     await kelp.out("osd", "down", "3");
     expect(await kelp.out("disk", "rm", "3", "--no-drain", "--yes")).toMatch(
-      /delete its data directory on h3/,
+      /^purged osd\.3.*directory on h3/,
     );
     expect(await osds()).toEqual([0, 1, 2]);
     expect((await kelp.run("disk", "rm", "3", "--no-drain", "--yes")).err).toMatch(
@@ -72,9 +73,7 @@ test("with an agent, kills the process and deletes the directory", async () => {
   kelp.onStop(() => agent.close());
 
   await expect.poll(async () => (await kelp.run("osd", "kill", "0")).exitCode).toBe(0);
-  expect(await kelp.out("disk", "rm", "1", "--yes")).toBe(
-    "osd.1 removed; its deleted files can be recovered until you wipe the disk\n",
-  );
+  expect(await kelp.out("disk", "rm", "1", "--yes")).toMatch(/^osd\.1 removed/);
   expect(killedOsds).toEqual(["osd.0", "osd.1"]);
   expect([existsSync(osdDirectory), await osds()]).toEqual([false, [0, 2, 3]]);
 });

@@ -100,7 +100,7 @@ describe("kelp osd", () => {
     for (const id of [3, 5]) await cluster.allocateOsd(id);
     const result = await cluster.run("osd", "destroy", "5", "--purge");
     expect(result).toMatchObject({ exitCode: 3, out: "" });
-    expect(result.err).toContain("Add --yes to proceed");
+    expect(result.err).toContain("--yes");
     expect(await cluster.out("osd", "destroy", "3", "--yes")).toContain("destroyed osd.3");
     expect(await cluster.out("osd", "destroy", "5", "--purge", "--yes")).toContain("purged osd.5");
     expect(await cluster.json("osd", "ls")).toEqual([0, 1, 2, 3]);
@@ -132,9 +132,9 @@ describe("kelp osd", () => {
 
   test.each([
     [["osd", "out"], "missing required argument 'osds'"],
-    [["osd", "out", "x"], "Expected an OSD ID such as 3 or osd.3."],
+    [["osd", "out", "x"], "'x'"],
     [["osd", "tree", "upp"], "Allowed choices are up, down, in, out, destroyed"],
-    [["osd", "set", "1", "--reweight", "-1"], "Expected a non-negative number"],
+    [["osd", "set", "1", "--reweight", "-1"], "'-1'"],
     [["osd", "set", "1"], "nothing to change"],
     [["osd", "tre"], "Did you mean tree?"],
   ])("%j is a usage error", async (args, message) => {

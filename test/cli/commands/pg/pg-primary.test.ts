@@ -20,15 +20,13 @@ test.each(["query", "scrub"])("%s of an unknown PG fails immediately", async (na
   const { exitCode, err } = await fixture.cluster.run("pg", name, "9.1");
   expect({ exitCode, err }).toEqual({
     exitCode: 3,
-    err: "kelp: no such PG 9.1: pool 9 does not exist; pools: 1 (data)\n",
+    err: expect.stringMatching(/PG 9\.1: pool 9 .* 1 \(data\)/),
   });
 });
 
 test("scrub --deep triggers a deep scrub", async () => {
   const before = await fixture.cluster.json("pg", "query", "1.0");
-  expect(await fixture.cluster.out("pg", "scrub", "1.0", "--deep")).toContain(
-    "will be scrubbed as soon as",
-  );
+  expect(await fixture.cluster.out("pg", "scrub", "1.0", "--deep")).toContain("PG 1.0");
   await vi.waitFor(
     async () => {
       const after = await fixture.cluster.json("pg", "query", "1.0");

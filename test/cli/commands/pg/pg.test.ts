@@ -29,9 +29,9 @@ describe("kelp pg", () => {
   });
 
   test.each([
-    [["map"], 2, "specify either a PG, or --pool and --object"],
-    [["map", "1.0", "--object", "x"], 2, "specify either a PG"],
-    [["map", "x"], 2, "Expected a PG ID such as 1.2f"],
+    [["map"], 2, "--pool and --object"],
+    [["map", "1.0", "--object", "x"], 2, "--pool and --object"],
+    [["map", "x"], 2, "'x'"],
     [["map", "7.0"], 3, "no such PG 7.0"],
     [["ls", "--pool", "rdb"], 3, 'no such pool "rdb"'],
     [["ls", "--stuck", "here"], 2, "Allowed choices are inactive, unclean, undersized, stale"],

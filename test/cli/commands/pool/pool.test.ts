@@ -42,11 +42,12 @@ describe("kelp pool", () => {
     const typo = await cluster.run("pool", "delete", "image", "image", "--yes-i-really-mean-it");
     expect(typo).toMatchObject({ exitCode: 3, out: "" });
     expect(typo.err).toContain("Did you mean images?");
-    expect((await cluster.run("pool", "delete", "images", "other")).err).toContain(
-      "give its name twice",
-    );
+    expect(await cluster.run("pool", "delete", "images", "other")).toMatchObject({
+      exitCode: 3,
+      err: expect.stringMatching(/"images".*"other"/),
+    });
     const result = await cluster.run("pool", "rm", "images");
-    expect(result.err).toContain("Add --yes to proceed");
+    expect(result).toMatchObject({ exitCode: 3, err: expect.stringContaining("--yes") });
     await cluster.out("pool", "delete", "images", "images", "--yes-i-really-mean-it", "--force");
     expect(await cluster.json("pool", "ls")).toEqual([]);
   });
@@ -54,7 +55,7 @@ describe("kelp pool", () => {
   test.each([
     [["set", "x", "sise", "3"], "did you mean size?"],
     [["set", "x", "size", "three"], "Expected a non-negative integer."],
-    [["create", "x", "0"], "Expected a positive integer."],
+    [["create", "x", "0"], "'0'"],
     [["get", "x", "size"], 'no such pool "x";'],
   ])("%j fails with an explanation", async (args, message) => {
     const { err, exitCode, out } = await cluster.run("pool", ...args);

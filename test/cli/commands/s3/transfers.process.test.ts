@@ -416,7 +416,10 @@ describe("object lock", () => {
 
   test("lock asks before it enables object lock, and sets and removes the default", async () => {
     const args = ["lock", "bucket", ...GOVERNANCE, "--days", "30"];
-    expect((await s3(...args)).err).toContain("can never be turned off");
+    expect(await s3(...args)).toMatchObject({
+      exitCode: 3,
+      err: expect.stringMatching(/object lock.*--yes/s),
+    });
     expect((await s3("bucket", "create", "--object-lock", "bucket")).err).toContain(
       "without object lock",
     );
@@ -549,9 +552,10 @@ test("website changes only the documents that it is given, and keeps routing rul
   expect((await alice.get("/bucket?website")).text).toContain(rules);
   expect(await succeed("info", "bucket")).toMatch(/home.html\n.*404.html\n +1 routing rule\n/);
   await configure("<RedirectAllRequestsTo><HostName>b.test</HostName></RedirectAllRequestsTo>");
-  expect((await s3("bucket", "website", "bucket")).err).toContain(
-    "redirects all requests to b.test",
-  );
+  expect(await s3("bucket", "website", "bucket")).toMatchObject({
+    exitCode: 3,
+    err: expect.stringMatching(/b\.test.*--off/s),
+  });
   await succeed("bucket", "website", "bucket", "--off");
   expect((await alice.get("/bucket?website")).status).toBe(404);
 });
@@ -601,7 +605,7 @@ test.each([
   ["bucket policy bucket /dev/null", 3, "Malformed"],
   ["ls s3://bucket/none", 1, "no keys start with"],
   ["ls --secret-key wrong", 3, "SignatureDoesNotMatch"],
-  ["ls --endpoint http://127.0.0.1:1", 75, "Check that the gateway is running"],
+  ["ls --endpoint http://127.0.0.1:1", 75, "kelp up"],
   ["bucket create Bad_Name", 3, "lowercase letters"],
   ["bucket rm bucket --force", 3, "--yes"],
   ["rm -r s3://bucket", 3, "--yes"],
@@ -612,7 +616,7 @@ test.each([
   ["cp a b", 2, "must start with s3://"],
   ["cp /none s3://bucket", 1, "ENOENT"],
   ["cp / s3://bucket", 2, "Use -r"],
-  ["cp - s3://bucket/", 2, "standard input has no name"],
+  ["cp - s3://bucket/", 2, "s3://BUCKET/KEY"],
   ["cp s3://bucket/dir/ .", 2, "use -r"],
   ["cp -r s3://bucket/a s3://bucket/a/b", 2, "into itself"],
   ["share s3://bucket/none", 3, "Not Found"],
@@ -620,7 +624,7 @@ test.each([
   ["bucket public nope", 3, "NoSuchBucket"],
   ["info nope", 3, "NoSuchBucket"],
   ["info bucket --version-id 1", 2, "needs an object"],
-  ["cp s3://bucket/a b --sse", 2, "need a target that starts with s3://"],
+  ["cp s3://bucket/a b --sse", 2, "--storage-class, --sse"],
   ["lock bucket --days 1", 2, "specify --mode"],
   ["lock bucket --hold", 2, "only to objects"],
   ["lock bucket/key --no-hold --off", 2, "cannot be used with"],

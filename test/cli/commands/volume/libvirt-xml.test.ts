@@ -47,6 +47,8 @@ describe("the default server", () => {
 
   test("is never on the loopback interface of another host", () => {
     expect(chooseServer(daemons, "d")).toEqual({ host: "b", port: 2, tls: true });
-    expect(() => chooseServer([loopback], "d")).toThrow("no running block server");
+    expect(() => chooseServer([loopback], "d")).toThrow(
+      expect.objectContaining({ code: "REJECTED", message: expect.stringContaining("--server") }),
+    );
   });
 });

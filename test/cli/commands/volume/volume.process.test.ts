@@ -141,7 +141,7 @@ test("an export to standard output fails if its last write is cut short", async 
   const args = ["-c", script, "bash", process.execPath, KELP_SCRIPT];
   await expect(promisify(execFile)("bash", args, { env, cwd: directory })).rejects.toMatchObject({
     code: 1,
-    stderr: expect.stringContaining("cannot write standard output: EFBIG"),
+    stderr: expect.stringContaining("standard output: EFBIG"),
   });
   expect(await json("volume info small")).toMatchObject({ attachments: [] });
 });

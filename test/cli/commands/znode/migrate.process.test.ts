@@ -109,16 +109,16 @@ test.each([
 
 describe("export", () => {
   test.each([
-    ["auth::cdrwa", "its ACL denies READ permission"],
-    ["auth::cdrwa,world:anyone:r", "its password hashes need ADMIN permission"],
-  ])("fails on the ACL %s without credentials, and keeps the old file", async (acl, reason) => {
+    ["auth::cdrwa", "READ"],
+    ["auth::cdrwa,world:anyone:r", "ADMIN"],
+  ])("fails on the ACL %s without credentials, and keeps the old file", async (acl, permission) => {
     await source.client.create("/app");
     await source.client.create("/app/secret", null, { acl: parseAcl(acl) });
     writeFileSync(file, "old");
     const { err, exitCode } = await exportTree("/app");
     expect([exitCode, err.split("\n")[0]]).toEqual([
       1,
-      `kelp: cannot export /app/secret: ${reason}`,
+      expect.stringMatching(`/app/secret: .*${permission}`),
     ]);
     expect([readdirSync(directory), readFileSync(file, "utf8")]).toEqual([["export"], "old"]);
     expect((await exportTree("/app", "--exclude", "/app/secret")).out).toContain("1 znode ");
@@ -126,7 +126,7 @@ describe("export", () => {
 
   test.each([
     [["/missing"], 1, "NONODE"],
-    [["/zookeeper/quota"], 2, "/zookeeper belongs to the server"],
+    [["/zookeeper/quota"], 2, "/zookeeper"],
     [["/app", "--exclude", "/other"], 2, "--exclude /other is not below /app"],
   ])("rejects %j", async ([path = "", ...args], exitCode, problem) => {
     const err = expect.stringContaining(problem);
@@ -166,8 +166,8 @@ describe("import changes nothing", () => {
   });
 
   test.each([
-    [{ acl: parseAcl("unknown:ann:r") }, "the server rejects its ACL, unknown:ann:r"],
-    [{ data: new Uint8Array(1 << 20) }, "exceeds the limit of 1048575"],
+    [{ acl: parseAcl("unknown:ann:r") }, "unknown:ann:r"],
+    [{ data: new Uint8Array(1 << 20) }, "1048575"],
   ])("if the server would reject a later znode: case %#", async (fields, problem) => {
     const root = { path: "/a", data: undefined, acl: OPEN_ACL, counter: 1, minCounter: 0 };
     const batch = [root, { ...root, path: "/a/b", ...fields }];
@@ -184,15 +184,15 @@ describe("import changes nothing", () => {
   });
 
   test.each([
-    [[], {}, "/app: it already exists"],
-    [["--overwrite"], { mode: "EPHEMERAL" }, "/app/null: it exists as an ephemeral znode"],
-    [["--overwrite"], { acl: parseAcl("auth::r") }, "/app/null: it exists and its ACL denies READ"],
+    [[], {}, /\/app: .*--overwrite/s],
+    [["--overwrite"], { mode: "EPHEMERAL" }, /\/app\/null: .*ephemeral/],
+    [["--overwrite"], { acl: parseAcl("auth::r") }, /\/app\/null: .*READ/],
   ] as const)("with %j if a znode exists with %j", async (args, options, problem) => {
     await exportSample();
     await target.client.create("/app");
     await target.client.create("/app/null", null, options);
     const before = await describeTree(target.client, "/app");
-    const err = expect.stringContaining(problem);
+    const err = expect.stringMatching(problem);
     expect(await importTree(...args)).toMatchObject({ err, exitCode: 3 });
     expect(await describeTree(target.client, "/app")).toEqual(before);
   });
@@ -237,7 +237,10 @@ describe("when a request for /app/private fails after taking effect", () => {
   test("an interrupted import exposes nothing, and --overwrite completes it", async () => {
     const expected = await exportSample();
     failOnce("create", "UNREACHABLE");
-    expect((await importTree()).err).toContain("repeat it with --overwrite");
+    expect(await importTree()).toMatchObject({
+      exitCode: 1,
+      err: expect.stringContaining("--overwrite"),
+    });
     const stranger = await runInProcess(["znode", "get", "/app/private", "-s", target.address]);
     expect(stranger.err).toContain("NOAUTH");
     expect((await importTree("--overwrite")).exitCode).toBe(0);

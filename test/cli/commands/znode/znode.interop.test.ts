@@ -30,7 +30,7 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
     expect(tree.out).toBe("/a\n└─ b\n\n2 nodes\n");
     expect(znode(["delete", "/a"])).toMatchObject({
       status: 1,
-      err: "kelp: delete /a: NOTEMPTY: the node has children; delete them first\n",
+      err: expect.stringContaining("delete /a: NOTEMPTY"),
     });
     expect(znode(["rm", "-r", "/a", "--yes"]).out).toBe("deleted 2 nodes\n");
   });

@@ -65,9 +65,7 @@ describe("get, set and create", () => {
   test("set fails if --if-version does not match", async () => {
     const { err, exitCode } = await znode("set", "/a", "2", "--if-version", "5");
     expect(exitCode).toBe(1);
-    expect(err).toBe(
-      "kelp: setData /a: BADVERSION: version mismatch; read the node again and retry\n",
-    );
+    expect(err).toContain("setData /a: BADVERSION");
     expect(await znode("set", "/a", "2", "--if-version", "0")).toEqual(success("version 1\n"));
   });
 
