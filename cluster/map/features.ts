@@ -8,18 +8,13 @@ import { ClusterError } from "../base/error.ts";
 import { type Codec, str } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 
-/** The features that every supported cluster has. Code uses them without a check. */
+/** The features of release 0.3.0, which every supported cluster has. Code uses them without a check. */
 export const BASELINE = [
   "pg-split",
   "host-maintenance",
   "gateway-extensions",
   "block-volumes",
   "file-systems",
-] as const;
-
-/** The features that this build supports. Only append: names are stored, and builds count them. */
-export const FEATURES = [
-  ...BASELINE,
   "safeguards",
   "bulk-load",
   "rebalancing",
@@ -37,8 +32,10 @@ export const FEATURES = [
   "hardware-changes",
   "insight",
   "rgw-admin",
-  "release-0-4",
 ] as const;
+
+/** The features that this build supports. Only append: names are stored, and builds count them. */
+export const FEATURES = [...BASELINE, "release-0-4"] as const;
 export type Feature = (typeof FEATURES)[number];
 
 export const ALL_FEATURES: ReadonlySet<Feature> = new Set(FEATURES);
