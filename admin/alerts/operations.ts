@@ -49,8 +49,7 @@ export const createAlert = defineOperation({
     const ifDamaged: [] | undefined = replace ? [] : undefined;
     const before = await readDestinations(context.session, ifDamaged);
     const old = before.find(({ name }) => replace && name === added.name);
-    const options = { map: await context.map(), replacedId: old?.id };
-    const add = (all: readonly Destination[]) => withDestination(all, added, options);
+    const add = (all: readonly Destination[]) => withDestination(all, added, old?.id);
     add(before); // Refuses before a message is sent.
     await sendTest(added, "Nothing was changed.");
     // A replacement gets the announcements that its predecessor missed, and a new destination none.

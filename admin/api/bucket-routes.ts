@@ -11,7 +11,6 @@ import { OperationError, usageError } from "../../cluster/base/operation-error.t
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
-import { parseBuild } from "../../cluster/map/build.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { sealJson } from "../../gateway/http/dashboard-access.ts";
@@ -157,12 +156,8 @@ export const S3_ROUTES = {
 export function selectGatewayUrl(context: AdminContext): string {
   const { daemons } = context.gateways;
   const all = listUrls({ daemons }).flatMap(({ name }) => daemons.get(name) ?? []);
-  if (all.length === 0) throw gatewayError();
-  // Builds without this feature reject relayed requests.
-  const upgraded = all.filter(({ version }) => parseBuild(version).features.includes("alerts"));
-  const gateway = upgraded.find(({ host }) => host === hostname().split(".")[0]) ?? upgraded[0];
-  if (gateway === undefined)
-    throw gatewayError("Upgrade an S3 gateway to use buckets here. See kelp versions.");
+  const gateway = all.find(({ host }) => host === hostname().split(".")[0]) ?? all[0];
+  if (gateway === undefined) throw gatewayError();
   // A certificate may cover only the public URL. Plain HTTP can bypass a proxy or a published port.
   const isHttps = httpUrlOf(gateway).startsWith("https:");
   return httpUrlOf(isHttps ? gateway : { ...gateway, publicUrl: undefined });

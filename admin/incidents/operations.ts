@@ -7,7 +7,7 @@ import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { OperationContext } from "../core/context.ts";
 import { findingsRecord, groupIncidents } from "../view/incidents.ts";
 
-/** Ignores the record of an earlier controller, because an older build would never replace it. */
+/** Ignores the record of an earlier controller, whose causes may have ended. */
 export async function readIncidents({ session }: OperationContext, status: ClusterStatus) {
   const node = await readNode(session.client, INCIDENTS_PATH);
   const stored = node && tryDecode(findingsRecord, node.data);

@@ -53,11 +53,11 @@ export const backupPlan = extendedRecord(
   },
   { verifyMs: optional(u53) },
   {
-    /** The retention of backups that do not record theirs. Needs the feature "safeguards". */
+    /** The retention of backups that do not record theirs. */
     legacyKeepMs: optional(u53),
   },
   {
-    /** Without this, only the state and volumes are backed up. Needs the feature "full-backup". */
+    /** A plan from before release 0.3.0 may lack this, and then covers only the state and volumes. */
     coversAll: optional(bool),
     /** The series that are backed up although they are excluded by default. */
     included: optional(list(str, { max: MAX_EXCLUDED })),
@@ -94,7 +94,7 @@ export const backupProgress = extendedRecord(
     problems: list(str, { max: MAX_HEALTH_DETAILS }),
   },
   {
-    /** What an intruder could do to the backups. Needs the feature "full-backup". */
+    /** What an intruder could do to the backups. */
     risks: optional(list(str, { max: MAX_HEALTH_DETAILS })),
   },
 );
@@ -104,7 +104,7 @@ export type Progress = TypeOf<typeof backupProgress>;
 export const backupResult = extendedRecord(
   { repositoryId: str, newestMs: optional(u53), error: optional(str) },
   {
-    /** When a sample was last restored. These fields need the feature "full-backup". */
+    /** When a sample was last restored. */
     provenMs: optional(u53),
     /** A sample was wrong, so the next backup verifies all data. */
     isSuspect: optional(bool),
@@ -114,7 +114,7 @@ export const backupResult = extendedRecord(
     keyDigest: optional(str),
   },
   {
-    /** The bytes that a restore of the newest backup stores. Needs the feature "incremental-backups". */
+    /** The bytes that a restore of the newest backup stores. */
     space: optional(record({ ownBytes: u53, shared: map(str, u53, { max: MAX_SHARED_SERIES }) })),
   },
 );

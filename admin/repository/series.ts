@@ -91,29 +91,28 @@ export const backupManifest = extendedRecord(
     scrubCount: optional(u53),
   },
   {
-    /** Covers this backup and the earlier ones, by ID. Needs the feature "safeguards". */
+    /** Covers this backup and the earlier ones, by ID. */
     notes: optional(map(u53, backupNote, { max: MAX_BACKUPS + MAX_PINS + 1 })),
   },
   {
-    /** The root node's position, and the fields of the TreeSource. Needs the feature "full-backup". */
+    /** The root node's position, and the fields of the TreeSource. */
     tree: optional(record({ root: u32, height: u8, missingCount: u53, scope: str, header: bytes })),
     /** A volume's provisioner. */
     owner: optional(str),
     historyMs: optional(u53),
   },
   {
-    /** Oldest first (invariant B26). Needs the feature "safe-recovery". */
+    /** Oldest first (invariant B26). */
     pins: optional(list(backupPin, { max: MAX_PINS })),
   },
   {
-    /** The first page that a partial tree has yet to check on the remote. Needs the feature "incremental-backups". */
+    /** The first page that a partial tree has yet to check on the remote. */
     surveyFrom: optional(u32),
     /** The size of the data that is not in a shared series, before compression. */
     ownBytes: optional(u53),
     /** Covers this backup and the earlier ones (invariant B33). */
     shared: optional(list(sharedUse, { max: MAX_SHARED_SERIES * (MAX_BACKUPS + MAX_PINS + 1) })),
   },
-  // Needs the feature "insight".
   { rateLimit: optional(volumeRateLimit) },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
@@ -137,7 +136,7 @@ const entryFields = {
 };
 /** The chunks of a tree also have their size, and how much of it the tree refers to. */
 const treeFields = { ...entryFields, size: optional(u32), usedBytes: optional(u32) };
-/** `shared` names the shared series that has the object. It needs the feature "incremental-backups". */
+/** `shared` names the shared series that has the object. */
 const indexEntry = record({ ...treeFields, shared: optional(str) });
 export type IndexEntry = TypeOf<typeof indexEntry>;
 export const backupIndex = extended(

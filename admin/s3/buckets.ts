@@ -117,7 +117,7 @@ export async function sendToGateway(
   });
   if (response.headers[RELAYED_HEADER]) return response;
   outgoing.destroy();
-  throw gatewayError(`The S3 gateway at ${host} is down or outdated. See kelp versions.`);
+  throw gatewayError(`The S3 gateway at ${host} is down. See kelp health.`);
 }
 
 export function gatewayError(

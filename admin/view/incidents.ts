@@ -86,7 +86,7 @@ const NO_SPACE_CODES = ["PG_RECOVERY_FULL", "PG_BACKFILL_FULL"];
 export const MAX_FULL_DISKS = 3;
 export const NO_ACTION = "No action is needed.";
 
-/** An older or newly elected controller has no `findings`. The most urgent incident comes first. */
+/** A newly elected controller has no `findings`. The most urgent incident comes first. */
 export function groupIncidents(status: Status, findings?: Findings): Incident[] {
   const { checks } = status.health;
   const causes = [...(findings?.causes ?? [])];

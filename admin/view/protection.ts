@@ -79,7 +79,7 @@ export function listScheduleNotes(view: Pick<ProtectionView, "schedule" | "risks
   if (schedule === undefined) return [];
   const { coversAll, excluded, included, isLocked } = schedule;
   return [
-    !coversAll && "To add buckets and file systems, repeat kelp backup enable after the upgrade.",
+    !coversAll && "To add buckets and file systems, repeat kelp backup enable.",
     excluded.length && `Excluded: ${excluded.map(seriesToTarget).join(", ")}.`,
     included?.length && `Also included: ${included.join(", ")}.`,
     `New backups are ${isLocked ? "" : "not "}under object lock.`,

@@ -17,12 +17,11 @@ import type { ClusterStatus, DataFlow, OsdDfRow } from "../../cluster/message/qu
 export const DEMO_ACTIONS = ["kill", "start", "add", "start-load", "stop-load"] as const;
 export type DemoAction = (typeof DEMO_ACTIONS)[number];
 
-/** Only `isLocal` is known until the cluster has the feature "rebalancing". */
 export interface Activity {
   /** Whether `kelp up` runs the cluster. */
   readonly isLocal: boolean;
   readonly markOuts: readonly PendingMarkOut[];
-  /** Whether a mark-out is counting down, and the cluster has the command that skips the wait. */
+  /** Whether a mark-out is counting down with no obstacle, so that the operator can skip the wait. */
   readonly canRebuildNow?: boolean;
   readonly episode?: EpisodeReport | undefined;
   readonly load?: DemoLoadReport | undefined;

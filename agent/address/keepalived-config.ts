@@ -21,10 +21,7 @@ const CLAIM_PRIORITY = 254;
 const MAX_ROUTER_ID = 255;
 
 export interface VrrpSettings {
-  /**
-   * IP/PREFIX, or several of one subnet with commas between them. A keeper that supports only one
-   * rejects a list, so its lease ends and the current build replaces it.
-   */
+  /** IP/PREFIX, or several of one subnet with commas between them. */
   readonly address: string;
   /** An address to take from its holder. */
   readonly claim?: string | undefined;

@@ -80,7 +80,7 @@ export const joinRequest = extended(
 export type JoinRequest = TypeOf<typeof joinRequest>;
 export type Applicant = Omit<JoinRequest, "token">;
 
-/** See disk-key-exchange.ts. Its first byte is no version of `joinRequest`, so older agents refuse it. */
+/** See disk-key-exchange.ts. Its first byte is no version of `joinRequest`, which tells the two requests apart. */
 export const diskKeyRequest = versioned(
   64,
   record({

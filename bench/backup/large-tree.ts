@@ -109,7 +109,6 @@ async function backUp(day: number): Promise<RunReport> {
     id: ++id,
     base: (await series.readNewest()).newest,
     retention: { intervalMs: DAY_MS, keepMs: 30 * DAY_MS },
-    isIncremental: true,
     checkLock: async () => {},
   });
   const details = { name: "s3://bench", createdMs: day * DAY_MS, scope: "", header: EMPTY_BYTES };

@@ -17,7 +17,6 @@ import { SECRET_REGISTRY } from "../../../admin/security/secret-registry.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ALERT_DESTINATIONS_PATH } from "../../../cluster/coordination/paths.ts";
-import { ALL_FEATURES, BASELINE } from "../../../cluster/map/features.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
 import { PASSWORD, startHttp, startSmtp } from "./receivers.ts";
@@ -117,12 +116,10 @@ test("destinations survive a rotation of the cluster key", async () => {
   expect(await readDestinations({ client, keyring: retire })).toHaveLength(1);
 });
 
-test("refuses a destination during an upgrade, and beyond the limit", () => {
+test("refuses a destination beyond the limit", () => {
   const all = Array.from({ length: MAX_DESTINATIONS }, (_, id) => parse("https://a", `${id}`));
-  const add = (existing: typeof all, features: typeof ALL_FEATURES) => () =>
-    withDestination(existing, parse("https://a"), { map: { features } });
-  expect(add([], new Set(BASELINE))).toThrow(OperationError);
-  expect(add(all, ALL_FEATURES)).toThrow(OperationError);
+  expect(withDestination(all.slice(1), parse("https://a"))).toHaveLength(MAX_DESTINATIONS);
+  expect(() => withDestination(all, parse("https://a"))).toThrow(OperationError);
 });
 
 test("any URL is either usable or refused without being quoted", () => {

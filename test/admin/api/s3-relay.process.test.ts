@@ -7,14 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { MAX_RELAYS_PER_USER } from "../../../admin/api/s3-relay.ts";
 import { withCluster } from "../../../cli/connect/coordinator.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
-import {
-  DAEMON_PATHS,
-  readRegistrations,
-  registerDaemon,
-  registeredDaemon,
-} from "../../../cluster/coordination/registration.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
+import { registerDaemon } from "../../../cluster/coordination/registration.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { apiKeyOf, basicHeader, CookieClient, createUser, keyPairOf } from "./api-client.ts";
 
@@ -180,22 +173,6 @@ test("an admin's upload as another user ends when the admin is suspended", async
   await ended;
   expect(await statusOf("GET", await pathOf("GET", { key: "late" }))).toBe(404);
 });
-
-test("skips a gateway that is not upgraded yet", () =>
-  withCluster({ dir: cluster.directory }, async ({ client }) => {
-    const [current] = (await readRegistrations(client, "gateway")).values();
-    const old = {
-      ...assertDefined(current, "a gateway"),
-      address: "127.0.0.1:1",
-      version: "0.1.0",
-    };
-    const data = encode(registeredDaemon, old);
-    await client.create(`${DAEMON_PATHS.gateway}/0`, data, { mode: "EPHEMERAL" });
-    await createUser(cluster, "ada", "--admin");
-    const list = () => bob.send("GET", "/v1/s3/gateways", undefined, basicHeader(apiKeyOf("ada")));
-    await expect.poll(async () => (await list()).json[0].name, POLL).toBe("0");
-    expect(await statusOf("GET", await pathOf("GET"))).toBe(200);
-  }));
 
 test("a hostile gateway gets no cookie, sets no header, and holds a bounded number of requests", () =>
   withCluster({ dir: cluster.directory }, async ({ client }) => {

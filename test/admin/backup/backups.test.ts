@@ -72,6 +72,14 @@ class Backups {
     );
   }
 
+  /** Rewrites the newest manifest as release 0.1 stored it, without the fields that came later. */
+  async downgradeManifest(): Promise<void> {
+    const newest = assertDefined((await this.series.readNewest()).newest, "a backup");
+    const data = encode(backupManifest, { ...newest, notes: undefined, ownBytes: undefined });
+    expect(data[0]).toBeLessThanOrEqual(2);
+    await this.series.repository.write(this.series.pathOf("manifest", newest.backup.id), data);
+  }
+
   async listIds(): Promise<number[]> {
     const { newest } = await this.series.readNewest();
     return newest ? [...newest.earlier, newest.backup].map(({ id }) => id) : [];
@@ -314,7 +322,8 @@ describe("retention", () => {
 
   test("A11: is taken from the plan for the backups of an older build", async () => {
     const backups = new Backups();
-    await backups.add("a", { isLegacyFormat: true });
+    await backups.add("a");
+    await backups.downgradeManifest();
     await backups.add("b", { createdMs: 10, retention: { ...brief, legacyKeepMs: DAY } });
     for (const createdMs of [20, 30]) await backups.add("b", { createdMs, retention: brief });
     expect(await backups.read(1)).toBe("a");
@@ -406,19 +415,20 @@ describe("a volume", () => {
     function createSetup() {
       const { fixture, backups, withSource, restore } = setUp();
       const fill = (letter: string) => fixture.write("a", 0, Buffer.alloc(512, letter));
-      /** In the legacy format, it also records origins as builds without timelines did. */
-      const backUp = (options: Partial<WriteOptions> = {}) =>
+      /** With `isLegacy`, it stores the origins and the manifest as builds without timelines did. */
+      const backUp = ({ isLegacy, ...options }: Partial<WriteOptions> & { isLegacy?: true } = {}) =>
         withSource(async (source) => {
           let readCount = 0;
           const chunks = (await source.listChunks(0)).map((chunk) => ({
             ...chunk,
-            ...(options.isLegacyFormat && { origin: assertDefined(chunk.legacyOrigin, "origin") }),
+            ...(isLegacy && { origin: assertDefined(chunk.legacyOrigin, "origin") }),
             read: () => chunk.read().finally(() => readCount++),
           }));
           const result = await backups.write(
             { ...source, listChunks: async () => chunks },
             options,
           );
+          if (isLegacy) await backups.downgradeManifest();
           const isCorrect = (await restore(result.manifest)) === digest(await fixture.read("a"));
           const doubts = listKept((await backups.series.readNewest()).newest).map(
             (each) => each.doubt,
@@ -506,18 +516,17 @@ describe("a volume", () => {
 
     test("continues an older build's intact backups without uploading them again", () =>
       withVolume(async ({ backUp }) => {
-        const { manifest } = await backUp({ isLegacyFormat: true });
-        expect(encode(backupManifest, manifest)[0]).toBe(2);
+        await backUp({ isLegacy: true });
         expect(await backUp()).toMatchObject({ newBytes: 0, doubts: ["unverified", undefined] });
       }));
 
     test("heals an older build's wrong backups, and marks them", () =>
       withVolume(async ({ fixture, fill, backUp }) => {
         const restoreImage = fixture.cluster.objects.saveImage();
-        await backUp({ isLegacyFormat: true });
+        await backUp({ isLegacy: true });
         restoreImage();
         await fill("B");
-        expect(await backUp({ isLegacyFormat: true })).toMatchObject({ isCorrect: false });
+        expect(await backUp({ isLegacy: true })).toMatchObject({ isCorrect: false });
         await expect(backUp({ checkLock: crash })).rejects.toThrow("crash");
         expect(await backUp()).toMatchObject({ isCorrect: true });
         expect((await backUp()).doubts).toEqual(["suspect", "suspect", undefined, undefined]);

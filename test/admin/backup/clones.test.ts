@@ -31,6 +31,7 @@ class Site extends TransferFixture {
   readonly store = new MemoryStore();
   readonly repository = new Repository(this.store, new Uint8Array(32));
   writeOptions: Partial<WriteOptions> = {};
+  editSource = (source: Source) => source;
   day = 0;
 
   seriesOf(name: string): Series {
@@ -56,7 +57,7 @@ class Site extends TransferFixture {
     for (const volume of covered) {
       const options = { name: volume.name, id, cloned: listCloned(volume) };
       await withVolumeSource(volumes, repository, options, async (source) => {
-        newBytes += await this.addBackup(this.seriesOf(volume.name), source);
+        newBytes += await this.addBackup(this.seriesOf(volume.name), this.editSource(source));
         await proveBackup(this.seriesOf(volume.name), id, source);
       });
     }
@@ -75,7 +76,6 @@ class Site extends TransferFixture {
       id: this.day,
       base: (await series.readNewest()).newest,
       retention: { intervalMs: DAY_MS, keepMs: 2 * DAY_MS },
-      isIncremental: true,
       checkLock: async () => {},
       ...this.writeOptions,
     });
@@ -237,10 +237,10 @@ describe("B33: a shared series", () => {
   test("reuses the chunks of earlier builds, until a new clone has uploaded them", () =>
     withSite(async (site) => {
       await site.cloneTemplate("a", "b");
-      site.writeOptions = { isIncremental: false };
+      site.editSource = (source) => ({ ...source, shared: [] });
       await site.backUp("a", "template");
       expect(site.store.find("shared/")).toEqual([]);
-      site.writeOptions = {};
+      site.editSource = (source) => source;
       expect(await site.backUp("a", "template")).toBe(0);
       for (const _ of [1, 2, 3, 4]) await site.backUp("a", "b", "template");
       expect(site.countChunks()).toBe(3);

@@ -44,7 +44,6 @@ export async function backUp(
     id,
     base: (await series.readNewest()).newest,
     retention: { intervalMs: DAY_MS, keepMs },
-    isIncremental: shared.length > 0,
     checkLock: async () => {},
     listPinCauses: async () => causes,
   });

@@ -29,7 +29,6 @@ import {
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
-import type { Feature } from "../../../cluster/map/features.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
@@ -104,10 +103,8 @@ test("bad input changes nothing", async () => {
 describe("several addresses", () => {
   const [first, second, third] = ["10.0.0.100/24", "10.0.0.101/24", "10.0.0.102/24"];
 
-  async function setWith(features: Feature[], input: object) {
+  async function setAddresses(input: object) {
     const context = new OperationContext(sessionOf(), { role: "admin", author: "ann" });
-    const map = { ...(await context.map()), features: new Set(features) };
-    context.map = async () => map;
     return (await setEndpoint.run(context, input)).endpoint.addresses;
   }
 
@@ -118,24 +115,21 @@ describe("several addresses", () => {
   });
 
   test("keep their first, and are all in the certificate", async () => {
-    expect(await setWith(["local-reads"], { port: 443 })).toEqual([first, second, third]);
-    expect(await setWith(["local-reads"], { addresses: [third, first] })).toEqual([first, third]);
+    expect(await setAddresses({ port: 443 })).toEqual([first, second, third]);
+    expect(await setAddresses({ addresses: [third, first] })).toEqual([first, third]);
     const { subjectAltName } = new X509Certificate((await read()).clusterCertificate.chain);
     expect(subjectAltName?.match(/10\.0\.0\.\d+/g)).toEqual(["10.0.0.100", "10.0.0.102"]);
   });
 
   test("must have the same prefix length", async () => {
-    const setting = setWith(["local-reads"], { addresses: [first, "10.0.0.101/32"] });
+    const setting = setAddresses({ addresses: [first, "10.0.0.101/32"] });
     await expect(setting).rejects.toThrow(`must have the same prefix length as ${first}`);
   });
 
-  test("need the feature, without which the record keeps its format", async () => {
-    await expect(setWith([], { addresses: [first, second] })).rejects.toMatchObject({
-      code: "REJECTED",
-    });
-    expect(await setWith([], { addresses: [first] })).toEqual([first]);
+  test("can be reduced to one, or to none", async () => {
+    expect(await setAddresses({ addresses: [first] })).toEqual([first]);
     expect((await cluster.client.getData(ENDPOINT_PATH)).data[0]).toBe(1);
-    expect(await setWith([], { address: "" })).toEqual([]);
+    expect(await setAddresses({ address: "" })).toEqual([]);
   });
 });
 

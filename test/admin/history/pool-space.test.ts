@@ -10,7 +10,7 @@ const MAP = buildOsdMap({ racks: 1, hosts: 9, osds: 4 }, { pools: [{ pgNum: 1 },
 const DISK_BYTES = 1_000;
 
 /** Describes both pools, while one OSD of only the first is filled to `ratio`. */
-function describePools(ratio: number, features = MAP.features) {
+function describePools(ratio: number) {
   const osdsOf = (id: number) => placementOf(MAP).pgToUp({ pool: poolId(id), seed: 0 }).osds;
   const filled = osdsOf(1).find((osd) => !osdsOf(2).includes(osd));
   const [osds, entries] = [new Map(), new Map()];
@@ -19,7 +19,7 @@ function describePools(ratio: number, features = MAP.features) {
     osds.set(osd, { ...info, fullness: fullnessAt(used, MAP.ratios, "ok") });
     entries.set(osd, { stat: { totalBytes: DISK_BYTES, usedBytes: used * DISK_BYTES } });
   }
-  const leader = { pipeline: { published: { ...MAP, osds, features } }, osds: { entries } };
+  const leader = { pipeline: { published: { ...MAP, osds } }, osds: { entries } };
   return [1, 2].map((id) => describePool(leader as unknown as LeaderState, poolId(id)));
 }
 
@@ -32,10 +32,4 @@ test.each([0.86, 0.9, 0.905])(
 
 test.each([0.92, 0.95])("an OSD at %d slows only its own pools", (ratio) => {
   expect(describePools(ratio)).toMatchObject([{ isNearlyFull: true }, { isNearlyFull: false }]);
-});
-
-test("without forks, snapshots slow down at the nearfull ratio", () => {
-  const features = new Set([...MAP.features].filter((name) => name !== "object-forks"));
-  expect(describePools(0.84, features)[0]?.isNearlyFull).toBe(false);
-  expect(describePools(0.86, features)[0]?.isNearlyFull).toBe(true);
 });

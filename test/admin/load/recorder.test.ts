@@ -18,7 +18,6 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { HOUR_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
 import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import {
   CONSUMER_KINDS,
   LOAD_INTERVAL_MS,
@@ -48,7 +47,6 @@ const MAP = {
   osds: new Map(),
   erasureProfiles: new Map(),
   reweights: new Map(),
-  features: ALL_FEATURES,
   poolSettings: new Map([[INDEX_POOL, { name: "gateway.index" }]]),
 };
 

@@ -3,6 +3,7 @@ import {
   BackupDraft,
   decodeBackup,
   encodePartition,
+  findBackupValue,
   loadBackup,
   salvageBackup,
   storeBackup,
@@ -28,8 +29,12 @@ import { CATALOG_OBJECT, RECORDS_END } from "../../../client/record-catalog.ts";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { HOUR_MS } from "../../../cluster/base/units.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
-import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { encode, u53 } from "../../../cluster/wire/codec.ts";
+import type { ObjectStep, OmapEntry } from "../../../cluster/message/osd-op.ts";
+import { xxh64 } from "../../../cluster/wire/checksum.ts";
+import { encode, record, u53 } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { masterKeyRecord } from "../../../gateway/store/key-store.ts";
 import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
@@ -43,6 +48,20 @@ function putKey(name: string, ...ids: string[]): ObjectStep {
   const versions = ids.map((id) => ({ id: id.charAt(0), createdMs: 0, wrapped: utf8(id) }));
   const value = encode(masterKeyRecord, { isEnabled: true, versions });
   return { type: "setOmapValues", entries: [{ key: utf8(name), value }] };
+}
+
+const KEY_WITHOUT_VERSIONS = encode(masterKeyRecord, { isEnabled: true, versions: [] });
+
+/** Stores a backup as release 0.2 did: in 256 partitions, and without a checksum. */
+async function storeLegacyBackup(client: ZooKeeperClient, path: string, names: string[]) {
+  const entries = names.map((name) => ({ key: utf8(name), value: KEY_WITHOUT_VERSIONS }));
+  const partitionOf = ({ key }: OmapEntry) => xxh64(key) % 256n;
+  await ensurePath(client, path);
+  for (const partition of new Set(entries.map(partitionOf))) {
+    const data = encodePartition(entries.filter((entry) => partitionOf(entry) === partition));
+    await client.create(`${path}/${partition}`, data);
+  }
+  await client.setData(path, encode(versioned(1, record({ createdMs: u53 })), { createdMs: 1 }));
 }
 
 async function setUp(kind: Subject["kind"], source?: BackupSource) {
@@ -351,19 +370,18 @@ describe("damaged backups", () => {
   );
 
   test("an interrupted conversion of a legacy backup is detected, and loses no entry", async () => {
-    const { fixture, client, context, change, load, copier, listBackup } = await setUp("catalog");
+    const { fixture, client, change, load, copier, listBackup } = await setUp("catalog");
     const names = Array.from({ length: 200 }, (_, index) => `${100 + index}`);
-    context.map = () => ({ ...MAP, features: new Set() });
-    expect(await change(...names.map((name) => putKey(name)))).toEqual(names);
+    const { path } = await load();
+    await fixture.until(storeLegacyBackup(client, path, names));
     const legacy = await load();
-    expect(legacy.header[0]).toBe(1);
-    expect(Math.max(...[...legacy.partitions.keys()].map(Number))).toBeLessThan(256);
-    context.map = () => MAP;
+    expect(await listBackup()).toEqual(names);
+    expect(findBackupValue(legacy, utf8("100"))).toEqual(KEY_WITHOUT_VERSIONS);
     const first = client.transaction();
     vi.spyOn(client, "transaction")
       .mockReturnValueOnce(first)
       .mockImplementationOnce(() => expect.unreachable("crashed"));
-    await expect(fixture.until(copier.update())).rejects.toThrow("crashed");
+    await expect(change(...names.map((name) => putKey(name)))).rejects.toThrow("crashed");
     const interrupted = await load();
     expect(interrupted.isDamaged).toBe(true);
     expect(salvageBackup(interrupted)).toEqual(decodeBackup(legacy));

@@ -67,7 +67,7 @@ test("a run locks a shared chunk once for all clones", async () => {
     for (const name of ["a", "b", "c"]) {
       const series = Series.named(seriesIn(locks).repository, name);
       const base = (await series.readNewest()).newest;
-      const options = { id, base, retention, isIncremental: true, checkLock: async () => {} };
+      const options = { id, base, retention, checkLock: async () => {} };
       const source = { ...image, name, listChunks: async () => [chunk] };
       await locks.lockBackup(series, await new BackupWriter(series, options).write(source));
     }

@@ -63,7 +63,7 @@ export class ModelTree {
     this.nowMs += INTERVAL_MS;
     Object.assign(this.work, { listed: 0, read: 0 });
     const writer = new BackupWriter(this.series, {
-      ...{ id: ++this.#id, base, isIncremental: true, checkLock: async () => {} },
+      ...{ id: ++this.#id, base, checkLock: async () => {} },
       retention: { intervalMs: INTERVAL_MS, keepMs: this.keepMs },
       ...options,
     });

@@ -364,8 +364,6 @@ test("S22: an API admin cannot use a directory that is not a disk", async () => 
     for (const disk of [diskOf(4), "/proc", "/"]) await expectDenial(disk);
     const forced = replaceOsd.run(context, { osd: 3, force: true });
     await expect(forced).rejects.toMatchObject({ code: "DENIED" });
-    vi.spyOn(context, "map").mockResolvedValue({ ...kelp.map, features: new Set() });
-    await expectDenial(diskOf(4));
   });
   expect([kelp.map.osds.size, readdirSync(diskOf(4))]).toEqual([4, []]);
 });

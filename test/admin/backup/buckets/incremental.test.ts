@@ -3,12 +3,13 @@ import { expect, test, vi } from "vitest";
 import type { OpenTree } from "../../../../admin/backup/subjects/provider.ts";
 import type { KeyRange, TreeReader } from "../../../../admin/repository/tree.ts";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { shardHeader } from "../../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { toHex } from "../../../../cluster/base/bytes.ts";
 import { MINUTE_MS } from "../../../../cluster/base/units.ts";
 import { NEW_CLOCK } from "../../../../cluster/coordination/history-clock.ts";
 import { JobAlerts } from "../../../../cluster/jobs/job-alerts.ts";
-import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
+import { encode } from "../../../../cluster/wire/codec.ts";
 import { expireHistory } from "../../../../gateway/history/expiry.ts";
 import { changeHistory, HOLD_MS, purgeHistory } from "../../../../gateway/history/retention.ts";
 import { ensureSource } from "../../../../gateway/service/sites.ts";
@@ -22,7 +23,6 @@ import { INDEX_POOL } from "../../../gateway/store/fake-cluster.ts";
 import { type Site, startSite } from "./site-fixture.ts";
 
 const PUBLIC = { "x-amz-acl": "public-read" };
-const OLD_FEATURES = new Set([...ALL_FEATURES].filter((name) => name !== "incremental-backups"));
 
 async function listItems(source: OpenTree): Promise<[string, string][]> {
   const items: [string, string][] = [];
@@ -308,21 +308,18 @@ test("a reverted shard does not repeat a version", async () => {
   expect(await readVersion(site)).not.toBe(before);
 });
 
-test("a hold stamps an old shard, whose changes then count even without the feature", async () => {
+test("a hold stamps an old shard, whose changes then count", async () => {
   const site = await startSite(false);
-  const { cluster } = site.fixture;
-  cluster.features = OLD_FEATURES;
-  await site.alice.delete("/bucket");
-  await site.alice.put("/bucket");
   await site.alice.put("/bucket/a", "a");
-  expect(await readVersion(site)).toBeUndefined();
+  for (const { object, header } of await listShards(site)) {
+    const attributes = new Map([["shard", encode(shardHeader, { ...header, stamp: undefined })]]);
+    const address = { pool: INDEX_POOL, object };
+    await site.gateway.client.operate(address, [{ type: "setAttributes", attributes }]);
+  }
   expect((await listShards(site))[0]?.header.stamp).toBeUndefined();
-  cluster.features = ALL_FEATURES;
   const before = assertDefined(await readVersion(site), "the version");
   expect(await readVersion(site)).toBe(before);
-  cluster.features = OLD_FEATURES;
   await site.alice.put("/bucket/b", "b");
-  cluster.features = ALL_FEATURES;
   expect(await readVersion(site)).not.toBe(before);
 });
 
