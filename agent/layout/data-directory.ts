@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { configError } from "../../cluster/base/error.ts";
+import { ClusterError, configError } from "../../cluster/base/error.ts";
 import {
   errorWithHint,
   isSystemError,
@@ -19,7 +19,7 @@ import {
   usageError,
 } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
-import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { findOwner, readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { connectStringOf, definitionOf } from "./daemons.ts";
 import {
@@ -32,6 +32,7 @@ import {
   kindOf,
   type Layout,
   layoutPath,
+  OUTDATED_LAYOUT,
   parseLayout,
   RESTORE_ADVICE,
   tlsDirectory,
@@ -47,8 +48,8 @@ export const DIRECTORY_HELP = `data directory of a local cluster (default: $${DI
 export const DETACHED_LOG = "up.log";
 const DETACHED_LOGS: readonly string[] = [DETACHED_LOG, `${DETACHED_LOG}.1`];
 
-/** The name of the layout in a directory of `kelp up` that has format 1. */
-const oldLayoutPath = (directory: string): string => join(directory, "cluster.json");
+/** In format 1, the layout of `kelp up` had this name. */
+const OUTDATED_LAYOUT_FILE = "cluster.json";
 
 const POLL_INTERVAL_MS = 1_000;
 
@@ -119,8 +120,8 @@ export const findHostOwner = (directory: string) => findOwner(layoutPath(directo
 
 /** Returns the user who owns the layout, or the link in its place. */
 export function findLayoutUid(directory: string): number | undefined {
-  const path = [layoutPath(directory), oldLayoutPath(directory)].find(existsSync);
-  return path === undefined ? undefined : lstatSync(path).uid;
+  const path = layoutPath(directory);
+  return existsSync(path) ? lstatSync(path).uid : undefined;
 }
 
 /**
@@ -154,19 +155,25 @@ export function isKelpDirectory(directory: string): boolean {
   return [join(directory, "mon.1", "zoo.cfg"), caPath(directory)].some(existsSync);
 }
 
-/** Returns undefined if the directory has no layout. Throws if it is unreadable or invalid. */
+/** Returns undefined if the directory has no layout. Throws if it is unreadable, outdated or invalid. */
 export function readLayout(directory: string): Layout | undefined {
-  for (const path of [layoutPath(directory), oldLayoutPath(directory)]) {
-    const text = readIfPresent(path);
-    if (text === undefined) continue;
-    const layout = parseLayout(text);
-    if (typeof layout !== "string") return layout;
-    const message = isKelpDirectory(directory)
-      ? `cannot use ${path}: ${layout}. ${RESTORE_ADVICE}`
-      : `${path} was not created by Kelp; use another directory`;
-    throw configError(message);
+  const path = layoutPath(directory);
+  const text = readIfPresent(path);
+  if (text === undefined) {
+    const oldPath = join(directory, OUTDATED_LAYOUT_FILE);
+    if (existsSync(oldPath) && isKelpDirectory(directory)) throw outdatedLayoutError(oldPath);
+    return undefined;
   }
-  return undefined;
+  const layout = parseLayout(text);
+  if (typeof layout !== "string") return layout;
+  if (!isKelpDirectory(directory))
+    throw configError(`${path} was not created by Kelp; use another directory`);
+  if (layout === OUTDATED_LAYOUT) throw outdatedLayoutError(path);
+  throw configError(`cannot use ${path}: ${layout}. ${RESTORE_ADVICE}`);
+}
+
+function outdatedLayoutError(path: string): ClusterError {
+  return new ClusterError("DATA_OUTDATED", `cannot use ${path}: ${OUTDATED_LAYOUT}`);
 }
 
 function readIfPresent(path: string): string | undefined {
@@ -251,12 +258,9 @@ function directoryError(path: string, cause: NodeJS.ErrnoException): OperationEr
 
 /** Regenerates the daemons' configuration files, and then writes the layout. */
 export async function writeLayout(directory: string, layout: Layout): Promise<void> {
-  const [path, oldPath] = [layoutPath(directory), oldLayoutPath(directory)];
   await withDirectoryErrors(directory, async () => {
     await writeConfigFiles(directory, layout);
-    // Renaming first leaves exactly one layout after a crash. Either name may hold format 1.
-    if (!existsSync(path) && existsSync(oldPath)) await renameDurably(oldPath, path);
-    await writeDurableFile(path, `${JSON.stringify(layout, undefined, 2)}\n`);
+    await writeDurableFile(layoutPath(directory), `${JSON.stringify(layout, undefined, 2)}\n`);
   });
 }
 
@@ -321,7 +325,7 @@ export async function emptyDirectory(directory: string): Promise<void> {
       await rm(join(directory, name), { recursive: true });
   }
   // The layout is deleted last, so that an interrupted deletion can be repeated.
-  await rm(existsSync(layoutPath(directory)) ? layoutPath(directory) : oldLayoutPath(directory));
+  await rm(layoutPath(directory));
 }
 
 /** Matches the socket of a process that holds the directory's lock, or that died with it. */
@@ -329,5 +333,5 @@ export const isLockFile = (name: string): boolean => /^lock\.[0-9a-f]{16}$/.test
 
 /** Matches files left by an interrupted first start, or by the daemons of a deleted cluster. */
 function isLeftover(name: string): boolean {
-  return /^(?:(?:host\.json|cluster\.json|key)\.[0-9a-f]+|key|log|mon\.\d+)$/.test(name);
+  return /^(?:(?:host\.json|key)\.[0-9a-f]+|key|log|mon\.\d+)$/.test(name);
 }

@@ -161,13 +161,15 @@ export const caPath = (directory: string): string => join(tlsDirectory(directory
 export const credentialPath = (directory: string, daemon: string): string =>
   join(tlsDirectory(directory), `${daemon}.pem`);
 
+export const OUTDATED_LAYOUT = "it has a format from before release 0.2";
+
 /** Returns the layout, or the reason that the text is not one. */
 export function parseLayout(text: string): Layout | string {
   try {
-    // After a rollback, this obsolete field would make OSDs that this build created refuse to start.
-    const { blobStore: _, ...json } = JSON.parse(text);
+    const json = JSON.parse(text);
     if (json.format > LAYOUT_FORMAT) return "it is from a newer version of Kelp";
-    const layout: Layout = json.format === 1 ? upgradeLayout(json) : json;
+    if (json.format === 1) return OUTDATED_LAYOUT;
+    const layout: Layout = json;
     const [field] = Object.entries(checkFields(layout)).find(([, isValid]) => !isValid) ?? [];
     return field === undefined ? layout : `"${field}" is missing or invalid`;
   } catch {
@@ -237,37 +239,9 @@ function isValidEntry(entry: DaemonEntry, layout: Layout) {
   );
 }
 
-/** Returns the entries KIND.1 to KIND.count. Throws RangeError unless the count is an integer. */
+/** Returns the entries KIND.1 to KIND.count. */
 export function numberedDaemons(kind: KindName, count: number): DaemonEntry[] {
-  return Array.from(new Array(Number(count)), (_, index) => ({ name: `${kind}.${index + 1}` }));
-}
-
-/** Converts format 1, which had one shape for `kelp up` and another for joined hosts. */
-// biome-ignore lint/suspicious/noExplicitAny: the caller validates the result.
-function upgradeLayout(old: any): Layout {
-  const { id, name, roles, coordinator, externalTls, serverLines } = old;
-  const daemons: DaemonEntry[] = [];
-  const ports = { ...old.ports };
-  for (const { id, host, isKilled, disk, port } of old.osds) {
-    daemons.push({ name: `osd.${id}`, host, isStopped: isKilled, disk });
-    if (disk !== undefined) Object.assign(ports, osdPorts(id, port));
-  }
-  const common = { format: LAYOUT_FORMAT, daemons, ports } as const;
-  if (roles === undefined) {
-    const { tls = false, nbd = true, nfs = true, memory, corruptReplica } = old;
-    daemons.push(
-      ...numberedDaemons("mon", old.monitors),
-      ...numberedDaemons("gateway", old.gateways),
-    );
-    daemons.push(...numberedDaemons("nbd", nbd), ...numberedDaemons("nfs", nfs));
-    return { ...common, cluster: id, address: LOOPBACK, tls, memory, corruptReplica };
-  }
-  const hasClusterKey = roles.includes("monitor");
-  const member = { id, name, hasClusterKey, coordinator, externalTls, serverLines };
-  daemons.push(...coordinatorDaemons(member));
-  if (roles.includes("gateway")) daemons.push({ name: `gateway.${name}` });
-  ports[`gateway.${name}`] = old.s3Port;
-  return { ...common, cluster: old.cluster, address: old.address, tls: true, member };
+  return Array.from({ length: count }, (_, index) => ({ name: `${kind}.${index + 1}` }));
 }
 
 /** Returns the monitor or the controller that a joined host runs, if any. */

@@ -8,24 +8,7 @@ export interface Route {
   readonly query: URLSearchParams;
 }
 
-/** The routes of earlier versions, for bookmarks. The first matching prefix applies. */
-const MOVED_ROUTES = [
-  ["#/account", "#/users?view=keys"],
-  ["#/configuration", "#/settings/advanced"],
-  ["#/doctor", "#/overview"],
-  ["#/encryption", "#/settings"],
-  ["#/history", "#/settings/history"],
-  ["#/hosts", "#/cluster/hosts"],
-  ["#/monitors/znodes", "#/settings/znodes"],
-  ["#/monitors", "#/cluster/hosts"],
-  ["#/off-site", "#/backup"],
-  ["#/pools", "#/settings/pools"],
-  ["#/webhooks", "#/settings"],
-] as const;
-
 function resolveRoute(): Route {
-  const [from, to] = MOVED_ROUTES.find(([prefix]) => location.hash.startsWith(prefix)) ?? [];
-  if (from) history.replaceState(null, "", to + location.hash.slice(from.length));
   const [, page = "", item = "", query] =
     /^#\/([^/?]*)(?:\/([^?]*))?(\?.*)?$/.exec(location.hash) ?? [];
   // Unlike decodeURIComponent, URLSearchParams does not throw for a malformed escape.

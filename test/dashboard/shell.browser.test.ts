@@ -41,29 +41,6 @@ describeInBrowser("the dashboard's frame", () => {
     await page.getByRole("heading", { name: "Sign in to Kelp" }).waitFor();
   });
 
-  test("opens the routes of earlier versions", async () => {
-    const page = await open("#/pools");
-    await page.getByRole("heading", { name: "Pools" }).waitFor();
-    const headings = {
-      account: "My keys",
-      "configuration?search=lease-time": "NFS server settings",
-      doctor: "Doctor",
-      encryption: "Encryption",
-      "history/2": "Epoch 2",
-      hosts: "Disks",
-      "monitors/znodes?path=/kelp": "ACL",
-      monitors: "Monitors",
-      "off-site": "Backup",
-      webhooks: "Bucket webhooks",
-    };
-    for (const [path, name] of Object.entries(headings)) {
-      await page.evaluate(`location.hash = "#/${path}"`);
-      await page.getByRole("heading", { name, exact: true }).waitFor();
-    }
-    await page.goBack();
-    expect(new URL(page.url()).hash).toBe("#/backup");
-  });
-
   test("only offers a monitor under another host name, which has no session", async () => {
     const page = await open("#/overview", { expectedErrors: /net::ERR_/ });
     const { origin, port } = new URL(page.url());

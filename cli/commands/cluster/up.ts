@@ -40,7 +40,6 @@ import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { locateInstalledFile } from "../../../cluster/runtime/installation.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
-import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { describeFailure } from "../../args/errors.ts";
 import { parseCount, parseErasure, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
@@ -94,7 +93,6 @@ function declareUp(program: Command) {
     )
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parseCount)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
-    .addOption(blobStoreOption())
     .option("--tls", "require TLS on every port except NFS, and give the daemons credentials")
     .option("--no-tls", "turn TLS off again for an existing cluster")
     .option("--nbd", "run a block server for block volumes (default for a new cluster)")

@@ -56,7 +56,6 @@ import { isRoot } from "../../../cluster/kv/path-owner.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { isManagedPath } from "../../../cluster/message/disk.ts";
-import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser, parseErasure } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
@@ -82,7 +81,6 @@ const addSetupOptions = optionGroup((command) =>
     )
     .option("--name <name>", "name of this host (default: its short host name)")
     .option("--port <port>", `S3 port (default: ${S3_PORT})`, integerParser(65_535))
-    .addOption(blobStoreOption())
     .option("--no-nbd", "run no block server for volumes")
     .option("--no-nfs", "run no NFS server for file systems")
     .option("--dir <path>", HOST_DIRECTORY_HELP)

@@ -1,5 +1,5 @@
 /** `kelp host add` and `kelp host token`: create, list and revoke the tokens with which hosts join. */
-import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
 import {
   createJoinToken,
@@ -46,21 +46,16 @@ export function registerHostAdd(parent: Command): void {
       "how many hosts may join (default: 1 with the monitor role, else any)",
       parseCount,
     )
-    .addOption(
-      new Option("--host <name>", "the former spelling of kelp host replace")
-        .hideHelp()
-        .conflicts(["uses", "rack"]),
-    )
     .addHelpText("after", ADD_HELP)
-    .action(({ lifetime: lifetimeMs = DEFAULT_TOKEN_LIFETIME_MS, uses, host, ...flags }) =>
+    .action(({ lifetime: lifetimeMs = DEFAULT_TOKEN_LIFETIME_MS, uses, ...flags }) =>
       withContext(flags, async (context) => {
         // The monitor role grants the cluster key, so scripts and reusable tokens must ask for it.
-        const isExplicit = flags.roles || flags.tokenOnly || flags.json || host || uses;
+        const isExplicit = flags.roles || flags.tokenOnly || flags.json || uses;
         const roles = isExplicit ? flags.roles : await suggestHostRoles(context.session.client);
-        const input = { roles, lifetimeMs, uses, host, rack: flags.rack };
+        const input = { roles, lifetimeMs, uses, rack: flags.rack };
         const created = await runOperation(context, createJoinToken, input);
         await print(flags, created, () =>
-          flags.tokenOnly ? [`${created.token}\n`] : formatJoinSteps(created, host),
+          flags.tokenOnly ? [`${created.token}\n`] : formatJoinSteps(created),
         );
       }),
     );
@@ -86,7 +81,7 @@ If you cannot, run kelp auth rotate-cluster-key afterwards.
 
 function formatJoinSteps(
   { token, roles, usesLeft, expiresAtMs }: Awaited<ReturnType<typeof createJoinToken.run>>,
-  rejoiningHost: string | undefined,
+  rejoiningHost?: string,
 ): string[] {
   const hosts = usesLeft === undefined ? "any number of hosts" : formatQuantity(usesLeft, "host");
   return [

@@ -25,7 +25,6 @@ import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { listDrives } from "../../../osd/store/block-devices.ts";
 import { detectDeviceClass } from "../../../osd/store/device-class.ts";
-import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import {
@@ -102,7 +101,6 @@ function declareRun(osd: Command) {
       "memory target, e.g. 200MiB (default: about 400 MiB under load)",
       parseMemory,
     )
-    .addOption(blobStoreOption())
     .addHelpText("after", "\nEvery OSD setting is also accepted as an option; see kelp config ls.");
 }
 

@@ -371,8 +371,9 @@ test("a repeated join gets the same host and OSD", async () => {
 
 describe("a rejoin", () => {
   async function tokenFor(host: string, ...args: string[]): Promise<JoinToken> {
-    const { out, err } = await kelp("host", "add", "--token-only", "--host", host, ...args);
-    return { ...assertDefined(parseToken(out.trim()), err), servers: [FIRST] };
+    const { exitCode, out, err } = await kelp("host", "replace", host, "--json", ...args);
+    expect(exitCode, err).toBe(0);
+    return { ...assertDefined(parseToken(JSON.parse(out).token), out), servers: [FIRST] };
   }
 
   /** Joins a host with two OSDs. `returning` is its request to rejoin. */
@@ -554,10 +555,8 @@ describe("a rejoin", () => {
     const replacement = { emptyDisks, force: true, isCheck: false };
     await expectRefused(token, { ...applicant, stores, replacement });
     expect(await grantOf(token, applicant)).toMatchObject({ osds: [{ osd }] });
-    expect((await kelp("host", "add", "--token-only", "--host", "unknown")).exitCode).not.toBe(0);
-    expect(
-      (await kelp("host", "add", "--token-only", "--host", "first", "--roles", "osd")).exitCode,
-    ).toBe(2);
+    expect((await kelp("host", "replace", "unknown")).exitCode).not.toBe(0);
+    expect((await kelp("host", "replace", "first", "--roles", "osd")).exitCode).toBe(2);
   });
 });
 

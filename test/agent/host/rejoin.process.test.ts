@@ -30,6 +30,10 @@ function createHost(number: number): Machine {
   return host;
 }
 
+async function createRejoinToken(host: Machine, args: string): Promise<string> {
+  return (await host.json(`kelp host replace ${args}`)).token;
+}
+
 async function bootstrap(): Promise<Machine> {
   const host = createHost(1);
   await host.run(`kelp bootstrap --address ${addressOf(1)} ${DISK} --no-nbd --no-nfs`);
@@ -159,9 +163,9 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     for (const host of [second, first]) await host.run("kelp down --yes; rm -r /var/lib/kelp");
 
     await first.run(`kelp cluster recover --key-file /mnt/new.key ${DISK} --no-nfs`);
-    expect((await first.try("kelp host add --token-only --host host2")).isSuccess).toBe(false);
+    expect((await first.try("kelp host replace host2")).isSuccess).toBe(false);
     const joined = await second.run(
-      `kelp join ${await token("--host host2 --roles gateway")} 2>&1`,
+      `kelp join ${await createRejoinToken(first, "host2 --roles gateway")} 2>&1`,
     );
     expect(joined).toContain("https://s3.kelp.test:9000");
     await waitForObject(first);
@@ -194,22 +198,22 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     const refused = await first.try(`${recover} --force`).finally(() => survivor.close());
     expect(refused).toMatchObject({ isSuccess: false, err: expect.stringContaining("host3") });
     await first.run(recover);
-    await second.run(`kelp join ${await token("--host host2")} ${DISK}`);
-    await witness.run(`kelp join ${await token("--host host3")}`);
+    await second.run(`kelp join ${await createRejoinToken(first, "host2")} ${DISK}`);
+    await witness.run(`kelp join ${await createRejoinToken(first, "host3")}`);
     expect(readdirSync(witness.pathOf("var/lib/kelp"))).toContain("mon.3.set-aside-1");
     await waitForThreeVoters(first);
     await waitForObject(first);
 
     await expectOldDiskRefused(witness);
-    await witness.run(`kelp join ${await token("--host host3")}`);
+    await witness.run(`kelp join ${await createRejoinToken(first, "host3")}`);
     await waitForThreeVoters(first);
 
     // A voter returns without its store. Once the witness stops, the quorum depends on it.
     await second.run("kelp down --yes; mv /var/lib/kelp /mnt/old");
-    await second.run(`kelp join ${await token("--host host2")} ${DISK}`);
+    await second.run(`kelp join ${await createRejoinToken(first, "host2")} ${DISK}`);
     await waitForThreeVoters(first);
     await expectOldDiskRefused(second);
-    await second.run(`kelp down --yes; kelp join ${await token("--host host2")}`);
+    await second.run(`kelp down --yes; kelp join ${await createRejoinToken(first, "host2")}`);
     await waitForThreeVoters(first);
     await witness.run("kelp down --yes");
     await takeSnapshot(second, 6);
@@ -218,7 +222,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await keyless.run(`kelp join ${await token("--roles osd")} --address ${addressOf(4)} ${DISK}`);
     await keyless.run("kelp down --yes");
     await expireCredentials(keyless, first.pathOf("mnt/kelp.key"));
-    await keyless.run(`kelp join ${await token("--host host4")}`);
+    await keyless.run(`kelp join ${await createRejoinToken(first, "host4")}`);
     await waitForObject(first);
   });
 });

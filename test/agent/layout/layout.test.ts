@@ -8,13 +8,7 @@ import {
   minimumMemory,
   osdMemory,
 } from "../../../agent/layout/daemons.ts";
-import {
-  type JoinedLayout,
-  type Layout,
-  osdsOf,
-  parseLayout,
-  withDaemon,
-} from "../../../agent/layout/layout.ts";
+import { type Layout, osdsOf, parseLayout, withDaemon } from "../../../agent/layout/layout.ts";
 import { assignPorts } from "../../../agent/layout/preflight.ts";
 import {
   findLayoutConflict,
@@ -25,7 +19,7 @@ import {
 import { emptiestHost } from "../../../cluster/map/osd-hosts.ts";
 import { buildConnectString, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { MIN_OSD_MEMORY } from "../../../osd/config/osd-memory.ts";
-import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "./format-1.ts";
+import { JOINED_LAYOUT } from "./joined-layout.ts";
 
 const hostsOf = (layout: Layout) => osdsOf(layout).map(({ host }) => host);
 
@@ -51,10 +45,6 @@ describe("a new cluster", () => {
 
 describe("an existing cluster", () => {
   const layout = { ...newLayout("x", {}), ports: { ...newLayout("x", {}).ports, "mon.1": 7 } };
-
-  test("ignores the blob store that an older build recorded", () => {
-    expect(parseLayout(JSON.stringify({ ...layout, blobStore: "files" }))).toEqual(layout);
-  });
 
   test("keeps its layout", () => {
     expect(updateLayout(layout, {})).toEqual(layout);
@@ -105,9 +95,9 @@ test("an added OSD gets the next ID", () => {
 
 describe("parseLayout", () => {
   const parse = (json: unknown) => parseLayout(JSON.stringify(json));
-  const joined = parse(OLD_HOST_JSON) as JoinedLayout;
+  const joined = JOINED_LAYOUT;
 
-  test("upgrades a joined host, which keeps its daemons and ports and gains none", () => {
+  test("reads the daemons and ports of a joined host", () => {
     const daemons = listDaemons(joined, "/d");
     expect(daemons.map(({ name }) => name)).toEqual(["mon.2", "osd.1", "gateway.host2"]);
     expect(daemons.map(({ args }) => args)).toEqual([
@@ -116,18 +106,12 @@ describe("parseLayout", () => {
       expect.arrayContaining(["10.0.0.2:443", "--tls", "/d/tls/gateway.host2.pem"]),
     ]);
     expect(parse(joined)).toEqual(joined);
-    const external = parse({ ...OLD_HOST_JSON, serverLines: undefined, externalTls: "off" });
-    expect(listDaemons(external as Layout, "/d")[0]?.name).toBe("controller.host2");
   });
 
-  test.each([
-    [joined, "format cluster address tls daemons ports member"],
-    [OLD_HOST_JSON, "id name address roles s3Port cluster coordinator osds"],
-    [OLD_CLUSTER_JSON, "id monitors gateways osds"],
-  ])("rejects a missing or mistyped field (%#)", (layout, fields) => {
-    for (const field of fields.split(" ")) {
+  test("rejects a missing or mistyped field", () => {
+    for (const field of ["format", "cluster", "address", "tls", "daemons", "ports", "member"]) {
       for (const value of [undefined, -1])
-        expect(parse({ ...layout, [field]: value }), field).toBeTypeOf("string");
+        expect(parse({ ...joined, [field]: value }), field).toBeTypeOf("string");
     }
   });
 

@@ -3,7 +3,6 @@ import { mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises"
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
-import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { hostCount } from "../../../agent/local/local-layout.ts";
@@ -12,7 +11,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "../layout/format-1.ts";
+import { JOINED_LAYOUT } from "../layout/joined-layout.ts";
 import { startStubAgent } from "./stub-agent.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
@@ -158,9 +157,9 @@ test("rejects too small a memory budget before deleting anything", async () => {
 });
 
 test.each(["{", '{"nodes":3}', '{"format":1}'])(
-  "never deletes another program's cluster.json containing %s",
+  "never deletes another program's host.json containing %s",
   async (text) => {
-    const names = ["cluster.json", "key", "log"];
+    const names = ["host.json", "key", "log"];
     for (const name of names) await writeFile(join(directory, name), text);
     for (const fresh of [{ fresh: true } as const, {}]) {
       const preparing = prepareDirectory(directory, { port: 0, ...fresh }, notify);
@@ -172,7 +171,7 @@ test.each(["{", '{"nodes":3}', '{"format":1}'])(
 
 test.each([
   ["is damaged", "{"],
-  ["belongs to a joined host", JSON.stringify(OLD_HOST_JSON)],
+  ["belongs to a joined host", JSON.stringify(JOINED_LAYOUT)],
 ])("changes nothing, even with --fresh, if the layout %s", async (_, text) => {
   await prepareDirectory(directory, { port: 0 }, notify);
   await writeFile(join(directory, "host.json"), text);
@@ -185,16 +184,16 @@ test.each([
   expect(await readFiles()).toEqual(before);
 });
 
-test.each(["cluster.json", "host.json"])("upgrades format 1 of kelp up in %s", async (name) => {
-  await writeFile(join(directory, name), JSON.stringify(OLD_CLUSTER_JSON));
-  const layout = await prepareDirectory(directory, { port: 0 }, notify);
-  expect(layout).toMatchObject({ cluster: "x", tls: true });
-  expect(listDaemons(layout, directory).map((daemon) => daemon.name)).toEqual([
-    "mon.1",
-    "osd.0",
-    "gateway.1",
-    "nbd.1",
-  ]);
-  expect(await readdir(directory)).toEqual(["host.json", "key", "mon.1"]);
-  expect(JSON.parse(await readFile(join(directory, "host.json"), "utf8"))).toEqual(layout);
+test.each(["cluster.json", "host.json"])("refuses format 1 in %s, unchanged", async (name) => {
+  await prepareDirectory(directory, { port: 0 }, notify);
+  await rm(join(directory, "host.json"));
+  const text = JSON.stringify({ format: 1, id: "x", monitors: 3, gateways: 1, osds: [] });
+  await writeFile(join(directory, name), text);
+  const before = await readdir(directory, { recursive: true });
+  for (const options of [{}, { fresh: true } as const]) {
+    const preparing = prepareDirectory(directory, options, notify);
+    await expect(preparing).rejects.toMatchObject({ code: "DATA_OUTDATED" });
+  }
+  expect(await readdir(directory, { recursive: true })).toEqual(before);
+  expect(await readFile(join(directory, name), "utf8")).toBe(text);
 });

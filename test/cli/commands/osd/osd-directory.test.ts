@@ -58,12 +58,6 @@ describe("kelp osd mkfs and fsck", () => {
     });
   });
 
-  test("mkfs ignores the obsolete --blob-store", async () => {
-    await mkfs("files", "--blob-store", "files", "--osd", "20");
-    expect(await readdir(storeDirectory(at("files")))).not.toContain("segments");
-    expect((await fsck("files")).exitCode).toBe(0);
-  });
-
   test("fsck lists corrupt objects and exits with 1", async () => {
     await mkfs("d");
     const directory = storeDirectory(at("d"));
