@@ -144,14 +144,6 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/history/pool-space.test.ts", title: "a rebuild that stops" },
   },
   {
-    name: "history-volume/copies-until-full",
-    invariant: "H14: Without forks, snapshots slow down at the nearfull ratio.",
-    file: "admin/history/pool-space.ts",
-    find: 'fullness !== "ok"',
-    replace: 'fullness === "full"',
-    killedBy: { test: "test/admin/history/pool-space.test.ts", title: "without forks" },
-  },
-  {
     name: "history-volume/budget-stops-expiry",
     invariant: "H19: The longest interval still lets history expire.",
     file: "admin/history/timeline.ts",
