@@ -50,8 +50,7 @@ export class MixedCluster {
       cluster.#arguments.set(`mon.${member.id}`, ["monitor", "--config", member.configFile]);
     }
     for (const [id, name] of OSDS.entries()) {
-      // Only the previous release acts on --blob-store.
-      const line = `osd run --osd ${id} --host h${id} --blob-store ${id === 0 ? "leveldb" : "files"}`;
+      const line = `osd run --osd ${id} --host h${id}`;
       cluster.#arguments.set(name, [...line.split(" "), "--dir", join(parent, name)]);
     }
     for (const name of SERVERS) {

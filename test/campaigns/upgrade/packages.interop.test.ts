@@ -35,7 +35,7 @@ async function createCluster(site: Site): Promise<LinuxGuest> {
   await Promise.all(site.servers.map((server) => site.follow(server, INSTALL)));
   const output = await site.follow(host1, "kelp bootstrap --address 10.0.0.1 --disk /mnt/disk*");
   await site.follow(host2, "kelp join TOKEN --disk /mnt/disk*");
-  await host3.run(`kelp join ${/kelp1_\S+/.exec(output)} --disk /mnt/disk* --blob-store files`);
+  await host3.run(`kelp join ${/kelp1_\S+/.exec(output)} --disk /mnt/disk*`);
   await site.waitForHealth();
   await site.startClients();
   const guest = await site.startIscsiClient();
