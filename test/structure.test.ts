@@ -131,7 +131,7 @@ const FILE_WRITERS = [
   /^osd\/store\/(?:disk-space|disk-probe|offline-store)\.ts$/,
   // Bulk-loaded tables, which are appended to in place.
   /^osd\/blob\/bulk-(?:table|writer)\.ts$/,
-  // The conversion to partitions, which hard-links tables, and the renaming of a cleaned copy.
+  // The salvaging of a partition's logs, and the renaming of a cleaned copy.
   /^osd\/blob\/(?:partition-recovery|partitioned-blob-store)\.ts$/,
   // keepalived's disposable configuration, and a sysctl.
   /^agent\/address\/keeper\.ts$/,

@@ -6,6 +6,7 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { shellQuote } from "../../cluster/base/format.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import type { FoundOsd } from "../../cluster/message/agent.ts";
+import { requireBaseline } from "../../osd/daemon/baseline.ts";
 import {
   IDENTITY_FILE,
   parseObject,
@@ -64,6 +65,7 @@ export async function checkAdoption(
   const identity = await readIdentity(disk);
   if (identity?.uuid !== uuid || identity.osd !== osd)
     throw usageError(`${disk} does not hold osd.${osd}`);
+  await requireBaseline(disk);
   const metadataDisk = await findMetadataDisk(disk, uuid, request.metadataDisk);
   const path = await realpath(disk);
   const displaced = layout.daemons.filter(

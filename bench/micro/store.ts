@@ -93,7 +93,6 @@ async function runRounds(
   const objects = await openLevelObjectStore({
     create: true,
     directory: join(directory, "objects"),
-    isLegacyFormat: false,
   });
   const bareStore = await openLevelStore({ create: true, directory: join(directory, "bare") });
   const bareExtentStore = await openLevelStore({
@@ -275,7 +274,7 @@ async function writeObject(
 async function bytesWrittenPerByte(directory: string, count: number): Promise<Measurement[]> {
   const before = await bytesWritten();
   if (before === undefined) return [];
-  const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+  const store = await openLevelObjectStore({ create: true, directory });
   await new Workload().writeLargeObjects(store, count);
   await store.close();
   const value = (((await bytesWritten()) ?? 0) - before) / (count * LARGE_BYTES);
@@ -284,7 +283,7 @@ async function bytesWrittenPerByte(directory: string, count: number): Promise<Me
 }
 
 async function measureOverwrites(directory: string, count: number): Promise<Measurement[]> {
-  const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+  const store = await openLevelObjectStore({ create: true, directory });
   const work = new Workload();
   await work.createVolume(store);
   const before = await bytesWritten();

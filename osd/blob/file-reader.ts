@@ -1,4 +1,4 @@
-/** Reads ranges of tables and segments through a bounded cache of file descriptors. */
+/** Reads ranges of tables through a bounded cache of file descriptors. */
 import { sizeOf } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";

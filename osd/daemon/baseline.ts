@@ -1,38 +1,34 @@
-/** Recognizes the data directories of builds that are no longer supported (invariant C12). */
-import { existsSync } from "node:fs";
+/**
+ * Recognizes the OSD directories that this build cannot read (invariant C12).
+ *
+ * Release 0.3.0 read and converted three layouts of extents that it never created in a new store.
+ * It raised the format in osd.json before a conversion had finished, so that number does not prove
+ * that a store is new. However, each of these layouts has directories with names of its own.
+ */
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { openLevelStore, storeError } from "../../cluster/kv/level-store.ts";
-import type { KvStore } from "../../cluster/kv/store.ts";
-import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
-import { MIN_HEAD_VERSION } from "../store/head-record.ts";
-import { callerRange, kindRange, stripCallerPrefix } from "../store/meta-keys.ts";
-import { createScratchCopy } from "../store/offline-store.ts";
-import { storeDirectory } from "./data-directory.ts";
-import { loadMap } from "./map-store.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
+import { fileError } from "../blob/file-reader.ts";
+import { MIN_FORMAT, readIdentity, storeDirectory } from "./data-directory.ts";
+
+/** Includes the staging directory of an interrupted cleaning, which may be the only copy. */
+const MIXED_PARTITION_NAME = /-mixed(?:\.tmp)?$/;
 
 /**
- * Throws DATA_OUTDATED if an OSD's directory is too old, and changes nothing. Opening a store adds
- * the guard database and locks out the build that wrote it, so call this first.
+ * Throws DATA_OUTDATED if this build cannot read an OSD's directory, which may be missing or empty.
+ * Only lists directories and reads osd.json, so the OSD may be running. Call this before opening the
+ * store, because LevelDB rewrites its files when it opens a database.
  */
 export async function requireBaseline(directory: string): Promise<void> {
-  const store = storeDirectory(directory);
-  if (existsSync(join(store, "witness")) || !existsSync(join(store, "meta"))) return;
-  const copy = await createScratchCopy(join(store, "meta")).catch((error: unknown) => {
-    throw storeError(error, "make a temporary copy of", store);
-  });
-  try {
-    const database = await openLevelStore({ directory: copy.directory });
-    if (await isOutdated(database).finally(() => database.close()))
-      throw outdatedDataError(directory);
-  } catch (error) {
-    // Opening the store itself reports these errors, with the right path and advice.
-    if (!isClusterError(error, "STORE_CORRUPT") && !isClusterError(error, "STORE_LOCKED"))
-      throw error;
-  } finally {
-    await copy.remove();
-  }
+  const layout = await findOutdatedLayout(directory);
+  if (layout === undefined) return;
+  throw new ClusterError(
+    "DATA_OUTDATED",
+    `the OSD in ${directory} has ${layout}, which this release cannot read; its data is unchanged. ` +
+      "Run Kelp 0.3.0 again, back up the cluster, and restore it into a new cluster. " +
+      "If other OSDs hold copies of its data, you can instead replace this OSD with kelp disk replace in 0.3.0",
+  );
 }
 
 /**
@@ -47,18 +43,22 @@ export async function refuseOutdatedOsds(directories: readonly string[]): Promis
   }
 }
 
-async function isOutdated(database: KvStore): Promise<boolean> {
-  const meta = await openChecksummedStore(database, { name: "the metadata", remedy: "" });
-  const { map } = await loadMap({
-    async *scanRecords(range) {
-      for await (const [key, value] of meta.iterateLenient(callerRange(range)))
-        yield [stripCallerPrefix(key), value];
-    },
+async function findOutdatedLayout(directory: string): Promise<string | undefined> {
+  const store = storeDirectory(directory);
+  const names = await listNames(store);
+  if (names.includes("extent")) return "a single extent database";
+  // The conversion of segment files removed this directory last.
+  if (names.includes("segments")) return "segment files";
+  const partitions = await listNames(join(store, "partitions"));
+  if (partitions.some((name) => MIXED_PARTITION_NAME.test(name)))
+    return "partitions that were converted from segment files";
+  const { format = MIN_FORMAT } = (await readIdentity(directory)) ?? {};
+  return format < MIN_FORMAT ? `format ${format}` : undefined;
+}
+
+async function listNames(directory: string): Promise<string[]> {
+  const names = await ignoreMissing(readdir(directory)).catch((error: unknown) => {
+    throw fileError(error, "read", directory);
   });
-  if (map !== undefined && predatesBaseline(map)) return true;
-  // Upgrades enabled the features but did not rewrite objects.
-  for await (const [, head] of meta.iterateLenient(kindRange("o"))) {
-    if (head?.[0] !== undefined && head[0] < MIN_HEAD_VERSION) return true;
-  }
-  return false;
+  return names ?? [];
 }

@@ -63,11 +63,9 @@ const headFields = {
   inline: optional(bytes),
 };
 
-export const MIN_HEAD_VERSION = 3;
-
-/** Version 4 needs the feature `local-reads`. */
+/** Only a head with part checksums has version 4. */
 export const headRecord = extended(
-  versioned(MIN_HEAD_VERSION, record(headFields)),
+  versioned(3, record(headFields)),
   record({ ...headFields, extentMap: list(entryWithParts, { max: MAX_EXTENTS }) }),
   ({ extentMap }) => extentMap.some(({ partCrcs }) => partCrcs !== undefined),
 );

@@ -73,7 +73,7 @@ export async function fabricateObjects(
   allSeries: readonly ObjectSeries[],
   progress: Progress,
 ): Promise<void> {
-  const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
+  const store = await openLevelObjectStore({ directory });
   const { localPgs } = await loadLocalPgs(store, map.epoch, 0);
   await store.close();
   const metadata = await locateMetadata(directory);

@@ -18,7 +18,6 @@ import { runInProcess } from "../../cli/kelp-command.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { spawnKelp } from "../../harness/cluster/daemon.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { makeHalfConverted } from "../../osd/blob/legacy-segments.ts";
 
 const files = useTemporaryDirectory(beforeEach);
 const cleanUp = useCleanup();
@@ -80,8 +79,6 @@ test("recovers from extracts, with a lagging OSD, and then rejects the old monit
   );
   await first.stop();
   await rename(monitorStore, join(files, "old-monitor"));
-  // The snapshot will come from these stores, because the extract of osd.0 is damaged below.
-  for (const osd of [1, 2]) await makeHalfConverted(join(dir, `osd.${osd}`, "store"));
 
   const extracts = [0, 1, 2].map((osd) => join(files, `extract-${osd}`));
   for (const [osd, extract] of extracts.entries()) {

@@ -41,8 +41,9 @@ test("--erasure sizes a new cluster, and must match an existing one", async () =
 
 test("an unreadable OSD store does not keep the other daemons down", async () => {
   const layout = await prepareDirectory(directory, { port: 0 }, notify);
-  for (const path of ["mon.1/kelp", "osd.0/store/meta/CURRENT"])
+  for (const path of ["mon.1/kelp", "osd.0/store"])
     await mkdir(join(directory, path), { recursive: true });
+  await writeFile(join(directory, "osd.0/store/partitions"), "");
   expect(await prepareDirectory(directory, {}, notify)).toEqual(layout);
   await expect(requireBaseline(join(directory, "osd.0"))).rejects.toMatchObject({
     code: "STORE_FAILED",

@@ -53,6 +53,7 @@ import { NFS_MUTANTS } from "./catalog/nfs.ts";
 import { NFS_STATE_MUTANTS } from "./catalog/nfs-state.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
+import { OLD_STORE_MUTANTS } from "./catalog/old-stores.ts";
 import { OMAP_COPY_MUTANTS } from "./catalog/omap-copy.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PATH_MUTANTS } from "./catalog/paths.ts";
@@ -70,7 +71,6 @@ import { REVOCATION_MUTANTS } from "./catalog/revocation.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { S3_IMPORT_MUTANTS } from "./catalog/s3-import.ts";
 import { SCRUB_MUTANTS } from "./catalog/scrub.ts";
-import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SITE_MUTANTS } from "./catalog/sites.ts";
 import { SPACE_MUTANTS } from "./catalog/space.ts";
@@ -148,12 +148,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...RECOVERY_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...CHECKSUMMED_STORE_MUTANTS,
-  ...SEGMENT_MUTANTS,
   ...SHARING_MUTANTS,
   ...SITE_MUTANTS,
   ...REPLICATOR_MUTANTS,
   ...SWIFT_MUTANTS,
   ...SYNC_MUTANTS,
+  ...OLD_STORE_MUTANTS,
   ...TEST_SERVER_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,

@@ -25,7 +25,6 @@ export interface CampaignOptions {
 }
 
 const CUTS_PER_STORE = 30;
-const LEGACY_CUTS = 5;
 /** Most cuts expose a control, so it cannot survive this many by chance. */
 const MAX_CONTROL_CUTS = 50;
 const PHASES: readonly Phase[] = ["writes", "writes", "writes", "writes", "recovery", "shutdown"];
@@ -43,7 +42,7 @@ function print(text: string): void {
 async function runControl(disks: VolatileDisks, control: Control): Promise<void> {
   selectControl(control);
   const target = new StoreTarget(disks, prng);
-  await target.create({ isLegacyFormat: false });
+  await target.create();
   for (let cut = 0; cut <= MAX_CONTROL_CUTS; cut++) {
     try {
       await target.cut("writes");
@@ -58,11 +57,10 @@ async function runControl(disks: VolatileDisks, control: Control): Promise<void>
 
 async function cutStore(disks: VolatileDisks, first: number): Promise<void> {
   const target = new StoreTarget(disks, prng);
-  await target.create({ isLegacyFormat: true });
+  await target.create();
   try {
     for (let cut = 0; cut < Math.min(CUTS_PER_STORE, options.storeCuts - first); cut++) {
-      const isUpgradeDue = target.isLegacyFormat && cut >= LEGACY_CUTS;
-      const summary = await target.cut(isUpgradeDue ? "upgrade" : randomPick(prng, PHASES));
+      const summary = await target.cut(randomPick(prng, PHASES));
       print(`store cut ${first + cut + 1} ${summary}`);
     }
     await target.finish();

@@ -16,7 +16,6 @@ export async function verifyStoreFiles(store: string): Promise<void> {
   const stores = await openLevelStores(directory, {
     verifyAll: true,
     onRepair,
-    isLegacyFormat: false,
   });
   try {
     assert.equal(stores.fileRepairCount, 0, `${store} needed a repair: ${repairs}`);

@@ -3,7 +3,6 @@
  * process and outlives each cut, but its later writes are undone and its later commits do not count.
  */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -16,7 +15,6 @@ import {
   randomInt,
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
-import { writeDurableFile } from "../../../cluster/kv/durable-file.ts";
 import { STAGING_SUFFIX } from "../../../osd/blob/partition-files.ts";
 import { DiskSpace } from "../../../osd/store/disk-space.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
@@ -38,7 +36,7 @@ const SIZE_LIMITS = [
 /** The objects of the other sequencers stay unchanged, so that the cleaner has to copy them. */
 const ACTIVE_SEQUENCERS = 4;
 /** About as many flushes as each phase takes. Writes continue until the cut. */
-const MAX_FLUSHES = { recovery: 60, writes: 150, upgrade: 40, shutdown: 20 };
+const MAX_FLUSHES = { recovery: 60, writes: 150, shutdown: 20 };
 export type Phase = keyof typeof MAX_FLUSHES;
 const STEPS_BEFORE_CUT = 2;
 
@@ -62,13 +60,8 @@ export class StoreTarget {
     );
   }
 
-  get isLegacyFormat(): boolean {
-    return !existsSync(`${this.directory}.upgraded`);
-  }
-
-  async create({ isLegacyFormat }: { isLegacyFormat: boolean }): Promise<void> {
-    const store = await this.#open({ create: true });
-    if (!isLegacyFormat) await store.upgradeFormat?.();
+  async create(): Promise<void> {
+    const store = await openLevelObjectStore({ directory: this.directory, create: true });
     await store.close();
   }
 
@@ -83,15 +76,13 @@ export class StoreTarget {
       await this.#write(store, STEPS_BEFORE_CUT);
       await schedule();
       if (phase === "shutdown") return;
-      const upgraded = phase === "upgrade" && store.upgradeFormat?.();
-      await Promise.all([upgraded, this.#write(store, Infinity), this.#clean(store)]);
+      await Promise.all([this.#write(store, Infinity), this.#clean(store)]);
     });
     await this.#disks.reboot();
     const names = await readdir(join(this.directory, "partitions"));
     const cleaning = names.some((name) => name.endsWith(STAGING_SUFFIX)) ? " and cleaning" : "";
-    const format = this.isLegacyFormat ? " in the legacy format" : "";
     const total = [...this.#acknowledged.values()].reduce((sum, count) => sum + count, 0);
-    return `during ${phase}${cleaning}${format}, after ${total} transactions`;
+    return `during ${phase}${cleaning}, after ${total} transactions`;
   }
 
   async finish(): Promise<void> {
@@ -99,15 +90,9 @@ export class StoreTarget {
     await verifyStoreFiles(this.directory);
   }
 
-  #open({ create = false } = {}): Promise<ObjectStore> {
-    const { directory, isLegacyFormat } = this;
-    const beforeUpgrade = () => writeDurableFile(`${directory}.upgraded`, "");
-    return openLevelObjectStore({ directory, create, isLegacyFormat, beforeUpgrade });
-  }
-
   /** Each sequencer must have a prefix of its transactions that includes the acknowledged ones. */
   async #withVerifiedStore(body: (store: ObjectStore) => Promise<void>): Promise<void> {
-    const store = await this.#open();
+    const store = await openLevelObjectStore({ directory: this.directory });
     try {
       assert.equal(store.fileRepairCount, 0, "recovery repaired a file");
       for (const workload of this.#workloads) {

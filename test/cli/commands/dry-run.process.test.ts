@@ -73,7 +73,6 @@ async function stopAndMeasure(): Promise<Replicas> {
   for (const { id } of osdsOf(assertDefined(readLayout(directory), "the layout"))) {
     const store = await openLevelObjectStore({
       directory: storeDirectory(osdDirectory(directory, id)),
-      isLegacyFormat: false,
     });
     for (const { pool } of pools) {
       for (const { key, size } of await store.list({ pool, limit: LIMIT })) {

@@ -2,7 +2,7 @@
  * These tests run on real LevelDB, with tiny partitions. A copy of their files keeps unsynced changes,
  * so power losses are tested on the simulated file system (../store/power-loss-crashes.test.ts).
  */
-import { cpSync, existsSync } from "node:fs";
+import { cpSync } from "node:fs";
 import { mkdir, open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -24,7 +24,8 @@ import {
   PARTITION_NAME,
   TableScanner,
 } from "../../../osd/blob/partition-files.ts";
-import { convertExtentDatabase, openIndexDatabase } from "../../../osd/blob/partition-recovery.ts";
+import { PartitionIndex } from "../../../osd/blob/partition-index.ts";
+import { openIndexDatabase } from "../../../osd/blob/partition-recovery.ts";
 import { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.ts";
 import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
@@ -60,29 +61,41 @@ class Fixture {
       directory: join(root, "partitions"),
       partitionBytes: 200 * BLOB_BYTES,
       beforeRepair,
-      isLegacyFormat: false,
     };
     onTestFinished(() => this.store?.close());
   }
 
   /** Creates a store with one sealed partition for each list of numbers. */
   static async create(...partitions: number[][]): Promise<Fixture> {
-    return await new Fixture().#fill(partitions);
-  }
-
-  static async createLegacy(...partitions: number[][]): Promise<Fixture> {
     const fixture = new Fixture();
-    fixture.options.isLegacyFormat = true;
-    return await fixture.#fill(partitions);
+    await fixture.restart({ create: true });
+    for (const numbers of partitions) {
+      await fixture.store.write(numbers.map(blobOf));
+      await fixture.clean(-1);
+    }
+    return fixture;
   }
 
-  async #fill(partitions: number[][]): Promise<this> {
-    await this.restart({ create: true });
-    for (const numbers of partitions) {
-      await this.store.write(numbers.map(blobOf));
-      await this.clean(-1);
-    }
-    return this;
+  /** Creates a store with one sealed, logged partition. */
+  static async createLogged(numbers: number[]): Promise<Fixture> {
+    const fixture = await Fixture.create();
+    await fixture.addLoggedPartition(numbers);
+    await fixture.restart();
+    return fixture;
+  }
+
+  /** Stops the store, and adds an open partition whose blobs are in LevelDB's log, as 0.3.0 could. */
+  async addLoggedPartition(numbers: number[], { hasRecord = true } = {}): Promise<string> {
+    const name = createPartitionName((await this.names()).length + 1, nodeVfs);
+    await this.store.close();
+    const index = await PartitionIndex.open(await openIndexDatabase(this.options));
+    if (hasRecord) await index.add(name);
+    await index.close();
+    const directory = join(this.options.directory, name);
+    const database = await openLevelStore({ directory, create: true, ...EXTENT_STORE_OPTIONS });
+    await new KvBlobStore(database).write(numbers.map(blobOf));
+    await database.close();
+    return directory;
   }
 
   /** Returns the files that killing the process would leave now. */
@@ -165,48 +178,47 @@ class Fixture {
 
 const FORMATS = [
   { format: "bulk-loaded", create: Fixture.create },
-  { format: "legacy", create: Fixture.createLegacy },
+  { format: "logged", create: Fixture.createLogged },
 ];
 
-test.each(FORMATS)(
-  "$format: matches a model with reordered and replayed writes",
-  SLOW,
-  async ({ create }) => {
-    const prng = createPrng(1);
-    const fixture = await create();
-    let live: number[] = [];
-    for (let round = 0; round < 7; round++) {
-      const { store } = fixture;
-      const added = range(400 * round, 400 * (round + 1));
-      const deleted = live.filter(() => randomInt(prng, 2) === 0);
-      live = live.filter((number) => !deleted.includes(number));
-      const write = async () => {
-        await store.write(live.slice(-5).map(blobOf));
-        for (const lane of [3, 0, 2, 1]) {
-          const numbers = added.filter((number) => number % 4 === lane);
-          await store.write(numbers.map(blobOf));
-          await fixture.expectReadable([...numbers, ...live]);
-        }
-      };
-      await Promise.all([write(), fixture.cleanAll(), store.delete(deleted)]);
-      live.push(...added);
-      if (round % 3 === 2) await fixture.restart();
-      await fixture.expectExactly(live);
-    }
-    await fixture.store.delete(live);
-    await fixture.cleanAll();
-    expect(fixture.store.units).toMatchObject({ liveBytes: 0, garbageBytes: 0 });
-    expect([await fixture.names(), fixture.repairs]).toEqual([[], []]);
-    expect(await fixture.index.getRange({ gte: utf8("b") })).toEqual([]);
-  },
-);
+test("matches a model with reordered and replayed writes", SLOW, async () => {
+  const prng = createPrng(1);
+  const fixture = await Fixture.create();
+  let live: number[] = [];
+  for (let round = 0; round < 7; round++) {
+    const { store } = fixture;
+    const added = range(400 * round, 400 * (round + 1));
+    const deleted = live.filter(() => randomInt(prng, 2) === 0);
+    live = live.filter((number) => !deleted.includes(number));
+    const write = async () => {
+      await store.write(live.slice(-5).map(blobOf));
+      for (const lane of [3, 0, 2, 1]) {
+        const numbers = added.filter((number) => number % 4 === lane);
+        await store.write(numbers.map(blobOf));
+        await fixture.expectReadable([...numbers, ...live]);
+      }
+    };
+    await Promise.all([write(), fixture.cleanAll(), store.delete(deleted)]);
+    live.push(...added);
+    if (round % 3 === 2) await fixture.restart();
+    await fixture.expectExactly(live);
+  }
+  await fixture.store.delete(live);
+  await fixture.cleanAll();
+  expect(fixture.store.units).toMatchObject({ liveBytes: 0, garbageBytes: 0 });
+  expect([await fixture.names(), fixture.repairs]).toEqual([[], []]);
+  expect(await fixture.index.getRange({ gte: utf8("b") })).toEqual([]);
+});
 
 test("syncs each write and delete", async () => {
-  const { store } = await Fixture.createLegacy();
+  const fixture = await Fixture.create();
+  await fixture.store.write([blobOf(1)]);
+  const killed = fixture.copy();
+  await killed.restart();
+  await killed.expectExactly([1]);
   const batch = vi.spyOn(LevelStore.prototype, "batch");
-  await store.write([blobOf(1)]);
-  await store.delete([1]);
-  expect(batch.mock.calls.map(([, { durable }]) => durable)).toEqual([true, true, true]);
+  await fixture.store.delete([1]);
+  expect(batch.mock.calls.map(([, { durable }]) => durable)).toEqual([true]);
 });
 
 test("a start reads only the open partition, and counts repeated deletes once", async () => {
@@ -225,28 +237,17 @@ test("a start reads only the open partition, and counts repeated deletes once", 
   });
 });
 
-test("bulk-loads only once enabled, and LevelDB reads every partition after a stop", async () => {
-  const fixture = await Fixture.createLegacy([1]);
-  await fixture.clean(0);
-  await fixture.store.write([blobOf(2)]);
-  await fixture.store.enableBulkLoad();
+test("reads logged and bulk-loaded partitions, and so does LevelDB after a stop", async () => {
+  const fixture = await Fixture.createLogged([1]);
+  await fixture.addLoggedPartition([2]);
+  await fixture.restart();
   await fixture.store.write([blobOf(3)]);
   await fixture.expectExactly([1, 2, 3]);
   await fixture.store.close();
-  const paths = await Promise.all([0, 1, 2].map((at) => fixture.pathOf(at)));
-  expect(paths.map((path) => existsSync(join(path, BULK_TABLE)))).toEqual([false, false, true]);
   expect(await fixture.listWithLevel()).toEqual([1, 2, 3]);
   await fixture.restart({ verifyAll: true });
   await fixture.expectExactly([1, 2, 3]);
   expect(fixture.repairs).toEqual([]);
-});
-
-test("seals a legacy partition that is being created while bulk loading is enabled", async () => {
-  const fixture = await Fixture.createLegacy();
-  await Promise.all([fixture.store.write([blobOf(1)]), fixture.store.enableBulkLoad()]);
-  await fixture.store.write([blobOf(2)]);
-  expect(existsSync(join(await fixture.pathOf(-1), BULK_TABLE))).toBe(true);
-  await fixture.expectExactly([1, 2]);
 });
 
 test("logs a failure to seal at shutdown, and seals at the next start", async () => {
@@ -308,14 +309,6 @@ describe("cleaning", () => {
   });
 });
 
-test("a flush that fails silently loses nothing", async () => {
-  vi.spyOn(LevelStore.prototype, "flush").mockResolvedValue();
-  const fixture = await Fixture.createLegacy([1, 2]);
-  await expect(fixture.clean(0)).rejects.toMatchObject({ code: "STORE_FAILED" });
-  await fixture.restart();
-  await fixture.expectExactly([1, 2]);
-});
-
 test.each(FORMATS)(
   "$format: a kill at any step of creating, sealing and cleaning loses and leaks nothing",
   SLOW,
@@ -332,10 +325,7 @@ test.each(FORMATS)(
       if (create === Fixture.create)
         expect(await image.listWithLevel()).toEqual(expect.arrayContaining([1, 3, 5]));
       await image.cleanAll();
-      // The legacy writer's batch records the last state a second time.
-      const expected = images.slice(create === Fixture.create ? -1 : -2).includes(image)
-        ? [1, 3, 5, 6]
-        : [1, 3, 5];
+      const expected = image === images.at(-1) ? [1, 3, 5, 6] : [1, 3, 5];
       await image.expectExactly(expected);
       expect([image.store.units.liveBytes, image.repairs]).toEqual([
         expected.length * BLOB_BYTES,
@@ -384,8 +374,15 @@ describe("damage", () => {
     }
   });
 
-  test.each(FORMATS)("$format: an open partition without a record is kept", async ({ create }) => {
-    const running = await create();
+  test("a logged partition without a record is kept", async () => {
+    const fixture = await Fixture.create();
+    await fixture.addLoggedPartition([1], { hasRecord: false });
+    await fixture.restart();
+    await fixture.expectExactly([1]);
+  });
+
+  test("an open partition without a record is kept", async () => {
+    const running = await Fixture.create();
     await running.store.write([blobOf(1)]);
     const key = utf8(`p${(await running.names())[0]}`);
     await running.index.batch([{ type: "delete", key }], DURABLE);
@@ -431,10 +428,8 @@ describe("damage", () => {
   });
 
   test("an open partition without a manifest keeps its tables and its log", async () => {
-    const fixture = await Fixture.createLegacy([1]);
-    await fixture.store.write([blobOf(2)]);
-    await fixture.store.close();
-    const directory = await fixture.pathOf(1);
+    const fixture = await Fixture.createLogged([1]);
+    const directory = await fixture.addLoggedPartition([2]);
     const reopened = new KvBlobStore(await openLevelStore({ directory, ...EXTENT_STORE_OPTIONS }));
     await reopened.write([blobOf(3)]);
     await reopened.close();
@@ -451,8 +446,8 @@ describe("damage", () => {
   });
 
   test("a read error while a partition is indexed loses no blob", async () => {
-    const fixture = await Fixture.createLegacy();
-    await fixture.store.write([blobOf(1)]);
+    const fixture = await Fixture.create();
+    await fixture.addLoggedPartition([1]);
     const handle = await open(fixture.root);
     await handle.close();
     vi.spyOn(TableScanner.prototype, "scan").mockImplementationOnce(function (
@@ -477,52 +472,4 @@ describe("damage", () => {
     await fixture.restart({ verifyAll: true });
     await fixture.expectExactly([1, 2]);
   });
-});
-
-test("syncs converted partitions before the rename that commits them", async () => {
-  const fixture = new Fixture();
-  const { root, options } = fixture;
-  const directory = join(root, "extent");
-  const old = new KvBlobStore(
-    await openLevelStore({ directory, create: true, ...EXTENT_STORE_OPTIONS }),
-  );
-  await old.write([blobOf(1)]);
-  await old.close();
-  const { syncs } = await recordSyncs(async () => existsSync(options.directory));
-  await convertExtentDatabase(directory, options);
-  expect(syncs.slice(-3)).toEqual([
-    { inode: await inodeOf(await fixture.pathOf(0)), observed: false },
-    { inode: await inodeOf(options.directory), observed: false },
-    { inode: await inodeOf(root), observed: true },
-  ]);
-});
-
-test("converts a single extent database without copying it, despite kills", SLOW, async () => {
-  const fixture = new Fixture();
-  const directory = join(fixture.root, "extent");
-  const database = await openLevelStore({ directory, create: true, ...EXTENT_STORE_OPTIONS });
-  const old = new KvBlobStore(database);
-  for (const first of [0, 150, 300]) {
-    await old.write(range(first, first + 150).map(blobOf));
-    await database.flush();
-  }
-  await old.delete(range(0, 450).filter((number) => !isOdd(number)));
-  await database.flush();
-  await old.write([blobOf(448)]);
-  await old.close();
-  const percents: number[] = [];
-  const convert = ({ root, options }: Fixture) =>
-    convertExtentDatabase(join(root, "extent"), options, (percent) => percents.push(percent));
-  const images = await fixture.recordKills(() => convert(fixture));
-  expect(percents).toEqual([0, 20, 40, 60, 80, 100]);
-  expect((await stat((await largestFile(directory, ".ldb")).path)).nlink).toBe(2);
-  const live = [448, ...range(0, 450).filter(isOdd)];
-  for (const image of [...images.filter((_, at) => at % 3 === 0), fixture]) {
-    if (!existsSync(image.options.directory)) await convert(image);
-    await image.restart();
-    expect(image.store.units).toMatchObject({ size: 5, garbageBytes: 225 * BLOB_BYTES });
-    await image.expectExactly(live);
-  }
-  await fixture.cleanAll();
-  await fixture.expectExactly(live);
 });

@@ -8,6 +8,7 @@ import {
   recordOsd,
   removeIdentity,
   storeDirectory,
+  upgradeFormat,
 } from "../../../osd/daemon/data-directory.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -28,6 +29,7 @@ test("an empty directory gets an identity once and keeps it", async () => {
   expect(await readIdentity(directory)).toBeUndefined();
   const identity = await claimDirectory(directory, "ours");
   expect(identity).toEqual({
+    format: 4,
     cluster: "ours",
     uuid: expect.stringMatching(/^[0-9a-f-]{36}$/),
   });
@@ -37,24 +39,18 @@ test("an empty directory gets an identity once and keeps it", async () => {
   expect(await claimDirectory(directory, "ours")).toEqual({ ...identity, osd: 3 });
   expect(await readdir(directory)).toEqual(["osd.json", "store"]);
   const text = await readFile(join(directory, "osd.json"), "utf8");
-  expect(JSON.parse(text)).toEqual({ format: 3, ...identity, osd: 3 });
+  expect(JSON.parse(text)).toEqual({ ...identity, osd: 3 });
 });
 
-test.each([{ format: 1 }, { format: 1, blobStore: "leveldb" }, { format: 2, blobStore: "files" }])(
-  "claiming a directory of format $format locks out older versions",
-  async (fields) => {
-    const directory = await createOsdDirectory();
-    const path = join(directory, "osd.json");
-    const old = { cluster: "ours", uuid: "u", osd: 3, recoveryZxid: 7, ...fields };
-    await writeFile(path, JSON.stringify(old));
-    await expect(claimDirectory(directory, "theirs")).rejects.toMatchObject({
-      code: "CONFIG_INVALID",
-    });
-    expect(JSON.parse(await readFile(path, "utf8"))).toEqual(old);
-    await claimDirectory(directory, "ours");
-    expect(JSON.parse(await readFile(path, "utf8"))).toEqual({ ...old, format: 3 });
-  },
-);
+test("upgradeFormat keeps the other fields, and never lowers the format", async () => {
+  const directory = await createOsdDirectory();
+  const fields = { cluster: "ours", uuid: "u", osd: 3, recoveryZxid: 7 };
+  await writeFile(join(directory, "osd.json"), JSON.stringify({ format: 3, ...fields }));
+  expect(await claimDirectory(directory, "ours")).toEqual({ format: 3, ...fields });
+  for (const format of [5, 4])
+    expect(await upgradeFormat(directory, format)).toEqual({ format: 5, ...fields });
+  expect(await readIdentity(directory)).toEqual({ format: 5, ...fields });
+});
 
 test("concurrent claims of an empty directory return the same identity", async () => {
   const directory = newPath();
@@ -110,7 +106,6 @@ test.each([
   ["null", "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours"}', "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours", "uuid": "u", "osd": -1}', "STORE_CORRUPT"],
-  ['{"format": 2, "cluster": "ours", "uuid": "u", "blobStore": "tape"}', "STORE_CORRUPT"],
   ['{"format": 6}', "PROGRAM_OUTDATED"],
 ])("rejects the identity file %j", async (text, code) => {
   const directory = newPath();

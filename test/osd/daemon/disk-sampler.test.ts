@@ -43,7 +43,7 @@ test.each([
 test("a store probes both of its devices", async () => {
   const [directory, metadata] = [temporaryDirectory(), temporaryDirectory()];
   await linkMetadata(directory, metadata, true);
-  const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
+  const store = await openLevelObjectStore({ directory, create: true });
   expect(await store.probeDisk?.().finally(() => store.close())).toBeGreaterThanOrEqual(0);
   for (const each of [directory, metadata]) expect(existsSync(join(each, "probe"))).toBe(true);
 });

@@ -60,7 +60,6 @@ export async function expectOnDisk(
 ): Promise<void> {
   const store = await openLevelObjectStore({
     directory: storeDirectory(directory),
-    isLegacyFormat: false,
   });
   try {
     for (const [name, content] of contents) {

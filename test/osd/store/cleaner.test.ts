@@ -8,7 +8,7 @@ const MIB = 1 << 20;
 
 /** Each unit has 100 MiB, of which the given percentage is garbage. */
 function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
-  const units = new UsageTable<string>();
+  const units = new UsageTable();
   for (const [unit, garbage] of percentages.entries()) {
     units.set(`${unit}`, { liveBytes: (100 - garbage) * MIB, garbageBytes: garbage * MIB });
   }

@@ -25,9 +25,10 @@ async function fillStore({ count = 24, size = MIB } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
   const disk = { freeBytes: 1 << 30 };
   const open = async () => {
-    const levels = await openLevelStores(directory, { create: true, isLegacyFormat: false });
+    const levels = await openLevelStores(directory, { create: true });
     const freeBytes = async () => disk.freeBytes;
-    const compaction = { ...nodePlatform, ...levels, freeBytes, metaFreeBytes: freeBytes };
+    const limits = { freeBytes, metaFreeBytes: freeBytes };
+    const compaction = { ...nodePlatform, ...levels, extents: levels.blobs, ...limits };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
     const store = await openObjectStore({ ...levels, space, compaction });
     return { levels, store };
@@ -109,7 +110,7 @@ test("rewrites a mostly live unit only when the disk is nearly full", async () =
 
 test("postpones a compaction until its output fits on the disk", async () => {
   const store = await fillStore();
-  const compact = vi.spyOn(store.levels.extents, "clean");
+  const compact = vi.spyOn(store.levels.blobs, "clean");
   await store.remove((index) => index % 2 === 0);
   store.disk.freeBytes = 20 * MIB;
   await store.reclaim();
@@ -154,8 +155,8 @@ test("removes a unit without live data even if the disk is full", async () => {
 
 test("skips an unreadable partition until its live data changes", async () => {
   const store = await fillStore();
-  await store.levels.extents.clean("the open partition");
-  const clean = vi.spyOn(store.levels.extents, "clean");
+  await store.levels.blobs.clean("the open partition");
+  const clean = vi.spyOn(store.levels.blobs, "clean");
   await truncate((await largestFile(join(store.directory, "partitions"), ".ldb")).path, 20 * MIB);
   await store.remove((index) => index < 20);
   await store.reclaim();

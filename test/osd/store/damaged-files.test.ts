@@ -20,22 +20,23 @@ import { keyOf, patternOf, writeFull } from "../../harness/conformance/object-st
 import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../harness/corrupt-file.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
-import { moveToSegments } from "../blob/legacy-segments.ts";
 
-/** The last object is in a segment, and the others are in a partition. */
+/** The last object is in a second partition, whose table is smaller than that of the first. */
 const SIZES = [8_000, 8_001, 8_002, 20_000];
 const LEVEL_STORE = new URL("../../../build/cluster/kv/level-store.js", import.meta.url);
 
 let directory: string;
-const open = () => openLevelObjectStore({ directory, isLegacyFormat: false });
+const open = () => openLevelObjectStore({ directory });
 const tableOf = (database: string) => largestFile(join(directory, database), ".ldb");
 
 beforeEach(async () => {
   directory = join(temporaryDirectory(), "store");
-  const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
-  for (const size of SIZES) await write(store, size);
+  const store = await openLevelObjectStore({ directory, create: true });
+  for (const size of SIZES.slice(0, -1)) await write(store, size);
   await store.close();
-  await moveToSegments(directory);
+  const reopened = await open();
+  for (const size of SIZES.slice(-1)) await write(reopened, size);
+  await reopened.close();
   // Reopening turns the logs into tables.
   await (await open()).close();
 });
@@ -76,7 +77,7 @@ async function findNewestEntry(): Promise<number> {
   return at - (at % BLOCK_BYTES);
 }
 
-test.each(["meta", "partitions", "partitions/index", "segment-index", "segments", "journal"])(
+test.each(["meta", "partitions", "partitions/index", "journal"])(
   "an OSD does not create a missing %s",
   async (name) => {
     await rm(join(directory, name), { recursive: true });
@@ -134,15 +135,12 @@ describe("offline readers", () => {
 });
 
 describe("a damaged table", () => {
-  test.each(["meta", "witness", "partitions/index", "segment-index"])(
-    "of %s is rebuilt",
-    async (name) => {
-      const { path, size } = await tableOf(name);
-      await truncate(path, size - 60);
-      await expectAfterStart(4, 1);
-      await expectAfterStart(4, 1);
-    },
-  );
+  test.each(["meta", "witness", "partitions/index"])("of %s is rebuilt", async (name) => {
+    const { path, size } = await tableOf(name);
+    await truncate(path, size - 60);
+    await expectAfterStart(4, 1);
+    await expectAfterStart(4, 1);
+  });
 
   test("of meta is not repaired without guards", async () => {
     await rm(join(directory, "witness"), { recursive: true });
@@ -168,7 +166,7 @@ describe("a damaged table", () => {
   });
 
   test("may take the batch markers with it", async () => {
-    await rm((await tableOf("segment-index")).path);
+    await rm((await tableOf("partitions/index")).path);
     await expectAfterStart(4, 1);
   });
 
@@ -206,7 +204,7 @@ describe("a damaged table", () => {
   });
 
   test("that recovery runs into is repaired by the same start", async () => {
-    await overwriteBytes((await tableOf("segment-index")).path, 0, Buffer.alloc(16, 0xff));
+    await overwriteBytes((await tableOf("partitions/index")).path, 0, Buffer.alloc(16, 0xff));
     await expectAfterStart(4, 1);
   });
 
@@ -236,8 +234,8 @@ test("a torn write of an object that contains a LevelDB log is not damage", asyn
   }
   await store.close();
   const embedded = await readFile((await largestFile(join(directory, "meta"), ".log")).path);
-  const stores = await openLevelStores(directory, { isLegacyFormat: false });
-  await stores.extents.write([{ number: 0, bytes: Buffer.concat([embedded, patternOf(100, 1)]) }]);
+  const stores = await openLevelStores(directory);
+  await stores.blobs.write([{ number: 0, bytes: Buffer.concat([embedded, patternOf(100, 1)]) }]);
   await closeLevelStores(stores);
   const { path, size } = await largestFile(join(directory, "partitions"), ".log");
   await truncate(path, size - 50);
@@ -259,9 +257,6 @@ describe("damage in the newest journal entry", () => {
     await store.close();
     await flipBit(join(directory, "journal"), (await findNewestEntry()) + 30);
     await cp(join(directory, "journal"), join(old, "journal"));
-    await expectRejection(
-      openLevelObjectStore({ directory: old, isLegacyFormat: false }),
-      "STORE_CORRUPT",
-    );
+    await expectRejection(openLevelObjectStore({ directory: old }), "STORE_CORRUPT");
   });
 });

@@ -25,13 +25,13 @@ function mount(bytes: number) {
 withTmpfs("a store without a free byte starts, reads and frees space", async () => {
   const { disk, directory, hasBallast } = mount(256 * MIB);
   const data = patternOf(3 * MIB, 1);
-  const first = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
+  const first = await openLevelObjectStore({ directory, create: true });
   await writeFull(first, await first.open(keyOf("a")), data);
   for (let step = 0; step < 4; step++) await first.space();
   await first.close();
   disk.fill();
 
-  const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
+  const store = await openLevelObjectStore({ directory });
   onTestFinished(() => store.close());
   const object = await store.open(keyOf("a"));
   expectBytes(await store.read(object, 0, data.length), data);
@@ -50,7 +50,7 @@ withTmpfs("a store without a free byte starts, reads and frees space", async () 
 
 withTmpfs("a small disk gets small partitions", async () => {
   const { directory } = mount(128 * MIB);
-  const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
+  const store = await openLevelObjectStore({ directory, create: true });
   onTestFinished(() => store.close());
   for (const name of "abc")
     await writeFull(store, await store.open(keyOf(name)), patternOf(3 * MIB, 1));

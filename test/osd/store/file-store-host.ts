@@ -72,7 +72,6 @@ export class FileStoreHost extends DiskFixture {
       platform: simPlatform(env, this.#options),
       memory: { cacheBytes: this.#options.cacheBytes ?? 0, metaBufferBytes: 0 },
       create: this.#isNew,
-      isLegacyFormat: false,
       onRepair: (problem: string) => void this.repairs.push(problem),
     };
   }

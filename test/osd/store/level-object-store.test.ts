@@ -20,7 +20,7 @@ objectStoreSuite("object store on disk", async () => {
   return {
     persistent: true,
     async open() {
-      const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+      const store = await openLevelObjectStore({ create: true, directory });
       stores.push(store);
       return store;
     },
@@ -38,18 +38,16 @@ describe("an on-disk store", () => {
   });
 
   test("can be opened by only one process at a time", async () => {
-    const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
-    await expect(
-      openLevelObjectStore({ create: true, directory, isLegacyFormat: false }),
-    ).rejects.toMatchObject({
+    const store = await openLevelObjectStore({ create: true, directory });
+    await expect(openLevelObjectStore({ create: true, directory })).rejects.toMatchObject({
       code: "STORE_LOCKED",
     });
     await store.close();
-    await (await openLevelObjectStore({ create: true, directory, isLegacyFormat: false })).close();
+    await (await openLevelObjectStore({ create: true, directory })).close();
   });
 
   test("reports the space of its disk", async () => {
-    const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ create: true, directory });
     const { totalBytes, usedBytes } = await store.space();
     expect(totalBytes).toBeGreaterThan(usedBytes);
     expect(usedBytes).toBeGreaterThan(0);
@@ -57,7 +55,7 @@ describe("an on-disk store", () => {
   });
 
   test("fails with STORE_FAILED if its directory disappears", async () => {
-    const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ create: true, directory });
     const aside = `${directory}-aside`;
     await rename(directory, aside);
     await expect(store.space()).rejects.toMatchObject({ code: "STORE_FAILED" });
@@ -66,7 +64,7 @@ describe("an on-disk store", () => {
   });
 
   test("counts extents and their garbage in its space", async () => {
-    const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ create: true, directory });
     const { storeBytes: emptyBytes = 0 } = await store.space();
     const measureMebibytes = async () => {
       const { storeBytes = 0, garbageBytes = 0 } = await store.space();
@@ -89,7 +87,7 @@ describe("an on-disk store", () => {
   });
 
   test("stores objects that are larger than its write buffers", async () => {
-    const store = await openLevelObjectStore({ create: true, directory, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ create: true, directory });
     const object = await store.open(keyOf("a"));
     const bytes = patternOf(9 << 20, 1);
     await writeFull(store, object, bytes);

@@ -65,7 +65,7 @@ test.each([false, true])(
     });
     expect((await readdir(metadata)).includes("index")).toBe(movesIndex);
     expect((await readdir(join(directory, "partitions"))).includes("index")).toBe(!movesIndex);
-    expect((await readIdentity(root))?.format).toBe(movesIndex ? 5 : undefined);
+    expect((await readIdentity(root))?.format).toBe(movesIndex ? 5 : 4);
     expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
     const before = await hashFiles(metadata);
     for await (const finding of fsckDirectory({ directory })) expect.fail(finding.text);

@@ -36,7 +36,7 @@ export class TwoDevices extends DiskFixture {
     };
     const create = this.#prefixes.size === 0;
     if (create) await createDirectory("/ssd", vfs);
-    const options = { vfs, openDatabase, create, partitionBytes: 0, isLegacyFormat: false };
+    const options = { vfs, openDatabase, create, partitionBytes: 0 };
     const beforeRepair = async (problem: string) => expect.unreachable(problem);
     return await MovableIndex.open(
       { ...options, clock: realClock, directory: "/hdd", beforeRepair },

@@ -125,6 +125,5 @@ test("part checksums need the feature, and skip the gateway's pools", () => {
   const settings = assertDefined(map.poolSettings.get(KEY.pool), "the pool");
   const poolSettings = new Map([[KEY.pool, { ...settings, application: GATEWAY_APPLICATION }]]);
   expect([...selectPartChecksumPools(map)]).toEqual([KEY.pool]);
-  expect([...selectPartChecksumPools({ ...map, features: new Set() })]).toEqual([]);
   expect([...selectPartChecksumPools({ ...map, poolSettings })]).toEqual([]);
 });

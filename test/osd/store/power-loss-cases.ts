@@ -17,11 +17,11 @@ export const createHost = (seed: number) =>
 /** Opens a store with one sealed partition for each list of blob numbers. */
 export async function createPartitions(host: FileStoreHost, ...partitions: number[][]) {
   for (const numbers of partitions) {
-    const { extents } = await host.startComponents();
-    await extents.write(numbers.map(blobOf));
-    await extents.close();
+    const { blobs } = await host.startComponents();
+    await blobs.write(numbers.map(blobOf));
+    await blobs.close();
   }
-  return (await host.startComponents()).extents;
+  return (await host.startComponents()).blobs;
 }
 
 /** Cleans the partition with the highest share of garbage. */
@@ -32,16 +32,16 @@ export function clean(store: PartitionedBlobStore) {
 
 /** Restarts with a full verification. The blobs in `optional` may or may not exist. */
 export async function expectBlobs(host: FileStoreHost, numbers: number[], optional: number[] = []) {
-  const { extents } = await host.startComponents({ verifyAll: true });
+  const { blobs } = await host.startComponents({ verifyAll: true });
   const listed: number[] = [];
-  for await (const number of extents.list({ first: 0, end: 100 })) {
+  for await (const number of blobs.list({ first: 0, end: 100 })) {
     listed.push(number);
-    expect(blobOf(number).bytes.equals((await extents.read(number)) ?? Buffer.of())).toBe(true);
+    expect(blobOf(number).bytes.equals((await blobs.read(number)) ?? Buffer.of())).toBe(true);
   }
   expect(listed.filter((number) => !optional.includes(number))).toEqual(numbers);
-  expect([extents.units.liveBytes, host.repairs]).toEqual([listed.length * BLOB_BYTES, []]);
+  expect([blobs.units.liveBytes, host.repairs]).toEqual([listed.length * BLOB_BYTES, []]);
   const names = await host.disk.files.mount().readdir(PARTITIONS_PATH);
-  expect(names.filter((name) => extents.units.get(name) === undefined)).toEqual(["index"]);
+  expect(names.filter((name) => blobs.units.get(name) === undefined)).toEqual(["index"]);
 }
 
 export function commitRecord(store: ObjectStore): Promise<void> {

@@ -26,7 +26,6 @@ const PREFIXES: Readonly<Record<string, Uint8Array>> = {
   meta: META,
   witness: GUARDS,
   index: utf8("i"),
-  "segment-index": utf8("s"),
 };
 
 export function simPlatform(

@@ -37,7 +37,7 @@ async function createStore() {
       return database;
     },
   };
-  const options = { directory, platform, isLegacyFormat: false };
+  const options = { directory, platform };
   const created = await openLevelObjectStore({ ...options, create: true });
   for (const name of NAMES) {
     await putObject(created, name, { data: Buffer.alloc(DATA_BYTES, name) });

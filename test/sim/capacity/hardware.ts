@@ -96,7 +96,6 @@ async function openStore(env: SimEnv<never>, { osdNode }: OsdNodeOptions) {
       identifyDisk: async () => env.name,
     }),
     create: osdNode.initializedDisk === undefined,
-    isLegacyFormat: false,
     log: env.log,
   }).catch((cause: unknown) => {
     throw new Error(`${env.name} cannot open its store: ${cause}`, { cause });

@@ -216,7 +216,6 @@ export async function openFileStore(
       directory: STORE_PATH,
       platform: simPlatform({ vfs, clock: env.clock, store: env.store }, { detectDeviceClass }),
       create: osdNode.initializedDisk !== osdNode.diskCount,
-      isLegacyFormat: false,
       log: env.log,
       onRepair: (problem) => env.log.warn(`repairing the store: ${problem}`),
     });

@@ -273,7 +273,6 @@ class MeteredCluster {
       platform: simPlatform(parts, { maxPartitionBytes: 1 << 20, journalBytes: 64 << 10 }),
       memory: { cacheBytes: 0, metaBufferBytes: 0 },
       create,
-      isLegacyFormat: false,
     });
   }
 }

@@ -144,7 +144,7 @@ class MeteredCluster {
 
   async #openStore(directory: string): Promise<ObjectStore> {
     mkdirSync(directory);
-    const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ directory, create: true });
     store.space = async () => ROOMY_DISK;
     this.#stores.push(store);
     return store;

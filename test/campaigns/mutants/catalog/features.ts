@@ -28,15 +28,4 @@ export const FEATURE_MUTANTS: readonly Mutant[] = [
     replace: "return name as Feature;",
     killedBy: { test: "test/cluster/map/features.test.ts", title: "teleport" },
   },
-  {
-    name: "features/older-store-converted",
-    invariant: "A store from before the baseline is refused unchanged (C12).",
-    file: "osd/daemon/baseline.ts",
-    find: "predatesBaseline(map)) return true;",
-    replace: "predatesBaseline(map)) return false;",
-    killedBy: {
-      test: "test/campaigns/upgrade/data-directories.process.test.ts",
-      title: "is refused and left unchanged",
-    },
-  },
 ];

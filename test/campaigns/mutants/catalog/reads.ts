@@ -77,14 +77,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
     killedBy: { test: parts, title: "fails its own reads" },
   },
   {
-    name: "reads/parts-before-feature",
-    invariant: "R20: part checksums are written only with the feature.",
-    file: "osd/store/part-checksums.ts",
-    find: 'features.has("local-reads")',
-    replace: "features.size >= 0",
-    killedBy: { test: parts, title: "need the feature" },
-  },
-  {
     name: "reads/table-crc-omits-header",
     invariant: "R17: a block's CRC is valid for LevelDB.",
     file: "osd/blob/bulk-table.ts",

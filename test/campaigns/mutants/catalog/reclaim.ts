@@ -134,14 +134,6 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     killedBy: { test: BULK_TEST, title: "is not changed through the link" },
   },
   {
-    name: "reclaim/bulk-loads-before-feature",
-    invariant: "C12: no table is bulk-loaded before the feature is enabled.",
-    file: "osd/blob/partitioned-blob-store.ts",
-    find: "options.isLegacyFormat",
-    replace: "false",
-    killedBy: { test: PARTITION_TEST, title: "bulk-loads only once enabled" },
-  },
-  {
     name: "reclaim/repair-corrects-last-append",
     invariant: "R17: the last append is not corrected, even if an earlier one is.",
     file: "osd/blob/bulk-table.ts",
@@ -156,22 +148,6 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     find: "(?:ldb|log)",
     replace: "ldb",
     killedBy: { test: PARTITION_TEST, title: "without a record is kept" },
-  },
-  {
-    name: "reclaim/upgrade-ignores-rotation",
-    invariant: "R17: no legacy partition takes writes once bulk loading is enabled.",
-    file: "osd/blob/partitioned-blob-store.ts",
-    find: "another legacy partition.\n    await this.#rotation;",
-    replace: "another legacy partition.",
-    killedBy: { test: PARTITION_TEST, title: "that is being created while bulk loading" },
-  },
-  {
-    name: "reclaim/trusts-flush",
-    invariant: "R13: a copy replaces its sources only if its tables hold every blob.",
-    file: "osd/blob/partition-writer.ts",
-    find: "isComplete ? contents : undefined",
-    replace: "isComplete ? contents : { ...contents }",
-    killedBy: { test: PARTITION_TEST, title: "a flush that fails silently" },
   },
   {
     name: "reclaim/removes-partition-under-read",

@@ -2,14 +2,6 @@
 import type { Mutant } from "../mutant.ts";
 
 const AT_END = { test: "test/osd/store/power-loss.test.ts", title: "everything is synced" };
-const SEGMENTS = {
-  test: "test/osd/store/power-loss-crashes.test.ts",
-  title: "while converted segments are removed",
-};
-const CONVERSION = {
-  test: "test/osd/blob/partitioned-blob-store.test.ts",
-  title: "syncs converted partitions",
-};
 const DURABLE_FILE = { test: "test/cluster/kv/durable-file.test.ts", title: "a power loss" };
 
 export const SYNC_MUTANTS: readonly Mutant[] = [
@@ -114,46 +106,6 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
       test: "test/osd/blob/partitioned-blob-store.test.ts",
       title: "an open partition without a manifest",
     },
-  },
-  {
-    name: "unsynced/converted-tables",
-    invariant: "R8: the links to converted tables are durable before the commit.",
-    file: "osd/blob/partition-recovery.ts",
-    find: "await syncDirectory(directory, vfs);",
-    replace: "",
-    killedBy: CONVERSION,
-  },
-  {
-    name: "unsynced/converted-partitions",
-    invariant: "R8: converted partitions are durable before the commit.",
-    file: "osd/blob/partition-recovery.ts",
-    find: "await syncDirectory(staging, vfs);",
-    replace: "",
-    killedBy: CONVERSION,
-  },
-  {
-    name: "unsynced/conversion-commit",
-    invariant: "R8: a conversion is durable before its source is removed.",
-    file: "osd/blob/partition-recovery.ts",
-    find: "renameDurably(staging, options.directory, vfs)",
-    replace: "vfs.rename(staging, options.directory)",
-    killedBy: CONVERSION,
-  },
-  {
-    name: "unsynced/segment-removal",
-    invariant: "R7: no segment file outlives the segment index.",
-    file: "osd/store/level-object-store.ts",
-    find: "await syncDirectory(join(store, SEGMENTS), vfs);",
-    replace: "",
-    killedBy: SEGMENTS,
-  },
-  {
-    name: "unsynced/segment-index-removal",
-    invariant: "R7: the segment index does not outlive the directory of the segments.",
-    file: "osd/store/level-object-store.ts",
-    find: "await syncDirectory(metadata, vfs);",
-    replace: "",
-    killedBy: SEGMENTS,
   },
   {
     name: "unsynced/direct-journal-write",

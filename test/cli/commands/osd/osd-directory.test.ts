@@ -67,7 +67,7 @@ describe("kelp osd mkfs and fsck", () => {
   test("fsck lists corrupt objects and exits with 1", async () => {
     await mkfs("d");
     const directory = storeDirectory(at("d"));
-    const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ directory });
     const object = await store.open({ pool: poolId(1), hash: 1, name: "photo" });
     const payload = new Uint8Array(CHANGE.size);
     await store.commit({ sequencer: "a", changes: [{ object, change: CHANGE, payload }] });
@@ -76,7 +76,7 @@ describe("kelp osd mkfs and fsck", () => {
       exitCode: 0,
       out: expect.stringMatching(/1 object, .*no errors found/),
     });
-    const stores = await openLevelStores(directory, { isLegacyFormat: false });
+    const stores = await openLevelStores(directory);
     await stores.blobs.write([{ number: 1, bytes: new Uint8Array(5) }]);
     await closeLevelStores(stores);
     const { out, err, exitCode } = await fsck("d");
@@ -88,7 +88,7 @@ describe("kelp osd mkfs and fsck", () => {
   test("fsck advises a second repair, not a replacement, after it rebuilds the index", async () => {
     await mkfs("e");
     const directory = storeDirectory(at("e"));
-    const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
+    const store = await openLevelObjectStore({ directory });
     const object = await store.open({ pool: poolId(1), hash: 1, name: "photo" });
     const payload = new Uint8Array(CHANGE.size);
     for (const change of [CHANGE, CHANGE])
