@@ -9,8 +9,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
-import { fileError } from "../blob/file-reader.ts";
-import { MIN_FORMAT, readIdentity, storeDirectory } from "./data-directory.ts";
+import { MIN_FORMAT, readIdentity, storeDirectory, storeFailure } from "./data-directory.ts";
 
 /** Includes the staging directory of an interrupted cleaning, which may be the only copy. */
 const MIXED_PARTITION_NAME = /-mixed(?:\.tmp)?$/;
@@ -58,7 +57,7 @@ async function findOutdatedLayout(directory: string): Promise<string | undefined
 
 async function listNames(directory: string): Promise<string[]> {
   const names = await ignoreMissing(readdir(directory)).catch((error: unknown) => {
-    throw fileError(error, "read", directory);
+    throw storeFailure(`cannot read ${directory}`, error);
   });
   return names ?? [];
 }

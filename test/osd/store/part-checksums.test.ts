@@ -120,7 +120,7 @@ test("other pools keep the previous format", async () => {
   expect([encodeHead(head())[0], await read(0, 1)]).toEqual([3, [EXTENT_BYTES]]);
 });
 
-test("part checksums need the feature, and skip the gateway's pools", () => {
+test("part checksums skip the gateway's pools", () => {
   const map = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ pgNum: 1 }] });
   const settings = assertDefined(map.poolSettings.get(KEY.pool), "the pool");
   const poolSettings = new Map([[KEY.pool, { ...settings, application: GATEWAY_APPLICATION }]]);
