@@ -41,10 +41,11 @@ export interface CatalogRecord {
   readonly revision: number;
 }
 
-export type CatalogAccess = Pick<
-  FencingEnvironment,
-  "client" | "findPool" | "reportDamage" | "hasJournal"
->;
+export interface CatalogAccess
+  extends Pick<FencingEnvironment, "client" | "findPool" | "reportDamage"> {
+  /** Set by checks and repairs. A change that bypasses the journal makes the next backup a full one. */
+  readonly bypassesJournal?: boolean;
+}
 
 /**
  * Restricts a catalog to the records of one provisioner (invariant A8). Other records appear not to
@@ -309,7 +310,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       if (names.length === 0) return result;
       if (hasNewRecord) await this.#reserveInScope(transaction);
       const digest = digestSteps([...guards, ...changes]);
-      if (!isProbe && this.#access.hasJournal?.())
+      if (!isProbe && !this.#access.bypassesJournal)
         changes.push(call(journalClass.append, { names, digest }));
       if (!isProbe) changes.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest));
       // A removal starts with catalog changes, so a full cluster refuses only new records.
@@ -395,7 +396,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     throw new OperationError("EXISTS", `the ${this.#service.noun} catalog already exists`);
   }
 
-  /** Returns the OSDs' time (invariant G20). Requires the feature "history". */
+  /** Returns the OSDs' time (invariant G20). */
   async readTime() {
     const result = await this.operate([call(spaceClass.readTime, {})]);
     return decodeOutput(spaceClass.readTime, this.#checks.checkResult(result).results.at(-1));

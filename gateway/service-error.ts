@@ -39,7 +39,6 @@ const SERVICE_ERRORS = {
   STALE_REPLICA_STREAM: "client",
   UNKNOWN_STORAGE_CLASS: "client",
   /** The request would store a format that a daemon of the cluster may not support. */
-  FEATURE_DISABLED: "client",
   MASTER_KEY_NOT_FOUND: "client",
   MASTER_KEY_DISABLED: "client",
   /** The SSE-C key is wrong or missing, or the object has none. */

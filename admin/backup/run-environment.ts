@@ -73,10 +73,10 @@ export function createRunEnvironment(context: OperationContext) {
 
 /** Shows the transfers of `body` as background work in `kelp top`. */
 async function reportLoad(context: OperationContext, store: S3Store, body: () => Promise<void>) {
-  const [map, controller] = [await context.map(), await openController(context)];
+  const controller = await openController(context);
   const { clock, session } = context;
   const meter = new LoadMeter();
   store.onTransfer = (bytes) => meter.recordBackground("backup", 1, bytes);
-  const reporter = new LoadReporter({ meter, controller, map: () => map, clock, log: session.log });
+  const reporter = new LoadReporter({ meter, controller, clock, log: session.log });
   await body().finally(() => reporter.finish());
 }

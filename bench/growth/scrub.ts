@@ -136,10 +136,7 @@ async function fill({ cluster, model, bytes }: Site, objectBytes: number) {
   async function scrub(): Promise<void> {
     const startMs = Date.now();
     const interval = `${Math.floor(0.75 * (startMs - createdAtMs))}ms`;
-    const isPeriodic = cluster.map.features.has("large-stores");
-    if (isPeriodic) await cluster.set("osd", "deep-scrub-interval", interval);
-    // A requested scrub of an older build does the same work, and does not repeat any PG.
-    else for (const seed of SEEDS) await client.commandPg({ pool, seed }, "deep-scrub");
+    await cluster.set("osd", "deep-scrub-interval", interval);
     for (const seed of SEEDS) {
       const isScrubbed = async () =>
         JSON.parse(await client.describePg({ pool, seed })).lastScrub.deepMs > startMs;

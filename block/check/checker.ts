@@ -29,7 +29,8 @@ export function createVolumeChecker(
   const { findPool } = environment;
   const search = new SurvivorSearch();
   const unrecorded = new UnrecordedObjects();
-  const openCatalog = ({ client }: CheckContext) => new Catalog({ client, findPool });
+  const openCatalog = ({ client }: CheckContext) =>
+    new Catalog({ client, findPool, bypassesJournal: true });
   const isStale = (context: CheckContext) =>
     isCatalogStale(context, openCatalog(context), listPools());
   return new CatalogChecker<VolumeRecord>({

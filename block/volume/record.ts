@@ -160,7 +160,6 @@ export const volumeRecord = extendedRecord(
     emptyLayer: optional(u32),
   },
   { historyBudgetBytes: optional(u53) },
-  // Needs the feature "insight".
   { rateLimit: optional(volumeRateLimit) },
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;

@@ -289,7 +289,7 @@ export class Volumes {
     return changed;
   }
 
-  /** In `change`, 0 removes a limit and an omitted limit is unchanged. Needs the feature "insight". */
+  /** In `change`, 0 removes a limit and an omitted limit is unchanged. */
   async setRateLimit(name: string, change: RateLimit): Promise<VolumeRecord> {
     const changed = await this.catalog.update({ name }, (volume) => {
       checkNotRemoving(volume);

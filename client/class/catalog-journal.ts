@@ -23,7 +23,7 @@ const recordName = boundedString(MAX_OMAP_KEY_SIZE);
 const changeFields = { names: list(recordName, { max: MAX_OPERATION_STEPS }), digest: bytes };
 export const catalogChange = versioned(1, record({ previous: optional(bytes), ...changeFields }));
 
-/** Call `append` before the step that sets LAST_CHANGE_ATTRIBUTE. Requires "large-stores". */
+/** Call `append` before the step that sets LAST_CHANGE_ATTRIBUTE. */
 export const journalClass = declareClass("journal", { append: mutation(changeFields, {}) });
 
 export function journalKey(sequence: number): Uint8Array {

@@ -9,9 +9,9 @@ import { crc32 } from "node:zlib";
 import { Xxh64 } from "../../cluster/wire/checksum.ts";
 import { CRC32C, Crc } from "../../cluster/wire/crc.ts";
 
-const BASELINE_ALGORITHMS = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] as const;
+const ORIGINAL_ALGORITHMS = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] as const;
 /** Stored records refer to an algorithm by its position. */
-export const CHECKSUM_ALGORITHMS = [...BASELINE_ALGORITHMS, "SHA512", "MD5", "XXHASH64"] as const;
+export const CHECKSUM_ALGORITHMS = [...ORIGINAL_ALGORITHMS, "SHA512", "MD5", "XXHASH64"] as const;
 
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
 
@@ -47,9 +47,9 @@ const CRCS: Readonly<Record<CrcAlgorithm, Crc>> = {
   CRC64NVME: new Crc(64, 0x9a6c9329ac4bc9b5n),
 };
 
-/** Whether only a cluster with the feature "s3-additions" can store the algorithm. */
-export function needsAdditions(algorithm: ChecksumAlgorithm): boolean {
-  return !BASELINE_ALGORITHMS.some((each) => each === algorithm);
+/** Whether a replication target that runs a release before 0.3.0 may refuse the algorithm. */
+export function isRecentAlgorithm(algorithm: ChecksumAlgorithm): boolean {
+  return !ORIGINAL_ALGORITHMS.some((each) => each === algorithm);
 }
 
 /** The header or trailer name for an algorithm. */

@@ -79,11 +79,9 @@ export function isRotatedKey(clusterKey: Uint8Array): boolean {
   return clusterKey.byteLength > CLUSTER_KEY_SIZE;
 }
 
-/** Builds without the feature "hardware-changes" cannot read a key that keeps the disk secrets. */
-export function generateNextKey(clusterKey: Uint8Array, keepsDiskSecrets = true): Uint8Array {
+export function generateNextKey(clusterKey: Uint8Array): Uint8Array {
   const inherited = INHERITED_SECRETS.map((name) => deriveSecret(clusterKey, name));
-  if (keepsDiskSecrets || clusterKey.byteLength > DISK_SECRETS_OFFSET)
-    inherited.push(...listDiskSecrets(clusterKey).slice(1 - MAX_KEY_GENERATIONS));
+  inherited.push(...listDiskSecrets(clusterKey).slice(1 - MAX_KEY_GENERATIONS));
   return concatBytes(randomBytes(CLUSTER_KEY_SIZE), ...inherited);
 }
 

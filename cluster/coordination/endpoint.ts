@@ -54,7 +54,6 @@ export const endpointRecord = extendedRecord(
     /** Where an agent looks for renewals of the operator's certificate. */
     certificateFiles: optional(certificateFiles),
   },
-  // Needs the feature local-reads.
   { extraAddresses: optional(list(str, { max: MAX_ADDRESSES - 1 })) },
 );
 export type Endpoint = TypeOf<typeof endpointRecord>;

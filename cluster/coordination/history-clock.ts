@@ -83,12 +83,11 @@ function wallTimeAt(step: TypeOf<typeof reading>, runningMs: number): number {
 }
 
 /** Creates the job for one term of a controller. */
-export function createHistoryClockJob(client: ZooKeeperClient, isEnabled: () => boolean): Job {
+export function createHistoryClockJob(client: ZooKeeperClient): Job {
   let state: HistoryClock | undefined;
   let saved: HistoryClock | undefined;
   let lastMs: number | undefined;
   const run = async (): Promise<void> => {
-    if (!isEnabled()) return;
     state ??= await readHistoryClock(client);
     const nowMs = Math.floor(client.clock.nowMs());
     const next = advanceClock(state, nowMs - (lastMs ?? nowMs), Math.floor(client.clock.wallMs()));

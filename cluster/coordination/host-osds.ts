@@ -83,9 +83,8 @@ export function issueDaemonCredential(
   return new CredentialStore(access).issue(`${role}.${id}`, role, servesTls ? hosts : []);
 }
 
-/** Without the feature "safe-recovery", a retry has no result. osdNew is idempotent, so this repeats it. */
-export async function obtainOsdId(runOsdNew: () => Promise<string | undefined>) {
-  const json = (await runOsdNew()) ?? (await runOsdNew());
+/** Returns the ID in the result of the command `osdNew`. */
+export function parseNewOsdId(json: string | undefined): OsdId {
   return osdId(JSON.parse(json ?? "{}").osd);
 }
 
@@ -96,7 +95,7 @@ export async function enrollOsd(
   uuid: string,
 ): Promise<EnrolledOsd> {
   await requireNoRotation(access, "add an OSD");
-  const osd = await obtainOsdId(() => executeCommand(access, host, { type: "osdNew", uuid }));
+  const osd = parseNewOsdId(await executeCommand(access, host, { type: "osdNew", uuid }));
   return { osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) };
 }
 

@@ -50,7 +50,7 @@ export const hostRecord = extendedRecord(
     /** Set by `kelp host rm`, so that the agents replace the host's monitor. */
     isLeaving: bool,
   },
-  /** The IDs of the machines that this one has replaced at another address. Needs "hardware-changes". */
+  /** The IDs of the machines that this one has replaced at another address. */
   { replacedIds: optional(list(u32, { max: MAX_REPLACED_IDS })) },
 );
 export type HostRecord = TypeOf<typeof hostRecord>;

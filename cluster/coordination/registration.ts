@@ -75,7 +75,7 @@ const registrationV3 = extended(
 );
 export const registeredDaemon = extended(
   extended(registrationV3, record(withPortal), ({ portal }) => portal !== undefined),
-  // `busyPortal` is an iSCSI listen address that is in use. It needs the feature "safeguards".
+  // `busyPortal` is an iSCSI listen address that is in use.
   record({ ...withPortal, busyPortal: optional(str) }),
   ({ busyPortal }) => busyPortal !== undefined,
 );

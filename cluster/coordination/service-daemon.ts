@@ -122,7 +122,7 @@ export function announceService(
 export function reportServiceLoad(
   options: ServiceOptions,
   client: ZooKeeperClient,
-  source: Pick<DaemonLoadOptions, "name" | "meter" | "map">,
+  source: Pick<DaemonLoadOptions, "name" | "meter">,
 ): void {
   const { keyring, network = DEFAULT_MACHINE.network, shutdown } = options;
   const machine = { ...DEFAULT_MACHINE, network };

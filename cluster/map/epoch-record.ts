@@ -32,7 +32,7 @@ export const epochRecord = extendedRecord(
     digest: u64,
   },
   {
-    /** The result of each of `requests`. Needs the feature "safe-recovery". */
+    /** The result of each of `requests`. */
     results: optional(list(requestResult, { max: MAX_REQUESTS_PER_EPOCH })),
   },
 );

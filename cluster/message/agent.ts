@@ -77,7 +77,7 @@ export const agentRegistry = createRegistry(
     stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
     /** Corrupts one replica on an OSD and starts a scrub that repairs it, as a demonstration. */
     corruptReplica: { id: 0x0607, body: messageBody({ osd: osdIdCodec }) },
-    /** Only the agent of `kelp up` has a demo load. These need the feature "rebalancing". */
+    /** Only the agent of `kelp up` has a demo load. */
     setDemoLoad: { id: 0x0680, body: messageBody({ isRunning: bool }) },
     queryDemoLoad: { id: 0x0681, body: messageBody({}) },
     demoLoad: { id: 0x0682, body: messageBody({ load: optional(demoLoadReport) }) },
@@ -86,7 +86,7 @@ export const agentRegistry = createRegistry(
     restartDaemon: { id: 0x0609, body: messageBody({ name: str }) },
     /** Checks that `addDisk` would accept the directory. */
     checkDisk: { id: 0x060a, body: messageBody(osdDisks) },
-    /** Checks that a disk is mounted at each directory. Needs the feature "safe-recovery". */
+    /** Checks that a disk is mounted at each directory. */
     checkMounts: { id: 0x0677, body: messageBody(osdDisks) },
     /** Runs an OSD whose ID and credential the sender has obtained. */
     addDisk: { id: 0x060b, body: newOsd },
@@ -109,7 +109,7 @@ export const agentRegistry = createRegistry(
     forgetOsd: { id: 0x0675, body: messageBody({ osd: osdIdCodec }) },
     /** Restarts a stopped OSD of `kelp up` with an empty store. */
     resetOsd: { id: 0x0676, body: messageBody({ osd: osdIdCodec, uuid: str }) },
-    /** Looks for an OSD on a disk. These three need the feature "hardware-changes". */
+    /** Looks for an OSD on a disk. */
     identifyDisk: { id: 0x06a0, body: messageBody(osdDisks) },
     diskIdentity: { id: 0x06a1, body: messageBody({ found: optional(foundOsd) }) },
     /** Like `addDisk`, for a disk that already holds the OSD. */
@@ -126,7 +126,6 @@ export const agentRegistry = createRegistry(
     removeServer: { id: 0x060f, body: messageBody({ role: serverRole }) },
     /** Checks that the floating address IP/PREFIX is unused, and that the host could hold it. */
     checkAddress: { id: 0x0650, body: messageBody({ address: str }) },
-    /** Needs the feature "hardware-changes". */
     queryExposures: { id: 0x06b0, body: messageBody({}) },
     exposures: {
       id: 0x06b1,

@@ -77,7 +77,7 @@ const COMMANDS = {
   },
   /** Drains `osd`, and gives `successor` the CRUSH weight for a disk of `bytes`. */
   osdHandOver: { id: 13, body: record({ osd: osdIdCodec, successor: osdIdCodec, bytes: u53 }) },
-  /** Performs the pending automatic mark-outs now. Needs the feature "safe-retries". */
+  /** Performs the pending automatic mark-outs now. */
   osdRebuild: { id: 14, body: record({}) },
 
   poolCreate: {

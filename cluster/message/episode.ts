@@ -1,4 +1,4 @@
-/** The query for the state of recovery. It needs the cluster feature "rebalancing". */
+/** The query for the state of recovery. */
 import { formatBytes, formatDuration } from "../base/format.ts";
 import { osdIdCodec } from "../map/osd-info.ts";
 import { bool, f64, list, optional, record, str, type TypeOf } from "../wire/codec.ts";

@@ -1,4 +1,4 @@
-/** The load that daemons report to the controller, and its record. Needs the feature "insight". */
+/** The load that daemons report to the controller, and its record. */
 import { utf8Size } from "../base/bytes.ts";
 import { sanitize } from "../base/format.ts";
 import { poolIdCodec } from "../map/pool-info.ts";

@@ -89,8 +89,8 @@ export const objectStep = union({
   removeOmapKeys: { id: 42, body: record({ keys: omapKeys }) },
   removeRange: { id: 43, body: record({ from: bytes, until: optional(bytes) }) },
 
-  // Forks need the feature "object-forks". Either of the first two steps directs all data steps of
-  // its operation, and `remove`, to one fork. By default they use the original fork.
+  // Either of the next two steps directs all data steps of its operation, and `remove`, to one
+  // fork. By default they use the original fork.
   useFork: { id: 48, body: record({ id: u53 }) },
   /** Creates or replaces the fork `id`, which shares the blocks of `source` until they change. */
   createFork: { id: 49, body: record({ id: u53, source: u53 }) },
@@ -99,7 +99,7 @@ export const objectStep = union({
 
   /** Calls an object class method (see osd/class). */
   call: { id: 64, body: record({ class: str, method: str, input: bytes }) },
-  /** A call whose refusal is a result, unless it follows a change. Needs the feature "bulk-load". */
+  /** A call whose refusal is a result, unless it follows a change. */
   tryCall: { id: 65, body: record({ class: str, method: str, input: bytes }) },
 });
 export type ObjectStep = TypeOf<typeof objectStep>;
@@ -208,7 +208,7 @@ export const CLIENT_MESSAGES = {
   /** Reads a range of whichever fragment an OSD has. The response is `fragment` or `failed`. */
   readFragment: { id: 0x0409, body: messageBody(directRead) },
   /**
-   * Reads a range of a replica that has `size` bytes (feature `local-reads`). The response is
+   * Reads a range of a replica that has `size` bytes. The response is
    * `operationResult` with only a payload, or `retarget` if the client must ask the primary.
    */
   readReplica: { id: 0x040a, body: messageBody({ ...directRead, size: u53 }) },

@@ -192,7 +192,7 @@ export const OSD_REPORTS = {
         stat: osdStat,
         pgs: list(pgStat, { max: MAX_PGS_PER_REPORT }),
       },
-      // A new sample of the disk's service time. Needs the feature "rebalancing".
+      // A new sample of the disk's service time.
       { diskServiceUs: optional(u53) },
     ),
   },

@@ -48,8 +48,7 @@ export function syncMappings(cache: MappingCache, map: OsdMap): void {
   if (before === undefined) return;
   const changedOsds = findUpDownChanges(before, map);
   const loweredOsds = findLoweredOsds(before, map);
-  const hasNewRules = before.crush !== map.crush || before.features !== map.features;
-  if (changedOsds === "all" || loweredOsds === "all" || hasNewRules) {
+  if (changedOsds === "all" || loweredOsds === "all" || before.crush !== map.crush) {
     for (const pool of cache.pools.values()) invalidatePool(cache, pool);
     return;
   }
@@ -129,7 +128,6 @@ export function hasSameMappings(left: OsdMap, right: OsdMap): boolean {
     left.reweights === right.reweights &&
     left.pools === right.pools &&
     left.poolSettings === right.poolSettings &&
-    left.features === right.features &&
     left.pgUpmap === right.pgUpmap &&
     left.pgUpmapItems === right.pgUpmapItems
   );

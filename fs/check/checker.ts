@@ -12,7 +12,8 @@ import { SharedListing } from "./shared-listing.ts";
 
 export function createFileSystemChecker(environment: FileSystemEnvironment): Checker {
   const { findPool, isPoolDeleted } = environment;
-  const openCatalog = ({ client }: CheckContext) => new Catalog({ client, findPool });
+  const openCatalog = ({ client }: CheckContext) =>
+    new Catalog({ client, findPool, bypassesJournal: true });
   // Each pass of a check has its own client.
   const listings = new WeakMap<CheckContext["client"], SharedListing>();
   return new CatalogChecker<FileSystemRecord>({

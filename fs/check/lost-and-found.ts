@@ -20,9 +20,9 @@ const DIRECTORY_MODE = 0o700;
 export class LostAndFound {
   readonly #metadata: Metadata;
   readonly #nowNs: bigint;
-  readonly #generation: number | undefined;
+  readonly #generation: number;
 
-  constructor(metadata: Metadata, nowNs: bigint, generation: number | undefined) {
+  constructor(metadata: Metadata, nowNs: bigint, generation: number) {
     this.#metadata = metadata;
     this.#nowNs = nowNs;
     this.#generation = generation;

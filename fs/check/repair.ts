@@ -59,7 +59,11 @@ class Repair {
     this.#environment = environment;
     this.#session = session;
     this.#context = context;
-    this.#catalog = new Catalog({ client: session.client, findPool: environment.findPool });
+    this.#catalog = new Catalog({
+      client: session.client,
+      findPool: environment.findPool,
+      bypassesJournal: true,
+    });
   }
 
   async run(name: string): Promise<void> {
@@ -138,7 +142,7 @@ class Repair {
     counters.nextIno = start ?? copy.counters.nextIno;
     counters.nextObject = start ?? copy.counters.nextObject;
     const nowNs = BigInt(Math.floor(this.#environment.clock.wallMs())) * 1_000_000n;
-    const lostAndFound = new LostAndFound(metadata, nowNs, this.#environment.inodeGeneration());
+    const lostAndFound = new LostAndFound(metadata, nowNs, this.#environment.inodeGeneration);
     for (const ino of metadata.orphans) {
       lostAndFound.addInode(ino);
       await this.#context.yieldTurn();

@@ -104,12 +104,12 @@ const adminRequest = versioned(
     ensureSnapshot: { id: 5, body: record({ fileSystem: str, name: str }) },
     deleteSnapshot: { id: 6, body: record({ fileSystem: str, id: u53 }) },
     restoreSnapshot: { id: 8, body: restoreRequest },
-    /** A restore that also checks that unchanged data exists. Needs the feature "safe-recovery". */
+    /** A restore that also checks that unchanged data exists. */
     restoreCheckedSnapshot: { id: 10, body: restoreRequest },
   }),
 );
 export type AdminRequest = TypeOf<typeof adminRequest>;
-/** These requests are idempotent, and need the feature "fs-snapshots". A restore needs "history". */
+/** These requests are idempotent. */
 export type SnapshotRequest = Extract<AdminRequest, { type: `${string}Snapshot` }>;
 
 export const REFUSAL_CODES = ["REJECTED", "FULL", "IO", "NOT_FOUND", "BUSY"] as const;

@@ -81,8 +81,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
   const meter = new LoadMeter("nfs");
-  const map = () => connection.client.map;
-  reportServiceLoad(options, zookeeper, { name: "an NFS server", meter, map });
+  reportServiceLoad(options, zookeeper, { name: "an NFS server", meter });
   const { observe, onTenureFailure } = addNfsMetrics(metrics, state, meter);
   let member: GroupMember | undefined;
   const httpAddress = await serveMetrics(options, {

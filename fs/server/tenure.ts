@@ -85,7 +85,7 @@ export class Tenure {
 
   constructor(options: TenureOptions) {
     const { environment, name: server, group } = options;
-    const { clock, label, findPool, hasJournal, newId } = environment;
+    const { clock, label, findPool, newId } = environment;
     this.#options = options;
     this.#group = new ServerGroup(environment, group);
     this.#blocklisted = new PromiseCache(clock, BLOCKLIST_CACHE);
@@ -96,7 +96,7 @@ export class Tenure {
         this.#write({ fenceEpoch, tenure: { ...this.#identity, clients } }),
       onFenced: this.abandon,
     });
-    this.catalog = new Catalog({ client: this.client, findPool, hasJournal });
+    this.catalog = new Catalog({ client: this.client, findPool });
     this.#identity = { id: newId(), server, label, clients: [this.client.current.name] };
     this.#start().catch(this.abandon);
   }

@@ -45,7 +45,7 @@ export const remoteRecord = extendedRecord(
     bytesPerSecond: optional(u53),
   },
   {
-    /** Whether gateways are unable to read the secret key. Needs the feature "full-backup". */
+    /** Whether gateways are unable to read the secret key. */
     isKeyHidden: optional(bool),
   },
 );

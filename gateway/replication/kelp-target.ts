@@ -1,7 +1,7 @@
 /** A replica on another Kelp cluster (service/replica-protocol.ts). Every request is idempotent. */
 
 import { MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
-import { needsAdditions } from "../../client/s3/checksums.ts";
+import { isRecentAlgorithm } from "../../client/s3/checksums.ts";
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import type { Headers } from "../../client/s3/s3-client.ts";
 import {
@@ -70,7 +70,7 @@ export class KelpTarget implements ReplicaTarget {
     } catch (error) {
       const code = error instanceof S3ClientError && error.s3Code;
       const isRefused = code === "InvalidRequest" || code === "NotImplemented";
-      if (!(isRefused && version.checksum && needsAdditions(version.checksum.algorithm)))
+      if (!(isRefused && version.checksum && isRecentAlgorithm(version.checksum.algorithm)))
         throw error;
       return await this.#sendOnce({ ...version, checksum: undefined }, content, data);
     }

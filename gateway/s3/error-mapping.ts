@@ -30,7 +30,6 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   REPLICATION_REFUSED: { code: "ReplicationRefused", keepsMessage: true },
   STALE_REPLICA_STREAM: { code: "StaleReplicaStream", keepsMessage: true },
   UNKNOWN_STORAGE_CLASS: { code: "InvalidStorageClass", keepsMessage: true },
-  FEATURE_DISABLED: { code: "NotImplemented", keepsMessage: true },
   MASTER_KEY_NOT_FOUND: { code: "KMS.NotFoundException", keepsMessage: true },
   MASTER_KEY_DISABLED: { code: "KMS.DisabledException", keepsMessage: true },
   CUSTOMER_KEY_INVALID: { code: "InvalidRequest", keepsMessage: true },

@@ -31,7 +31,7 @@ import { ServiceError } from "../service-error.ts";
 import { historyPolicyOf } from "./bucket-history.ts";
 import type { StoredBucket } from "./bucket-record.ts";
 import { shardReplicationOf } from "./bucket-replication.ts";
-import { type BatcherOptions, CallBatcher } from "./call-batcher.ts";
+import { type BatcherOptions, CallBatcher, type CallSender } from "./call-batcher.ts";
 import { callIndex, decodeIndexResult, type IndexPool, isIndexError } from "./operation.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { fanOut } from "./shard-fan-out.ts";
@@ -58,6 +58,8 @@ const STALLED_SPLIT_MS = 2_000;
 const MAX_CONCURRENT_SPLITS = 2;
 
 export interface BucketIndexOptions extends LocatorOptions, BatcherOptions {
+  /** Sends the calls on single keys. By default each index has its own batcher. */
+  readonly sender?: CallSender | undefined;
   readonly newId: () => string;
   /** For a repair, which must not reach the unlinked shards that the directory may name. */
   readonly bypassesDirectory?: boolean;
@@ -116,7 +118,7 @@ interface KeyInput {
 export class BucketIndex {
   readonly #options: BucketIndexOptions & MergeContext;
   readonly #locator: ShardLocator;
-  readonly #batcher: CallBatcher;
+  readonly #sender: CallSender;
   /** Shards that this gateway is currently splitting. */
   readonly #splitting = new Set<string>();
   /** Throttles of the shards that were too large at their last write. */
@@ -129,7 +131,7 @@ export class BucketIndex {
       ? new ShardLocator(options)
       : ShardLocator.withDirectory(options);
     this.#options = { ...options, locator: this.#locator };
-    this.#batcher = new CallBatcher(options);
+    this.#sender = options.sender ?? new CallBatcher(options);
   }
 
   callByKey<Input extends KeyInput, Output>(
@@ -154,7 +156,7 @@ export class BucketIndex {
     let busySinceMs: number | undefined;
     let { object } = this.#locator.guess(position);
     const step = call(method, input);
-    const send = () => this.#batcher.call(object, step, position.byteLength);
+    const send = () => this.#sender.call(object, step, position.byteLength);
     for (let isFirstAttempt = true; ; isFirstAttempt = false) {
       try {
         const throttled = this.#throttles.get(object)?.run(step.input.byteLength, deadlineMs, send);

@@ -88,7 +88,7 @@ export const replicationReport = extendedRecord(
     sentinel: optional(record({ epoch: u32, key: str, versionId: str })),
   },
   { scrub: optional(scrubState) },
-  /** The last checkpoint of a Kelp target. Needs the feature "safeguards". */
+  /** The last checkpoint of a Kelp target. */
   { checkpoint: optional(record({ epoch: u32, count: u53 })) },
 );
 export type ReplicationReport = TypeOf<typeof replicationReport>;

@@ -9,7 +9,6 @@
 
 import type { ClassMethod, ObjectClass } from "../../client/class/class-method.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
-import type { Feature } from "../../cluster/map/features.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
@@ -42,7 +41,6 @@ export interface MethodContext {
   readonly client: PeerName;
   /** The time can jump, for example when the primary changes. */
   readonly time: ClusterTime;
-  readonly features: ReadonlySet<Feature>;
 
   readonly attributes: ReadonlyMap<string, Uint8Array>;
   /** Sets an xattr. As in `setOmapValue`, an undefined value removes it. */

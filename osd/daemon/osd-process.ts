@@ -241,7 +241,7 @@ function reportLoad({ activity, membership }: Osd, name: string, options: RunOsd
   const { clock } = options.machine ?? DEFAULT_MACHINE;
   const source = { name, meter: activity.meter, measureOsd: () => activity.takeLoad() };
   const { controller } = membership;
-  reportDaemonLoad({ ...options, ...source, controller, map: () => membership.map, clock });
+  reportDaemonLoad({ ...options, ...source, controller, clock });
 }
 
 function createRecoveryProbe(running: Osd, osd: OsdId): RecoveryProbe {

@@ -3,7 +3,6 @@
 import { formatClassError } from "../../client/class/class-method.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
-import type { Feature } from "../../cluster/map/features.ts";
 import type { ClusterTime, MethodContext } from "../class/object-class.ts";
 import type { OmapQuery } from "../store/object-store.ts";
 import type { ObjectDraft } from "./object-draft.ts";
@@ -16,22 +15,19 @@ const MAX_DECLARED_OMAP_BYTES = 2 ** 40;
 export interface MethodCall {
   readonly client: PeerName;
   readonly time: ClusterTime;
-  readonly features: ReadonlySet<Feature>;
   readonly isMutation: boolean;
 }
 
 export class DraftMethodContext implements MethodContext {
   readonly client: PeerName;
   readonly time: ClusterTime;
-  readonly features: ReadonlySet<Feature>;
   hasChangedDraft = false;
   readonly #isMutation: boolean;
   readonly #draft: ObjectDraft;
 
-  constructor(draft: ObjectDraft, { client, time, features, isMutation }: MethodCall) {
+  constructor(draft: ObjectDraft, { client, time, isMutation }: MethodCall) {
     this.client = client;
     this.time = time;
-    this.features = features;
     this.#isMutation = isMutation;
     this.#draft = draft;
   }

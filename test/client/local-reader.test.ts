@@ -59,7 +59,6 @@ test.each([true, false])("sends nothing if every OSD is local: %s", async (isLoc
 });
 
 test.each<[string, Partial<OsdMap>]>([
-  ["without the feature", { features: new Set() }],
   ["while I/O is paused", { flags: new Set(["pause"] as const) }],
   ["to a slow OSD", { slowOsds: new Set([LOCAL]) }],
 ])("sends nothing %s", async (_, change) => {

@@ -53,7 +53,7 @@ const rangeFields = { bucket: id, from: position, until: optional(position) } as
 /** `end` is where the range continues, in this shard or the next. */
 const endFields = { end: optional(position) } as const;
 
-/** These methods need the feature "history", and also work on the shards of a deleted bucket. */
+/** These methods also work on the shards of a deleted bucket. */
 export const historySignatures = {
   /** The highest generation wins. */
   configureHistory: cleanup({ bucket: id, ...historyPolicyFields }, { to: optional(position) }),

@@ -417,7 +417,7 @@ const replicationMethods = {
   ),
   /**
    * Moves a version up in its key's order (invariant G44). A copy moves to `to`; otherwise the version
-   * must be current, and moves at least that far. Needs the feature "safeguards".
+   * must be current, and moves at least that far.
    */
   raiseVersion: cleanup({ ...mutationFields, sequence: u53, to: u53, isCopy: bool }, {}),
   listPending: query(
@@ -466,7 +466,7 @@ export const indexClass = declareClass("bucket-index", {
         /** Set if the data is one stripe that has a reserved ID instead of an intent (invariant G26). */
         reservedAtMs: optional(u53),
       },
-      /** The digest that all attempts of the request share. Needs the feature "safe-retries". */
+      /** The digest that all attempts of the request share. */
       { invocation: optional(bytes) },
     ),
     writeResult,
@@ -489,7 +489,7 @@ export const indexClass = declareClass("bucket-index", {
     },
     { version: optional(versionRef) },
   ),
-  /** Removes a version despite its lock. Needs the cluster key and "safe-recovery" (invariant G12). */
+  /** Removes a version despite its lock. Needs the cluster key (invariant G12). */
   destroyVersion: cleanup({ ...mutationFields, selector: versionSelector }, {}),
   /** Replaces the ACL, the tags, or both. */
   amend: mutation(
@@ -509,7 +509,7 @@ export const indexClass = declareClass("bucket-index", {
     { items: versionItems, ...pageEndFields },
   ),
 
-  /** Describes the shard that owns `from`. Needs the feature "incremental-backups". */
+  /** Describes the shard that owns `from`. */
   readStamp: query(
     { bucket: id, from: position },
     {

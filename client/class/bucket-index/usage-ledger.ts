@@ -21,7 +21,7 @@ export const usage = record({ objects: u53, bytes: u53 });
 export type Usage = TypeOf<typeof usage>;
 export const NO_USAGE: Usage = { objects: 0, bytes: 0 };
 
-/** Unset without history, so that builds without that feature can decode the value. */
+/** Unset without history. */
 export const historyUsageFields = { historyObjects: optional(u53), historyBytes: optional(u53) };
 export type HistoryUsage = RecordOf<typeof historyUsageFields>;
 

@@ -110,8 +110,8 @@ async function openForExpiry(
 }
 
 /**
- * Whether the version was revised after its successor was written. A site without the feature
- * "safeguards" may have deleted the successor, which makes this version current (invariant G35).
+ * Whether the version was revised after its successor was written. A site that ran a release
+ * before 0.3.0 may have deleted the successor, which makes this version current (invariant G35).
  */
 function mayBeRestored(shard: Shard, version: IndexedVersion, successor: IndexedVersion): boolean {
   const { revision = 0, receivedAtMs = successor.receivedAtMs } = version;

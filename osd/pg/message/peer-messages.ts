@@ -165,10 +165,7 @@ const PEER_MESSAGES = {
       corrupt: list(record({ object: str, hash: u32 }), { max: MAX_SCAN_OBJECTS }),
     }),
   },
-  /**
-   * Asks for an ack, which reports a gap unless the writes up to `sentUpTo` have arrived. Needs the
-   * feature "local-reads".
-   */
+  /** Asks for an ack, which reports a gap unless the writes up to `sentUpTo` have arrived. */
   requestAck: { id: 0x0512, body: message({ ...pgHeader, sentUpTo: u53 }) },
 
   // Recovery, backfill, scrub.
@@ -201,7 +198,7 @@ const PEER_MESSAGES = {
   },
   /** Carries a chunk of the object. `logPosition` is the number of the primary's log head. */
   push: { id: 0x0522, body: message({ ...pgHeader, logPosition: u53, chunk: recoveryChunk }) },
-  /** Carries several whole objects. Needs the feature "rebalancing". */
+  /** Carries several whole objects. */
   pushBatch: {
     id: 0x052f,
     body: message({
@@ -212,7 +209,7 @@ const PEER_MESSAGES = {
   },
   /**
    * Carries changes to one omap that clients are still writing to (invariant O24). `sequence` counts
-   * these requests within an interval. Needs the feature "large-stores".
+   * these requests within an interval.
    */
   pushOmap: {
     id: 0x053f,
@@ -225,7 +222,7 @@ const PEER_MESSAGES = {
   },
   /**
    * "unexpected": the chunk is out of sequence or for the wrong version; resend the full object.
-   * "full": a backfill target has no space. Needs the feature "safe-recovery".
+   * "full": a backfill target has no space.
    */
   pushed: {
     id: 0x052b,
@@ -274,7 +271,7 @@ const PEER_MESSAGES = {
       // `sequence` identifies the retries of a request within an interval.
       { ...pgHeader, from: bytes, until: optional(bytes), isDeep: bool, sequence: u53 },
       {
-        /** Digests the stored checksums instead of the data. Needs the feature "large-stores". */
+        /** Digests the stored checksums instead of the data. */
         usesChecksums: optional(bool),
         /** If set, also reads the extents that no disk verification within this age has covered. */
         maxAgeMs: optional(u53),
@@ -282,7 +279,7 @@ const PEER_MESSAGES = {
       },
     ),
   },
-  /** Calls the receiver's `PgHost.requestVerification`. Needs the feature "large-stores". */
+  /** Calls the receiver's `PgHost.requestVerification`. */
   requestVerification: { id: 0x0551, body: message({ ...pgHeader, maxAgeMs: u53 }) },
   verification: { id: 0x0552, body: message({ percent: optional(u8) }) },
   scrubbed: {
@@ -296,7 +293,7 @@ const PEER_MESSAGES = {
   },
   reserved: { id: 0x052c, body: message({ isGranted: bool }) },
   release: { id: 0x052a, body: message({ ...pgHeader, kind: oneOf("backfill", "scrub") }) },
-  /** Asks a backfill target whether the PG fits. Needs the feature "safe-recovery". */
+  /** Asks a backfill target whether the PG fits. */
   querySpace: {
     id: 0x0539,
     body: extendedRecord(pgHeader, {

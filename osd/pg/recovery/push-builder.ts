@@ -19,7 +19,6 @@ import type { OsdMessageOf, RecoveryChunk, RecoveryCursor } from "../message/pee
 
 /** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
 const MAX_CHUNK_DATA_BYTES = 4 << 20;
-/** Builds without the feature "object-forks" accept no more writes in one chunk. */
 const MAX_CHUNK_WRITES = 256;
 const MAX_CHUNK_OMAP_ENTRIES = 1_000;
 const MAX_CHUNK_OMAP_BYTES = 1 << 20;

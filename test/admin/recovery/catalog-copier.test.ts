@@ -143,7 +143,7 @@ test("the backup of the volume catalog has no CHAP secret, heartbeat or corrupt 
 test("a volume catalog is read again after every change except a probe", async () => {
   const { fixture, change, operate, reads } = await setUp("catalog");
   const client = { operate, waitForEpoch: async () => {} };
-  const catalog = new Catalog({ client, findPool: () => DATA_POOL });
+  const catalog = new Catalog({ client, findPool: () => DATA_POOL, bypassesJournal: true });
   const listAfter = (work: Promise<unknown>) =>
     fixture.until(work).then(() => change({ type: "stat" }));
   const volume = {
@@ -249,7 +249,7 @@ async function setUpVolumes(...names: string[]) {
   );
   const { operate, change } = setup;
   const access = { client: { operate, waitForEpoch: async () => {} }, findPool: () => DATA_POOL };
-  const catalog = new Catalog({ ...access, hasJournal: () => true });
+  const catalog = new Catalog(access);
   const create = (name: string, writer = catalog) =>
     writer.transact(async ({ put }) =>
       put(createRecord({ name, id: name, pool: DATA_POOL, objectSize: 4096, size: 0 }, 0)),
@@ -260,7 +260,13 @@ async function setUpVolumes(...names: string[]) {
   for (const name of names) await create(name);
   const update = async () => (await change({ type: "stat" }))?.join("");
   await update();
-  return { ...setup, catalog, oldCatalog: new Catalog(access), create, update };
+  return {
+    ...setup,
+    catalog,
+    oldCatalog: new Catalog({ ...access, bypassesJournal: true }),
+    create,
+    update,
+  };
 }
 
 describe("incremental copies", () => {

@@ -98,9 +98,9 @@ describe("S31: disk keys", () => {
     createDiskKey(listRecipients(new Keyring(key)).at(-1) ?? "", "host1");
 
   test("a key file opens the disks of all earlier generations, and of no later one", () => {
-    const keys: Uint8Array[] = [];
-    for (let count = 0; count < 4; count++)
-      keys.push(generateNextKey(keys.at(-1) ?? randomBytes(32), count === 1));
+    // An earlier build rotated to the first key, which therefore has no disk secrets.
+    const keys = [generateNextKey(randomBytes(32)).subarray(0, 96)];
+    for (const previous of keys) if (keys.length < 4) keys.push(generateNextKey(previous));
     const disks = keys.map(sealFor);
     for (const [generation, key] of keys.entries()) {
       const { clusterKey } = Keyring.parse("key", new Keyring(key).exportClusterKeys());
@@ -111,7 +111,6 @@ describe("S31: disk keys", () => {
         ),
       ).toEqual(disks.map((disk, index) => (index <= generation ? disk.key : undefined)));
     }
-    expect(keys[0]).toHaveLength(96);
   });
 
   test("another host's name or a damaged seal does not yield the key", () => {

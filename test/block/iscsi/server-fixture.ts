@@ -7,7 +7,6 @@ import { TextSeal } from "../../../cluster/auth/text-seal.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
-import { FEATURES } from "../../../cluster/map/features.ts";
 import { Budget, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { FakeClient, FakeClock } from "../../gateway/store/fake-cluster.ts";
@@ -17,7 +16,7 @@ import { type Account, BLOCK, IscsiClient, type Keys } from "./iscsi-client.ts";
 
 export const HOST = "iqn.2026-01.test:host";
 export const OTHER_HOST = "iqn.2026-01.test:other";
-export const SEAL = new TextSeal([new Uint8Array(32)], () => new Set(FEATURES));
+export const SEAL = new TextSeal([new Uint8Array(32)]);
 export const OLD = Buffer.alloc(BLOCK, "old");
 export const NEW = Buffer.alloc(BLOCK, "new");
 export const ZERO = Buffer.alloc(BLOCK);

@@ -58,18 +58,6 @@ test(
 );
 
 test(
-  "objects are copied until the cluster has forks",
-  withVolume(async (fixture, countBlocks) => {
-    fixture.cluster.canFork = false;
-    await fixture.write("a", 0, noise(1));
-    expect(countBlocks()).toBe(16 + 8);
-    fixture.cluster.canFork = true;
-    await fixture.write("a", OBJECT, noise(1));
-    expect(countBlocks()).toBe(16 + 8 + 1);
-  }),
-);
-
-test(
   "an object without room for a fork is copied",
   withVolume(
     async (fixture) => {

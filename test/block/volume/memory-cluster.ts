@@ -16,7 +16,6 @@ export class MemoryCluster {
   readonly objects: FakeCluster;
   readonly blocklist = new Set<string>();
   readonly damageReports: Subject[] = [];
-  canFork = true;
   readonly #clock: Clock;
   readonly #listeners = new Map<() => void, string>();
   #idCount = 0;
@@ -46,7 +45,6 @@ export class MemoryCluster {
       newId,
       reportDamage: (subject) => this.damageReports.push(subject),
       findPool: () => DATA_POOL,
-      canFork: () => this.canFork,
       blocklist: async (name) => epoch(this.blocklist.add(name).size),
       openLockClient: () => this.#openLockClient(newId(), shared),
       mayHaveReverted: ({ object }) => this.objects.lost.has(object),

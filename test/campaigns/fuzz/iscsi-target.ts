@@ -51,7 +51,7 @@ export async function startIscsiTarget(onFailure: (reason: string) => void): Pro
     warn: (text: string) => onFailure(`the iSCSI server logged: ${text}`),
   };
   const server = new IscsiServer({
-    seal: new TextSeal([new Uint8Array(32)], () => undefined),
+    seal: new TextSeal([new Uint8Array(32)]),
     volumes,
     clock,
     log,

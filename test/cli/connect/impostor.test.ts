@@ -144,7 +144,7 @@ test("a storage host that plants a key gets no password from a resumed rotation"
   await createStorageHost({ hasClusterKey: true, externalTls: "off" });
   await createKeyFile(keyPath(directory));
   const { clusterKey, tls } = await Keyring.open(outsideKey);
-  const next = new Keyring(generateNextKey(clusterKey, true));
+  const next = new Keyring(generateNextKey(clusterKey));
   const text = new Keyring(clusterKey, tls, { next }).exportClusterKeys();
   writeFileSync(join(root, "new.key"), text, { mode: 0o600 });
   expect(await kelp("auth rotate-cluster-key ~/new.key")).toMatchObject({ exitCode: INVALID });

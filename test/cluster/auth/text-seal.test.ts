@@ -5,14 +5,13 @@ import { TextSeal } from "../../../cluster/auth/text-seal.ts";
 import { rotationStages } from "./credential-fixture.ts";
 
 const { before, accept, switched, retire } = rotationStages();
-const sealOf = (keyring: Keyring, features = ["safe-recovery"]) =>
-  new TextSeal(deriveChapKeys(keyring), () => new Set(features));
+const sealOf = (keyring: Keyring) => new TextSeal(deriveChapKeys(keyring));
 
-test("secrets stay readable for earlier builds until the feature is enabled", () => {
-  const seal = sealOf(before, []);
-  expect([seal.seal("a"), seal.reseal("a")]).toEqual(["a", "a"]);
-  const stored = sealOf(before).seal("a");
-  expect([seal.open(stored), sealOf(switched, []).reseal(stored)]).toEqual(["a", stored]);
+test("a plaintext secret of an earlier build is read, and encrypted by a reseal", () => {
+  const seal = sealOf(before);
+  const stored = seal.reseal("a");
+  expect(stored).not.toBe("a");
+  expect([seal.open("a"), seal.open(stored)]).toEqual(["a", "a"]);
 });
 
 test("a resealed secret needs only the new cluster key", () => {

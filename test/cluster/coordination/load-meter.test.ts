@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { LoadReporter } from "../../../cluster/coordination/load-reporter.ts";
-import type { Feature } from "../../../cluster/map/features.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import { LOAD_INTERVAL_MS, LOAD_MESSAGES } from "../../../cluster/message/load.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
@@ -35,21 +34,19 @@ test("a report of any name can be sent, and has no control characters", () => {
   expect(consumer?.name).toBe(`?[2J${"😀".repeat(60)}`);
 });
 
-test("reports only once the feature is enabled, and goes on after a failure", async () => {
-  const [clock, features, sent] = [new FakeClock(), new Set<Feature>(), [] as unknown[]];
+test("goes on reporting after a failure", async () => {
+  const [clock, sent] = [new FakeClock(), [] as unknown[]];
   const request = async (message: ControllerMessage): Promise<ControllerMessage> => {
     if (sent.push(message) === 1) throw new Error("no controller");
     return { type: "loadRecorded", nextInMs: 1_000 };
   };
-  const options = { controller: { request }, map: () => ({ features }), clock, log: SILENT_LOG };
+  const options = { controller: { request }, clock, log: SILENT_LOG };
   const reporter = new LoadReporter({ ...options, meter: new LoadMeter() });
   const countAfter = async (delayMs: number) => {
     clock.advance(delayMs);
     await new Promise(setImmediate);
     return sent.length;
   };
-  expect(await countAfter(LOAD_INTERVAL_MS)).toBe(0);
-  features.add("insight");
   expect(await countAfter(LOAD_INTERVAL_MS)).toBe(1);
   expect(await countAfter(LOAD_INTERVAL_MS)).toBe(2);
   expect(await countAfter(1_000)).toBe(3);

@@ -77,8 +77,7 @@ describe("batching", () => {
       ],
       requests: ["request 1", "request 2"],
     });
-    // The map has no features, so older daemons must be able to read the record.
-    expect(publication?.record.results).toBeUndefined();
+    expect(publication?.record.results).toHaveLength(2);
     const map = applyIncremental(EMPTY_MAP, publication?.record.entries ?? []);
     expect([...map.osds.keys()]).toEqual([1, 2]);
     expect([map.digest, computeDigest(map)]).toEqual(Array(2).fill(publication?.record.digest));

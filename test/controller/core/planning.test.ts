@@ -1,7 +1,6 @@
 import { beforeEach, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { BASELINE } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { pgState } from "../../../cluster/map/pg-state.ts";
@@ -181,7 +180,6 @@ test("a waiting command fails over, and its retries execute once", () => {
 
 test.each([
   ["the balancer", () => start(MAP, { balancer: "off" })],
-  ["the feature", () => start({ ...MAP, features: new Set(BASELINE) })],
   ["data", () => start(MAP, {}, 0)],
 ])("nothing is planned without %s", (_, setUp) => {
   setUp();
@@ -302,9 +300,4 @@ test("the duration uses an assumed rate until a backfill has been measured", () 
     bytesPerSecond: expect.closeTo(1_000),
     isMeasured: true,
   });
-});
-
-test("a preview has no duration before the feature, because an older kelp could not decode it", () => {
-  start({ ...MAP, features: new Set(BASELINE) });
-  expect(preview(out(3)).duration).toBeUndefined();
 });

@@ -17,10 +17,8 @@ function createSpreadCluster(): RackCluster {
   return cluster;
 }
 
-test("says nothing about a single rack, or before the feature is enabled", () => {
+test("says nothing about a single rack", () => {
   expect(new RackCluster({ ...TREE, racks: 1 }).assess().lines).toEqual([]);
-  const old = buildOsdMap(TREE, { edit: (map) => ({ ...map, features: new Set() }) });
-  expect(new RackCluster(TREE, old).assess().lines).toEqual([]);
 });
 
 test("counts only complete copies", () => {

@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { BASELINE } from "../../../cluster/map/features.ts";
 import type { PgStateName } from "../../../cluster/map/pg-state.ts";
 import { countPlaced } from "../../../controller/commands/layout-rules.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
@@ -79,13 +78,6 @@ test("a running OSD is rebuilt only when it has been drained", () => {
   expect([...cluster.map.rebuiltOsds]).toEqual([]);
   cluster.report("active", "clean");
   expect([...cluster.map.rebuiltOsds]).toEqual([FIRST]);
-});
-
-test("nothing is recorded while older daemons may read the map", () => {
-  const cluster = new Cluster({ ...MAP, features: new Set(BASELINE) });
-  cluster.kill(FIRST);
-  cluster.report("active", "clean");
-  expect([...cluster.map.rebuiltOsds]).toEqual([]);
 });
 
 test("an automatic pool keeps its replicas when most of each host's weight is dead", () => {

@@ -1,7 +1,6 @@
 /** Invariant C27. */
 import { expect, test } from "vitest";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
-import { BASELINE } from "../../../cluster/map/features.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { report } from "../stats/stats-fixture.ts";
@@ -142,8 +141,4 @@ test.each(["osdDestroy", "osdPurge"] as const)("%s clears the mark", (type) => {
   expect(harness.map.slowOsds.size).toBe(1);
   harness.force({ type, osd: OSD, confirm: true });
   expect(harness.map.slowOsds.size).toBe(0);
-});
-
-test("no OSD is marked while older builds may read the map", () => {
-  expect(new Harness({ ...MAP, features: new Set(BASELINE) }).sample(70, ONE_SLOW)).toEqual([]);
 });

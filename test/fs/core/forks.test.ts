@@ -2,7 +2,6 @@
 import { beforeEach, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { measureReleased } from "../../../fs/core/snapshot-changes.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ROOT } from "./fixture.ts";
@@ -60,21 +59,6 @@ test("a write of the whole extent starts a new object", async () => {
   await f.write(0, SIZE);
   expect(f.forks).toHaveLength(1);
   await f.expectRetained(SIZE);
-});
-
-test("writes and restores copy until the feature is enabled", async () => {
-  f.cluster.features = new Set([...ALL_FEATURES].filter((name) => name !== "object-forks"));
-  f.operations.length = 0;
-  const snapshot = await f.take();
-  await f.write(0);
-  await f.restore(snapshot);
-  await f.expectRetained(SIZE);
-  expect(f.operations.flat().filter((type) => type.endsWith("Fork"))).toEqual([]);
-  await f.take();
-  f.cluster.features = ALL_FEATURES;
-  await f.write(0);
-  await f.expectRetained(SIZE + BLOCK);
-  await f.audit();
 });
 
 test("a fork does not expose the truncated bytes of its source", async () => {

@@ -230,12 +230,10 @@ test("a full cluster refuses new snapshots, but deletes files and snapshots", as
   expect(storage.cluster.namesIn(LAYOUT.dataPool)).toEqual(["test.data.1"]);
 });
 
-test("a snapshot needs a new, valid name and the cluster feature", async () => {
+test("a snapshot needs a new, valid name", async () => {
   await fs.snapshots.create("s");
   await expect(fs.snapshots.create("s")).rejects.toMatchObject({ code: "EXISTS" });
   await expect(fs.snapshots.create("a/b")).rejects.toMatchObject({ code: "INVALID" });
-  await reopen({ hasSnapshotFeature: () => false });
-  await expect(fs.snapshots.create("t")).rejects.toMatchObject({ code: "REJECTED" });
   expect(await fs.snapshots.list()).toHaveLength(1);
 });
 

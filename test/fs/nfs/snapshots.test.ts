@@ -373,11 +373,4 @@ describe("an index of snapshots", () => {
     expect(await version3.list(await resolve(name))).toHaveLength(2);
     await resolve(`.snapshot/second/${name}`);
   });
-
-  test("does not exist until the cluster has the feature", async () => {
-    const { version3, client, files, root } = await startNfs4Server();
-    vi.spyOn(files, "hasSnapshotFeature", "get").mockReturnValue(false);
-    expect(await codeOf(version3.lookup(root, ".snapshot"))).toBe("NOENT");
-    await client.mkdir(root, ".snapshot");
-  });
 });

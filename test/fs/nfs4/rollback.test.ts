@@ -10,7 +10,8 @@ test.each([1, undefined])("a handle of generation %s never reaches a later file"
   const restart = async (generation: number | undefined, whileStopped: () => void) => {
     await (await home.opened).close();
     whileStopped();
-    home.opened = home.storage.open({ inodeGeneration: () => generation });
+    // Earlier builds created inodes without a generation.
+    home.opened = home.storage.open({ inodeGeneration: generation as number });
   };
   const populate = async () => ({
     file: await version3.create(root, "file"),

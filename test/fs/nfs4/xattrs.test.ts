@@ -1,4 +1,4 @@
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { MAX_XATTR_SIZE } from "../../../fs/core/types.ts";
 import { XATTR_ACCESS } from "../../../fs/nfs/protocol.ts";
 import type { Args } from "../../../fs/nfs4/protocol.ts";
@@ -59,16 +59,13 @@ test("ACCESS follows the mode and the export", async () => {
   expect(await statusOf(handle, set("a"))).toBe("ROFS");
 });
 
-test("needs version 4.2 and the cluster's feature", async () => {
-  const { client, files, root, mount, statusOf } = await startNfs4Server();
+test("needs version 4.2", async () => {
+  const { client, root, mount } = await startNfs4Server();
   const older = await mount({ minorVersion: 1 });
   expect(await older.getAttributes(root, ["supportsXattrs"])).toEqual({});
   expect(await older.callOn(root, ACCESS)).toEqual({ supported: 0, access: 0 });
   expect(await codeOf(older.callOn(root, GET))).toBe("OP_ILLEGAL");
   expect(await client.getAttributes(root, ["supportsXattrs"])).toEqual({ supportsXattrs: true });
-  vi.spyOn(files, "hasSnapshotFeature", "get").mockReturnValue(false);
-  expect(await client.getAttributes(root, ["supportsXattrs"])).toEqual({ supportsXattrs: false });
-  expect(await statusOf(root, set("a"))).toBe("NOTSUPP");
 });
 
 test.each([set("b", "", "create"), REMOVE])(

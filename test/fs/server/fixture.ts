@@ -29,7 +29,6 @@ interface ServerOptions extends Partial<FileSystemEnvironment> {
 export type Server = Awaited<ReturnType<ServerFixture["addServer"]>>;
 
 export class ServerFixture extends ClientFixture {
-  hasHistoryFeature = true;
   readonly cluster = new MemoryCluster(this.clock, INDEX_POOL);
   readonly deletedPools = new Set<PoolId>();
   /** The server that listens on each endpoint. */
@@ -136,9 +135,7 @@ export class ServerFixture extends ClientFixture {
       ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),
       listPools: () => [INDEX_POOL, DATA_POOL],
       isPoolDeleted: (pool) => this.deletedPools.has(pool),
-      inodeGeneration: () => 7,
-      hasHistoryFeature: () => this.hasHistoryFeature,
-      hasSnapshotFeature: () => true,
+      inodeGeneration: 7,
       isPoolFull: () => this.cluster.objects.isFull,
       readFreeBytes: async () => 1_000,
     };

@@ -90,15 +90,6 @@ test.each([1, 30, 70])("a successor continues a copy that stopped at object %i",
   await fileSystems.checkNotCopied(record);
 });
 
-test("a copy does not start while an earlier build could take it over", async () => {
-  const { fixture, cluster, first, clone, readClone, expected } = await start();
-  fixture.hasHistoryFeature = false;
-  await fixture.untilTrue(() => first.member.exports?.listFailedIds().length === 1);
-  expect(cluster.objects.namesIn(clone.metadataPool).join()).not.toContain(`${clone.id}.`);
-  fixture.hasHistoryFeature = true;
-  expect(await readClone(first)).toEqual(expected);
-});
-
 test("a copy that an earlier build started is never exported", async () => {
   const { fixture, first, client, clone, interrupt } = await start();
   await interrupt(30, () => first.objects.pauseAfter(0));

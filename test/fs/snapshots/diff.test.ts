@@ -1,16 +1,27 @@
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { listChangedPaths } from "../../../fs/snapshots/diff.ts";
 import { type Inode, ROOT_INO, type Snapshot } from "../../../fs/store/schema.ts";
+import { MetadataTransaction } from "../../../fs/store/transaction.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { MemoryStorage, ROOT } from "../core/fixture.ts";
 import { openDirectly } from "../core/snapshot-fixture.ts";
 
 const at = (name: string, directory = ROOT_INO) => ({ directory, name });
 
+/** Writes inodes as earlier builds did, until the returned spy is restored. */
+function omitHints() {
+  const { put } = MetadataTransaction.prototype;
+  const spy = vi.spyOn(MetadataTransaction.prototype, "put");
+  onTestFinished(() => spy.mockRestore());
+  return spy.mockImplementation(function (this: MetadataTransaction, table, key, item) {
+    put.call(this, table, key, "lastEntry" in item ? { ...item, lastEntry: undefined } : item);
+  });
+}
+
 async function start(hasHints = true) {
   const storage = new MemoryStorage();
-  const hasSnapshotFeature = vi.fn(() => hasHints);
-  const fs = await storage.open({ hasSnapshotFeature });
+  const fs = await storage.open();
+  const omission = hasHints ? undefined : omitHints();
   const create = async (name: string, directory?: number, type: Inode["type"] = "file") =>
     (await fs.create(ROOT, at(name, directory), { type, attributes: {} })).value;
   return {
@@ -19,7 +30,7 @@ async function start(hasHints = true) {
     mkdir: (name: string, directory?: number) => create(name, directory, "directory"),
     write: (ino: number) => fs.write(ROOT, ino, 0, Uint8Array.of(1)),
     begin() {
-      hasSnapshotFeature.mockReturnValue(true);
+      omission?.mockRestore();
       return fs.snapshots.create("older");
     },
     async diff(older: Snapshot) {

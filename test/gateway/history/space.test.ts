@@ -51,8 +51,6 @@ test("a client can decline the default only for a name without history", async (
   await alice.delete("/plain");
   expect(await create("plain", off)).toBe(60_000);
   expect(await create("replica", off)).toBe(0);
-  fixture.cluster.features = new Set();
-  expect(await create("early")).toBe(0);
 });
 
 test.each([0, 60_000])("a recreated bucket keeps its period if the default is %i", async (ms) => {

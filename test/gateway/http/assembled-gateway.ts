@@ -9,7 +9,7 @@ import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { ALL_FEATURES, FEATURES, type Feature } from "../../../cluster/map/features.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Issuers } from "../../../gateway/oidc/issuers.ts";
@@ -23,9 +23,10 @@ import {
   type ObjectServiceOptions,
 } from "../../../gateway/service/object-service.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
+import type { CallSender } from "../../../gateway/store/call-batcher.ts";
 import type { CollectorOptions } from "../../../gateway/store/collector.ts";
 import { KeyStore } from "../../../gateway/store/key-store.ts";
-import type { DataClient } from "../../../gateway/store/operation.ts";
+import type { DataClient, IndexPool } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
 import { createWaker } from "../../../gateway/store/replication-status.ts";
@@ -72,11 +73,13 @@ export interface AssemblyOptions<Client extends CollectorOptions["client"] & Dat
   readonly readDefaultHistory?: () => Promise<number>;
   readonly maxRetentionMs?: () => number;
   readonly reservedIds?: number;
-  readonly features?: ReadonlySet<Feature>;
+  /** For a model that must inspect the index after every single call. */
+  readonly isUnbatched?: boolean;
 }
 
-/** For a model that must inspect the index after every single call. */
-export const UNBATCHED_FEATURES = new Set(FEATURES.filter((name) => name !== "bulk-load"));
+export function sendSingly({ client, pool }: Pick<IndexPool, "client" | "pool">): CallSender {
+  return { call: async (object, step) => await client.operate({ pool, object }, [step]) };
+}
 
 /** Small enough for tests to use up reservations. */
 export const RESERVED_IDS = 8;
@@ -96,7 +99,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
   classPools,
   keystone,
   reservedIds = RESERVED_IDS,
-  features,
+  isUnbatched,
   readDefaultHistory = async () => 0,
   maxRetentionMs = () => Infinity,
   marker = createMemoryMarker(),
@@ -122,7 +125,8 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     lister: client,
     clock,
     newId,
-    features: () => features ?? (client instanceof FakeClient ? client.features : ALL_FEATURES),
+    features: () => (client instanceof FakeClient ? client.features : ALL_FEATURES),
+    sender: isUnbatched ? sendSingly(index) : undefined,
     readDefaultHistory,
     delivery: notifier,
     onPending,
@@ -150,7 +154,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     swift: createSwiftServices(parts, {
       index,
       secrets: [KEYRING.clusterKey],
-      seal: new TextSeal([KEYRING.clusterKey], () => features ?? ALL_FEATURES),
+      seal: new TextSeal([KEYRING.clusterKey]),
       keystone,
       isEnabled: () => true,
     }),

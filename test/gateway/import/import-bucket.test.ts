@@ -530,14 +530,11 @@ test.each([{ Action: "s3:*" }, { NotAction: "s3:GetObject" }])(
   },
 );
 
-test("newer checksums and the minimum transition size wait for the cluster feature", async () => {
+test("copies newer checksums and the minimum transition size", async () => {
   const checksum = { "x-amz-checksum-xxhash64": "RLws9a13CZk=" };
   const minimum = { "x-amz-transition-default-minimum-object-size": "all_storage_classes_128K" };
   await there.put("/bucket/key", "abc", checksum);
   await there.put("/bucket?lifecycle", LIFECYCLE, minimum);
-  target.cluster.features = new Set();
-  await expect(run()).rejects.toMatchObject({ code: "FEATURE_DISABLED" });
-  target.cluster.features = source.cluster.features;
   await run({ isFinal: true });
   const { headers } = await here.get("/bucket/key", { "x-amz-checksum-mode": "ENABLED" });
   expect(headers).toMatchObject(checksum);

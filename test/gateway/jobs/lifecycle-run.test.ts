@@ -75,7 +75,7 @@ test("expires noncurrent versions, and then the lone delete marker", async () =>
   expect((await alice.get("/bucket/kept")).text).toBe("3");
 });
 
-test("ExpiredObjectDeleteMarker=false is returned, deletes nothing and needs the feature", async () => {
+test("ExpiredObjectDeleteMarker=false is returned and deletes nothing", async () => {
   const fixture = await startBucket("kept");
   const alice = fixture.caller();
   const body = rules(REMOVES_MARKERS.replace("true", "false"));
@@ -86,8 +86,6 @@ test("ExpiredObjectDeleteMarker=false is returned, deletes nothing and needs the
   fixture.clock.advance(5 * DAY_MS);
   await run(fixture);
   expect((await alice.get("/bucket?versions")).all("Key")).toEqual(["kept", "marker"]);
-  fixture.cluster.features = new Set();
-  expect((await alice.put("/bucket?lifecycle", body)).status).toBe(501);
 });
 
 test("a full cluster accepts and applies a rule that expires old versions", async () => {

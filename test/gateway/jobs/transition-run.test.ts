@@ -528,15 +528,10 @@ describe("the minimum object size", () => {
     },
   );
 
-  test.each([
-    ["all_storage_classes_128K", 501],
-    ["none", 400],
-  ])("%s is refused before the cluster feature", async (size, status) => {
-    const { fixture, alice } = await start();
-    fixture.cluster.features = new Set();
-    expect((await alice.put("/bucket?lifecycle", rules("COLD"), { [HEADER]: size })).status).toBe(
-      status,
-    );
+  test("an unknown value is refused", async () => {
+    const { alice } = await start();
+    const response = await alice.put("/bucket?lifecycle", rules("COLD"), { [HEADER]: "none" });
+    expect(response.status).toBe(400);
     expect((await alice.get("/bucket?lifecycle")).status).toBe(404);
   });
 });

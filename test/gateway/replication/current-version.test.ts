@@ -1,13 +1,14 @@
 import { hash, randomBytes } from "node:crypto";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { connectRemote } from "../../../gateway/remotes/remote.ts";
+import { CHECKPOINT_HEADER } from "../../../gateway/service/replica-protocol.ts";
 import { handOver, startTerm } from "../../../gateway/service/sites.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import { listPending, settlePending } from "../../../gateway/store/pending-versions.ts";
 import { firstShardName } from "../../../gateway/store/shard-directory.ts";
+import { KeyVersions } from "../../../osd/class/bucket-index/key-versions.ts";
 import { DAY_MS } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { taggingOf } from "./replicated-bucket.ts";
@@ -26,6 +27,17 @@ async function changeAndUndo(sites: Sites): Promise<void> {
   await s3.delete("/bucket/deleted");
   await sites.drain();
   for (const path of await listPaths(s3)) if (!before.includes(path)) await s3.delete(path);
+}
+
+/** Like a release before 0.3.0, leaves versions in place. Only a target sets `receivedAtMs`. */
+function keepSequences(isSkipped = (_: Parameters<KeyVersions["move"]>[1]) => true) {
+  const { move } = KeyVersions.prototype;
+  const spy = vi.spyOn(KeyVersions.prototype, "move");
+  onTestFinished(() => spy.mockRestore());
+  return spy.mockImplementation(async function (this: KeyVersions, version, to) {
+    if (!isSkipped(to)) return await move.call(this, version, to);
+    return version as Awaited<ReturnType<typeof move>>;
+  });
 }
 
 async function readCurrent(caller: S3Caller) {
@@ -99,12 +111,12 @@ describe("removing the current version", () => {
 
   test("is reported as failed until the target has been upgraded", async () => {
     const sites = await Sites.start("Kelp");
-    sites.far.cluster.features = new Set();
+    const earlier = keepSequences(({ receivedAtMs }) => receivedAtMs !== undefined);
     await changeAndUndo(sites);
     await sites.runUntil(async () => (await sites.readReport())?.failed === 3);
     expect(await sites.rate()).toBe("behind");
     expect(await sites.verify()).toMatchObject({ divergedKeys: 3 });
-    sites.far.cluster.features = ALL_FEATURES;
+    earlier.mockRestore();
     await sites.drain();
     expect(await readCurrent(sites.target)).toEqual(UNDONE);
   });
@@ -113,7 +125,12 @@ describe("removing the current version", () => {
     "under an earlier build is repaired by a %s",
     async (repair) => {
       const sites = await Sites.create("Kelp");
-      sites.cluster.features = new Set();
+      const earlier = keepSequences();
+      sites.fault = async (_, forward) => {
+        const response = await forward();
+        response.headers = { ...response.headers, [CHECKPOINT_HEADER]: undefined };
+        return response;
+      };
       await sites.configure();
       sites.startReplicator();
       await changeAndUndo(sites);
@@ -124,7 +141,8 @@ describe("removing the current version", () => {
         bucket,
         items.map((item) => ({ ...item, state: "completed" })),
       );
-      sites.cluster.features = ALL_FEATURES;
+      earlier.mockRestore();
+      sites.fault = undefined;
       if (repair === "scrub") await sites.scrubAfter(1);
       else if (repair === "finished upgrade") await sites.runFor(60_000);
       else expect(await sites.verify()).toMatchObject({ different: 3, divergedKeys: 4 });
@@ -137,7 +155,7 @@ describe("removing the current version", () => {
 
   test("keeps a restored version from expiring after an earlier build's failback", async () => {
     const sites = await Sites.start("Kelp");
-    for (const { cluster } of [sites, sites.far]) cluster.features = new Set();
+    keepSequences();
     await changeAndUndo(sites);
     await failOverAndBack(sites);
     await sites.s3.put("/bucket?lifecycle", EXPIRE_HISTORY);

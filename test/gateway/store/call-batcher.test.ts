@@ -16,7 +16,6 @@ import {
   NO_DETAILS,
   summaryOf,
 } from "../../osd/class/bucket-index/index-fixture.ts";
-import { UNBATCHED_FEATURES } from "../http/assembled-gateway.ts";
 import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
 
 const SHARD = { pool: INDEX_POOL, object: firstShardName(BUCKET) };
@@ -36,7 +35,7 @@ async function startIndex(header: Partial<ShardHeader> = {}) {
     sizes.push(steps.length);
     return client.operate(address, steps);
   };
-  const options = { clock, pool: INDEX_POOL, bucket: BUCKET, features: () => cluster.features };
+  const options = { clock, pool: INDEX_POOL, bucket: BUCKET };
   const index = new BucketIndex({ ...options, client: { operate }, newId: () => "new" });
   const put = (key: string, etag = "e", fields = {}) => {
     const content = { summary: summaryOf(etag), details: NO_DETAILS, data: inline(etag) };
@@ -171,11 +170,4 @@ test.each([
   const { sizes, put } = await startIndex();
   await Promise.all(Array.from({ length: count }, () => put("k".repeat(keyLength))));
   expect(sizes).toEqual(expected);
-});
-
-test("sends no batch while the cluster may have older OSDs", async () => {
-  const { cluster, sizes, get } = await startIndex();
-  cluster.features = UNBATCHED_FEATURES;
-  await Promise.all([..."abc"].map(get));
-  expect(sizes).toEqual([1, 1, 1]);
 });

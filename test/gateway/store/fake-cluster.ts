@@ -178,7 +178,6 @@ export class FakeCluster {
     const wallMs = Math.floor(this.#clock.wallMs()) + this.skewMs;
     const planned = await planFake(object, steps, {
       payload,
-      features: this.features,
       time: this.readTime(wallMs),
     });
     if (planned.type === "corrupt") throw new Error("unexpected corrupt object");

@@ -1,9 +1,9 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { MAX_HOLD_MS } from "../../../gateway/store/call-batcher.ts";
+import { CallBatcher, MAX_HOLD_MS } from "../../../gateway/store/call-batcher.ts";
 import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
-import { UNBATCHED_FEATURES } from "../http/assembled-gateway.ts";
+import { sendSingly } from "../http/assembled-gateway.ts";
 import {
   DAY_MS,
   type GatewayFixture,
@@ -145,7 +145,9 @@ test("concurrent requests to a new gateway discover each shard once", async () =
   const gateway = fixture.startGateway();
   const { index } = await gateway.buckets.get(NAME);
   // Without batches, all the requests start their searches in the same turn.
-  fixture.cluster.features = UNBATCHED_FEATURES;
+  const { call } = sendSingly({ client: gateway.client, pool: INDEX_POOL });
+  const batching = vi.spyOn(CallBatcher.prototype, "call").mockImplementation(call);
+  onTestFinished(() => batching.mockRestore());
   const { methods } = recordOperations(gateway);
   const query = { selector: { type: "current" } } as const;
   const lookUp = (key: string) =>

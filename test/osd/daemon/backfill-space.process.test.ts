@@ -222,16 +222,6 @@ test("an older primary, which never asks about space, gets no reservation", asyn
   await cluster.untilDone();
 });
 
-test("no push is refused before the feature is enabled", async () => {
-  const cluster = await start({ otherPercent: (stored) => (stored > 0 ? 45 : 0) });
-  const { features } = assertDefined(cluster.fixture.osds.get(TARGET), "the target").osd.map;
-  vi.spyOn(features, "has").mockImplementation((name) => name !== "safe-recovery");
-  await cluster.run("cluster flag unset nobackfill");
-  await expect.poll(cluster.countStored, POLL).toBeGreaterThan(46);
-  cluster.disk.otherPercent = () => 0;
-  await cluster.untilDone();
-});
-
 test("a reservation holds its bytes until it is released or its interval ends", async () => {
   const reservations = new Reservations(() => 9, realClock);
   const space = { bytes: 60, maxBytes: () => 100 };

@@ -2,7 +2,6 @@
 
 import { concatBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
 import { epoch, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
-import { ALL_FEATURES, type Feature } from "../../../cluster/map/features.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { ClassRegistry, ClusterTime } from "../../../osd/class/object-class.ts";
@@ -76,7 +75,6 @@ export interface PlanOptions {
   readonly wallMs?: number;
   /** Takes precedence over `wallMs`. */
   readonly time?: ClusterTime;
-  readonly features?: ReadonlySet<Feature>;
   readonly classes?: ClassRegistry;
   readonly store?: Partial<EntryStore>;
   readonly name?: string;
@@ -101,9 +99,9 @@ export function planFake(
   const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = options;
   const { classes = OBJECT_CLASSES, onMethodError = rethrow } = options;
   const store = { ...fakeStore(object ?? EMPTY_OBJECT), ...options.store };
-  const { time = exactTime(wallMs), features = ALL_FEATURES } = options;
+  const { time = exactTime(wallMs) } = options;
   const isNearlyFull = () => options.isNearlyFull === true;
-  const context = { store, classes, client, time, features, isNearlyFull, onMethodError };
+  const context = { store, classes, client, time, isNearlyFull, onMethodError };
   return plan(openFake(object, name), steps, payload, context);
 }
 

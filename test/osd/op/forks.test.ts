@@ -1,6 +1,5 @@
 import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { BASELINE } from "../../../cluster/map/features.ts";
 import {
   FORK_BLOCK_SIZE as BLOCK,
   encodeForks,
@@ -81,8 +80,6 @@ describe("O18: an operation changes only its own fork", () => {
       expect(await object.operate(steps)).toMatchObject(failure("INVALID"));
     expect(await object.write(5, 5, 0, randomBytes(1))).toBe("NOT_FOUND");
     expect(await object.write(5, 4, 0, randomBytes(1))).toBe("NOT_FOUND");
-    const options = { features: new Set(BASELINE) };
-    expect(await planFake(EMPTY_OBJECT, [CREATE], options)).toMatchObject(failure("FORK_LIMIT"));
   });
 
   test("an index that does not match the data is an error", async () => {

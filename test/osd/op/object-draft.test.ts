@@ -1,5 +1,4 @@
 import { describe, expect, test } from "vitest";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import {
   MAX_ATTRIBUTES,
   MAX_ATTRIBUTES_SIZE,
@@ -233,7 +232,6 @@ describe("a class method's context", () => {
   function contextOf(object: FakeObject | undefined, isMutation = true): DraftMethodContext {
     return new DraftMethodContext(draftOf(object), {
       client: CLIENT,
-      features: ALL_FEATURES,
       time: exactTime(5),
       isMutation,
     });

@@ -8,7 +8,6 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -316,7 +315,6 @@ export class PgOsd {
     const planContext = {
       store,
       classes,
-      features: ALL_FEATURES,
       time: exactTime(0),
       onMethodError: rethrow,
     };

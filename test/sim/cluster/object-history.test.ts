@@ -10,7 +10,6 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation, plan } from "../../../osd/op/plan.ts";
@@ -104,7 +103,6 @@ class FakeServer {
         onMethodError: rethrow,
         classes: OBJECT_CLASSES,
         client: CLIENT,
-        features: ALL_FEATURES,
         time: exactTime(0),
       },
     );

@@ -78,9 +78,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
       ensurePools: async () => DATA_POOL,
       listPools: () => [DATA_POOL],
       isPoolDeleted: () => false,
-      inodeGeneration: () => 7,
-      hasHistoryFeature: () => true,
-      hasSnapshotFeature: () => true,
+      inodeGeneration: 7,
       isPoolFull: () => this.isOmapFull,
       readFreeBytes: async () => undefined,
     };

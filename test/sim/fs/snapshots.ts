@@ -37,7 +37,6 @@ import { World } from "./world.ts";
 /** Each operator has one snapshot at a time. */
 const OPERATOR_COUNT = 4;
 const LIFETIMES_MS_MEAN = [50, 3_000, 8_000];
-const UPGRADE_AFTER_MS = 10_000;
 const FORK_LIMIT_CHANCE = 0.05;
 
 export function fileSystemSnapshots(): Scenario {
@@ -49,10 +48,6 @@ export function fileSystemSnapshots(): Scenario {
     intervalMs: { min: 5_000, max: 30_000 },
     build(simulation) {
       const backend = new MemoryFileCluster(simulation);
-      backend.canFork = simulation.choose("starts with forks", 0, 3) > 0;
-      simulation.scheduler.after(UPGRADE_AFTER_MS, () => {
-        backend.canFork = true;
-      });
       const world = new World(simulation, () => backend);
       backend.onRequest = (steps) => observeForks(world, steps);
       return startWorkload(world, run);

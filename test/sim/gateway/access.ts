@@ -26,7 +26,6 @@ import {
   callerTo,
   createUserIndex,
   slowCallerTo,
-  UNBATCHED_FEATURES,
 } from "../../gateway/http/assembled-gateway.ts";
 import { ENABLE_VERSIONING, type TestGateway } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import {
@@ -173,8 +172,7 @@ class AccessWorkload implements Workload {
     const client = this.#connect(env);
     const name = toHex(randomBytes(prng, 4));
     const assembly = { client, clock, log, name, pools: POOLS, users: this.#users };
-    const features = UNBATCHED_FEATURES;
-    const gateway = { ...assembleGateway({ features, ...assembly }), dayMs: DAY_MS };
+    const gateway = { ...assembleGateway({ isUnbatched: true, ...assembly }), dayMs: DAY_MS };
     const repeat = async (meanMs: number, action: () => Promise<unknown>): Promise<void> => {
       while (!this.#simulation.isHealed()) {
         await sleep(env, Math.min(randomExponential(prng, meanMs), 4 * meanMs));

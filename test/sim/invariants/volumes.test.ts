@@ -300,7 +300,8 @@ test.each([
   runInMemory(async (stage) => {
     const { other, disk } = await setUp(stage);
     const { attachment } = disk;
-    stage.backend.canFork = false;
+    stage.backend.onRequest = (steps) =>
+      steps.some(({ type }) => type === "createFork") ? "FORK_LIMIT" : undefined;
     const all = { offset: 0, length: 100 * OBJECT_SIZE };
     await attachment.write(0, Buffer.alloc(all.length, 1));
     const { layer } = await other.volumes.snapshot("a", "temporary");

@@ -11,7 +11,6 @@ import {
   type AssembledGateway,
   assembleGateway,
   createUserIndex,
-  UNBATCHED_FEATURES,
 } from "../../gateway/http/assembled-gateway.ts";
 import { transportTo } from "../../gateway/replication/transport.ts";
 import {
@@ -146,7 +145,7 @@ export class World {
       name: toHex(randomBytes(env.prng, 4)),
       users: createUserIndex({ [OWNER]: "", [REMOTE.accessKey]: "" }),
       marker: cluster.marker,
-      features: UNBATCHED_FEATURES,
+      isUnbatched: true,
     });
   }
 

@@ -62,7 +62,6 @@ export class MemoryBackend implements Backend {
   onRequest: ((steps: readonly ObjectStep[]) => OperationFailure | undefined) | undefined;
   /** Added to the time of the OSDs. */
   wallOffsetMs = 0;
-  canFork = true;
   readonly #simulation: Simulation;
   readonly #cluster: FakeCluster;
   readonly #store: FakeClient;
@@ -114,7 +113,6 @@ export class MemoryBackend implements Backend {
       client,
       newId,
       findPool: () => DATA_POOL,
-      canFork: () => this.canFork,
       openLockClient: () => {
         const name = fenceableName(newId());
         return { name, client: this.#openClient(env, name) };

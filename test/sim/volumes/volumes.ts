@@ -26,7 +26,6 @@ const CLIENT_FAULT_MS_MEAN = 8_000;
 const RESTART_MS_MEAN = 1_000;
 /** Half of the pauses are long enough for an eviction. */
 const PAUSE_MS_MEAN = 12_000;
-const UPGRADE_MS = 30_000;
 const AUDIT_POLL_MS = 200;
 
 export function volumes(): Scenario {
@@ -50,8 +49,7 @@ export function volumesInMemory(): Scenario {
     faultPhaseMs: { min: 60_000, max: 120_000 },
     intervalMs: { min: 10_000, max: 60_000 },
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) =>
-      new VolumeWorkload(simulation, () => createMemoryBackend(simulation), 900),
+    build: (simulation) => new VolumeWorkload(simulation, () => new MemoryBackend(simulation), 900),
   };
 }
 
@@ -62,7 +60,7 @@ export function volumeHistory(): Scenario {
     description: "volumes-memory with scheduled snapshots, restores and expiry",
     faultPhaseMs: { min: 60_000, max: 100_000 },
     build(simulation) {
-      const backend = createMemoryBackend(simulation);
+      const backend = new MemoryBackend(simulation);
       return new VolumeWorkload(
         simulation,
         () => backend,
@@ -74,16 +72,6 @@ export function volumeHistory(): Scenario {
       );
     },
   };
-}
-
-/** Some runs enable the feature "object-forks" only after a while. */
-function createMemoryBackend(simulation: Simulation): MemoryBackend {
-  const backend = new MemoryBackend(simulation);
-  backend.canFork = randomChance(simulation.prng, 0.75);
-  simulation.scheduler.after(UPGRADE_MS, () => {
-    backend.canFork = true;
-  });
-  return backend;
 }
 
 class VolumeWorkload implements Workload {

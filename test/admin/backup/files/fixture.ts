@@ -44,7 +44,7 @@ export class FileBackupFixture extends MemoryStorage {
     findPool: () => INDEX_POOL,
     syncMap: async () => epoch(1),
     ensurePools: async () => DATA_POOL,
-    inodeGeneration: () => 7,
+    inodeGeneration: 7,
   } as unknown as FileSystemEnvironment;
   readonly fileSystems = new FileSystems(this.environment);
   readonly store = new MemoryStore();

@@ -32,8 +32,8 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
     name: "backup-objects/misses-acl-change",
     invariant: "B24: a change of an ACL shows in the listing.",
     file: "osd/class/bucket-index/objects.ts",
-    find: "(version.revision ?? 0) + 1 :",
-    replace: "version.revision :",
+    find: "const revision = (version.revision ?? 0) + 1;",
+    replace: "const revision = version.revision;",
     killedBy: { test, title: "reads only changes" },
   },
   {

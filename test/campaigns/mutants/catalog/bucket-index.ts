@@ -159,14 +159,6 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/store/call-batcher.test.ts", title: "neither joins nor waits" },
   },
   {
-    name: "bucket-index/batch-ignores-feature",
-    invariant: "Batches are sent only if every OSD can decode them.",
-    file: "gateway/store/call-batcher.ts",
-    find: ' || !this.#options.features?.()?.has("bulk-load")',
-    replace: "",
-    killedBy: { test: "test/gateway/store/call-batcher.test.ts", title: "older OSDs" },
-  },
-  {
     name: "shards/seals-used-shard",
     invariant: "G24: only an empty shard is sealed.",
     file: "osd/class/bucket-index/sealing.ts",

@@ -47,17 +47,6 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     },
   },
   {
-    name: "controller/slow-mark-before-feature",
-    invariant: "The map has no slow mark until every daemon can decode it (C12).",
-    file: "controller/core/slow-disks.ts",
-    find: 'features.has("rebalancing")',
-    replace: 'features.has("pg-split")',
-    killedBy: {
-      test: "test/controller/core/slow-disks.test.ts",
-      title: "no OSD is marked while older builds may read the map",
-    },
-  },
-  {
     name: "controller/queueing-counts-as-slow",
     invariant: "Time in a queue is not part of the service time (C27).",
     file: "osd/store/disk-probe.ts",

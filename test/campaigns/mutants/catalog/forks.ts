@@ -169,14 +169,6 @@ export const FORK_MUTANTS: readonly Mutant[] = [
     killedBy: inMemory("new fork waits"),
   },
   {
-    name: "forks/ungated",
-    invariant: "C12: Forks wait for their feature.",
-    file: "block/volume/writer.ts",
-    find: "this.#lock.canFork() && ",
-    replace: "",
-    killedBy: inVolume("until the cluster has forks"),
-  },
-  {
     name: "forks/base-leaks",
     invariant: "B4: A base that no view sees is deleted.",
     file: "block/volume/writer.ts",

@@ -28,8 +28,8 @@ export const FS_FORK_MUTANTS: readonly Mutant[] = [
     name: "fs-forks/removes-unfound-home",
     invariant: "F24: a removal names its fork.",
     file: "fs/core/object-allocator.ts",
-    find: "canFork() ? ORIGINAL_FORK",
-    replace: "!canFork() ? ORIGINAL_FORK",
+    find: "fork: ORIGINAL_FORK,",
+    replace: "fork: ORIGINAL_FORK || undefined,",
     killedBy: write("names the original fork"),
   },
   {
@@ -47,14 +47,6 @@ export const FS_FORK_MUTANTS: readonly Mutant[] = [
     find: '{ type: "truncate", size: source.length }, ',
     replace: "",
     killedBy: write("truncated bytes"),
-  },
-  {
-    name: "fs-forks/forks-before-upgrade",
-    invariant: "A server forks only once the feature is enabled.",
-    file: "fs/core/file-data.ts",
-    find: "&& canFork() &&",
-    replace: "&& canFork !== undefined &&",
-    killedBy: write("until the feature"),
   },
   {
     name: "fs-forks/overwrite-fails-at-limit",
@@ -132,8 +124,8 @@ export const FS_FORK_MUTANTS: readonly Mutant[] = [
     name: "fs-forks/removal-leaves-forks",
     invariant: "F24: removing a file system deletes all forks.",
     file: "fs/catalog/file-systems.ts",
-    find: 'canFork() ? "removeForks"',
-    replace: '!canFork() ? "removeForks"',
+    find: 'type: "removeForks"',
+    replace: 'type: "remove"',
     killedBy: check("every fork"),
   },
 ];

@@ -37,12 +37,4 @@ export const LOAD_MUTANTS: readonly Mutant[] = [
     replace: "table.size < 0",
     killedBy: { test: METER, title: "100,000 others" },
   },
-  {
-    name: "load/ungated-report",
-    invariant: "C12: an older controller never receives a load report.",
-    file: "cluster/coordination/load-reporter.ts",
-    find: '!map()?.features.has("insight")',
-    replace: "!map()",
-    killedBy: { test: METER, title: "only once the feature is enabled" },
-  },
 ];

@@ -43,12 +43,4 @@ export const OMAP_COPY_MUTANTS: readonly Mutant[] = [
     replace: " && startMs >= 0",
     killedBy: { test, title: "pages small on a slow disk" },
   },
-  {
-    name: "omap-copy/before-feature",
-    invariant: "O24: an older target is sent no unlocked copy.",
-    file: "osd/pg/recovery/backfill.ts",
-    find: ' || !host.map.features.has("large-stores")',
-    replace: "",
-    killedBy: { test, title: "until the feature" },
-  },
 ];

@@ -273,14 +273,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/pg/replica.test.ts", title: "of a batch does not undo" },
   },
   {
-    name: "replication/batch-before-feature",
-    invariant: "C12: pushes are not batched before the feature is enabled.",
-    file: "osd/pg/recovery/push-batcher.ts",
-    find: ' || !host.map.features.has("rebalancing")',
-    replace: "",
-    killedBy: { test: "test/osd/pg/recovery/backfill.test.ts", title: "each object once" },
-  },
-  {
     name: "replication/push-fills-holes",
     invariant: "O7: a push skips even the smallest hole.",
     file: "osd/pg/recovery/push-builder.ts",

@@ -60,14 +60,6 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "verified against its trailer" },
   },
   {
-    name: "retries/ignores-feature",
-    invariant: "G53: no digest is stored before every daemon can decode it.",
-    file: "gateway/s3/handlers/retried-write.ts",
-    find: " || !gateway.buckets.hasSafeRetries",
-    replace: " || !gateway",
-    killedBy: { test, title: "an ID and the feature" },
-  },
-  {
     name: "retries/survives-swift-post",
     invariant: "G53: a Swift POST removes the digest.",
     file: "osd/class/bucket-index/objects.ts",

@@ -109,14 +109,6 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/s3/handlers/sts.test.ts", title: "foreign actions" },
   },
   {
-    name: "sharing/checksum-before-feature",
-    invariant: "C12: no gateway stores a checksum that another cannot decode.",
-    file: "gateway/service/object-service.ts",
-    find: "this.checkAlgorithm(algorithm);",
-    replace: "",
-    killedBy: { test: "test/gateway/s3/handlers/checksums.test.ts", title: "cluster feature" },
-  },
-  {
     name: "sharing/writer-changes-tags",
     invariant: "G22: write access does not allow changing the tags of an existing version.",
     file: "gateway/s3/access/grants.ts",

@@ -1,7 +1,8 @@
-/** The checksums of the cluster feature "s3-additions", in each kind of request. */
+/** The checksums SHA512, MD5 and XXHASH64, in each kind of request. */
 import { hash } from "node:crypto";
 import { S3 } from "@aws-sdk/client-s3";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { S3Error } from "../../../../client/s3/protocol/s3-error.ts";
 import { HttpFixture } from "../../http/http-fixture.ts";
 import { Sites } from "../../replication/two-sites.ts";
 import { startBucket } from "./gateway-fixture.ts";
@@ -10,6 +11,16 @@ import { startOnePartUpload } from "./s3-caller.ts";
 const Body = "abc";
 const ENABLED = { "x-amz-checksum-mode": "ENABLED" };
 const REFUSED = "501 NotImplemented";
+
+/** Makes the target refuse versions with this checksum, like a release before 0.3.0. */
+function refuseAlgorithm({ far: { gateway } }: Sites, algorithm: string): void {
+  const mutate = gateway.buckets.mutate.bind(gateway.buckets);
+  vi.spyOn(gateway.buckets, "mutate").mockImplementation(async (...call) => {
+    const { summary } = call[3] as { summary?: { checksum: string } };
+    if (summary?.checksum.startsWith(algorithm)) throw new S3Error("NotImplemented", algorithm);
+    return await mutate(...call);
+  });
+}
 
 describe.each([
   ["SHA512", hash("sha512", Body, "base64")],
@@ -70,24 +81,9 @@ describe.each([
     expect((await put(Body)).headers).toMatchObject(header);
   });
 
-  test("is not stored before the cluster feature", async () => {
-    const fixture = await startBucket("source");
-    fixture.cluster.features = new Set();
-    const alice = fixture.caller();
-    const { path } = await startOnePartUpload(alice, "/bucket/key");
-    const responses = [
-      await alice.put("/bucket/key", Body, header),
-      await alice.put("/bucket/key", "", { ...choice, "x-amz-copy-source": "bucket/source" }),
-      await alice.post("/bucket/key?uploads", "", choice),
-      await alice.put(`${path}&partNumber=2`, Body, header),
-    ];
-    expect(responses.map(({ outcome }) => outcome)).toEqual(Array(4).fill(REFUSED));
-    expect((await alice.get("/bucket")).all("Key")).toEqual(["source"]);
-  });
-
   test.each([true, false])("replicates to a target that supports it: %s", async (isSupported) => {
     const sites = await Sites.start("Kelp");
-    if (!isSupported) sites.far.cluster.features = new Set();
+    if (!isSupported) refuseAlgorithm(sites, algorithm);
     await sites.s3.put("/bucket/whole", Body, header);
     const upload = await startOnePartUpload(sites.s3, "/bucket/parts", {
       body: Body,

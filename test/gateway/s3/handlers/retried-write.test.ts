@@ -5,7 +5,6 @@ import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { poolId } from "../../../../cluster/base/ids.ts";
-import { FEATURES } from "../../../../cluster/map/features.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { transitionVersion } from "../../../../gateway/service/transition.ts";
 import { ServiceError } from "../../../../gateway/service-error.ts";
@@ -255,22 +254,15 @@ test("a retried copy gets the original response", async () => {
   expect((await copy()).outcome).toBe(LOST);
 });
 
-test("the digest needs a condition, an ID and the feature, and lookups omit it", async () => {
-  const write = async (headers: Record<string, string>, features = [...FEATURES]) => {
+test("the digest needs a condition and an ID, and lookups omit it", async () => {
+  const write = async (headers: Record<string, string>) => {
     const fixture = await startBucket();
-    fixture.cluster.features = new Set(features);
     await fixture.caller().put(PATH, "mine", headers);
     return await (await openBucket(fixture)).index.callByKey(indexClass.get, "lock", CURRENT);
   };
   const plain = await write({});
   expect(await write(ID)).toEqual(plain);
   expect(await write({ "if-none-match": "*" })).toEqual(plain);
-  expect(
-    await write(
-      CREATE,
-      FEATURES.filter((name) => name !== "safe-retries"),
-    ),
-  ).toEqual(plain);
   const { version, stored } = await write(CREATE);
   expect(version.detailsSize).toBeGreaterThan(plain.version.detailsSize);
   expect(stored).toEqual(plain.stored);

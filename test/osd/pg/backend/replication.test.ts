@@ -193,7 +193,7 @@ function ack(appliedUpTo: number, hasGap = false, loggedUpTo = appliedUpTo): Rep
 }
 
 /** Creates a stream with three queued writes of `size` bytes. `sent` lists what it has sent. */
-function streamWithWrites(size: number, requestAck = (_: number) => false) {
+function streamWithWrites(size: number, requestAck = (_: number) => {}) {
   const sent: number[] = [];
   const stream = new ReplicaStream(
     0,
@@ -228,23 +228,19 @@ describe("ReplicaStream", () => {
 
   test("requests an ack once a second instead of resending", () => {
     const requested: number[] = [];
-    const { stream, sent } = streamWithWrites(6 * MIB, (number) => requested.push(number) > 0);
+    const { stream, sent } = streamWithWrites(6 * MIB, (number) => void requested.push(number));
     for (const nowMs of [999, 1_000, 1_999, 2_000]) stream.tick(nowMs);
     expect({ sent, requested }).toEqual({ sent: [1, 2], requested: [2, 2] });
   });
 
-  test("resends from the last ack after a gap, or after a timeout to an older build", () => {
+  test("resends from the last ack after a gap", () => {
     const { stream, sent } = streamWithWrites(0);
     stream.handleAck(ack(1, true), 10);
-    expect(sent.splice(0)).toEqual([1, 2, 3, 2, 3]);
-    stream.tick(1_000);
-    expect(sent).toEqual([]);
-    stream.tick(1_010);
-    expect(sent).toEqual([2, 3]);
+    expect(sent).toEqual([1, 2, 3, 2, 3]);
   });
 
   test("resends once for a gap that several queued requests report", () => {
-    const { stream, sent } = streamWithWrites(0, () => true);
+    const { stream, sent } = streamWithWrites(0);
     for (const nowMs of [1_000, 2_000, 3_000]) stream.tick(nowMs);
     for (const nowMs of [3_500, 4_500, 5_500]) {
       stream.tick(nowMs);
@@ -257,7 +253,7 @@ describe("ReplicaStream", () => {
   });
 
   test("lost requests do not delay the resend after a later gap", () => {
-    const { stream, sent } = streamWithWrites(0, () => true);
+    const { stream, sent } = streamWithWrites(0);
     for (const nowMs of [1_000, 2_000, 3_000]) stream.tick(nowMs);
     for (const each of [ack(1, true), ack(2), ack(2, true)]) stream.handleAck(each, 3_000);
     expect(sent).toEqual([1, 2, 3, 2, 3, 3]);
@@ -273,7 +269,7 @@ describe("ReplicaStream", () => {
           entry: { version },
         },
       ]) => isOpen && sent.push(version.number) > 0,
-      () => true,
+      () => {},
     );
     stream.push(replicatedWrite(1), 0);
     stream.flush();
@@ -292,7 +288,7 @@ describe("batching", () => {
     [batches, count] = [[], 0];
     const deliver = (batch: readonly ReplicatedWrite[]) =>
       batches.push(batch.map((write) => write.entry.version.number)) > 0;
-    stream = new ReplicaStream(0, deliver, () => true);
+    stream = new ReplicaStream(0, deliver, () => {});
   });
 
   interface Overrides {
@@ -380,7 +376,7 @@ test("a replica receives all writes in order despite loss, duplication and reord
             entry: { version },
           },
         ]) => inFlight.push(version.number) > 0,
-        (sentUpTo) => acks.push({ number: applied, hasGap: sentUpTo > applied }) > 0,
+        (sentUpTo) => void acks.push({ number: applied, hasGap: sentUpTo > applied }),
       );
       let [pushed, applied, nowMs] = [0, 0, 0];
       /** Models a replica: it accepts only the next write and acks its position. */

@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
-import { ALL_FEATURES, BASELINE } from "../../../../cluster/map/features.ts";
 import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import { positionOf } from "../../../../osd/store/position.ts";
@@ -82,33 +81,26 @@ test("clients can change a chunk while it is pushed, and the target gets their c
   expect(await cluster.dataOn(target, "removed")).toBeUndefined();
 });
 
-test.each([
-  { features: ALL_FEATURES, isBatched: true },
-  { features: new Set(BASELINE), isBatched: false },
-])(
-  "pushes each object once, and scans once (batches: $isBatched)",
-  async ({ features, isBatched }) => {
-    const cluster = await PgCluster.start({ osds: 4, features });
-    const names = Array.from({ length: 300 }, (_, index) => `o${index}`);
-    const requests: string[][] = [];
-    let scanCount = 0;
-    cluster.shouldDrop = (message) => {
-      if (message.type === "push") requests.push([message.chunk.object]);
-      if (message.type === "pushBatch") requests.push(message.chunks.map(({ object }) => object));
-      if (message.type === "scan") scanCount += 1;
-      return false;
-    };
-    const target = await startMove(cluster, names);
-    await cluster.until("the first push", () => requests.length > 0);
-    await cluster.untilClean();
-    expect(requests.flat().sort()).toEqual(names.toSorted());
-    if (isBatched) expect(requests.length).toBeLessThan(names.length / 4);
-    else expect(requests).toHaveLength(names.length);
-    // One scan of the target, and one of a replica.
-    expect(scanCount).toBe(2);
-    for (const name of names) expect(await cluster.dataOn(target, name)).toBe("old");
-  },
-);
+test("pushes each object once, in batches, and scans once", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  const names = Array.from({ length: 300 }, (_, index) => `o${index}`);
+  const requests: string[][] = [];
+  let scanCount = 0;
+  cluster.shouldDrop = (message) => {
+    if (message.type === "push") requests.push([message.chunk.object]);
+    if (message.type === "pushBatch") requests.push(message.chunks.map(({ object }) => object));
+    if (message.type === "scan") scanCount += 1;
+    return false;
+  };
+  const target = await startMove(cluster, names);
+  await cluster.until("the first push", () => requests.length > 0);
+  await cluster.untilClean();
+  expect(requests.flat().sort()).toEqual(names.toSorted());
+  expect(requests.length).toBeLessThan(names.length / 4);
+  // One scan of the target, and one of a replica.
+  expect(scanCount).toBe(2);
+  for (const name of names) expect(await cluster.dataOn(target, name)).toBe("old");
+});
 
 test("a chunk stops when the target reaches its failsafe limit", async () => {
   const cluster = await PgCluster.start({ osds: 4 });

@@ -1,5 +1,4 @@
 import { expect, test, vi } from "vitest";
-import { BASELINE } from "../../../../cluster/map/features.ts";
 import type { ObjectStep } from "../../../../cluster/message/osd-op.ts";
 import type { OsdMessage } from "../../../../osd/pg/message/peer-messages.ts";
 import { APPEND, type PgCluster } from "../pg-cluster.ts";
@@ -82,13 +81,6 @@ test("does not take a corrupt page for the end of the omap", async () => {
   resume(cluster);
   await expectCopied();
   expect(cluster.osd(primary).repairs.count).toBe(1);
-});
-
-test("blocks writes as before until the feature is enabled", async () => {
-  const { cluster, expectCopied } = await moveOmaps(["shard"], { features: new Set(BASELINE) });
-  const sent = resume(cluster);
-  await expectCopied();
-  expect(sent).not.toContain("pushOmap");
 });
 
 test("keeps its pages small on a slow disk, even without clients", async () => {

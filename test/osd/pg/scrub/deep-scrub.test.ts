@@ -2,7 +2,6 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
-import { FEATURES } from "../../../../cluster/map/features.ts";
 import { decodeBlobKey } from "../../../../osd/blob/kv-blob-store.ts";
 import { SAVE_INTERVAL_MS } from "../../../../osd/daemon/disk-verifier.ts";
 import { GROUP_NUMBERS } from "../../../../osd/store/extent-window.ts";
@@ -250,17 +249,6 @@ describe("disk verification", () => {
     expect(pg.reads).toEqual([1]);
     pg.cluster.publish((map) => ({ ...map, flags: new Set() }));
     await pg.untilScrubbed();
-  });
-
-  test("and the comparison of checksums need the feature", async () => {
-    const features = new Set(FEATURES.filter((name) => name !== "large-stores"));
-    const pg = await Fixture.start({ features });
-    pg.cluster.shouldDrop = (message) =>
-      message.type === "requestVerification" || "usesChecksums" in message;
-    await pg.damage("extents", 0, OTHER);
-    await pg.untilScrubbed();
-    expect(pg.repairCount).toBe(1);
-    expect(await pg.disk.meta.get(callerKey(utf8("verification")))).toBeUndefined();
   });
 });
 

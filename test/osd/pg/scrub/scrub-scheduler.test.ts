@@ -27,7 +27,7 @@ function createScheduler(
   const host: Partial<PgHost> = {
     clock: { wallMs: () => nowMs } as PgHost["clock"],
     settings,
-    map: { flags: new Set(flags), features: new Set() } as Partial<PgHost["map"]> as PgHost["map"],
+    map: { flags: new Set(flags) } as Partial<PgHost["map"]> as PgHost["map"],
     reserve: async () => () => {},
   };
   const writer = {
