@@ -232,7 +232,7 @@ describe("the sections of the OSD map", () => {
     const pg = { pool: poolId(1), seed: 3 };
     const map: OsdMap = {
       ...startMap(),
-      features: new Set(BASELINE),
+      features: new Set(BASELINE.slice(0, 5)),
       flags: new Set(["pause"]),
       maintenance: new Set(["h0"]),
       pgUpmap: pgTable([[pg, [osdId(1)]]]),

@@ -4,6 +4,7 @@ import { MAX_LOCK_CLIENTS } from "../../../block/volume/lock-clients.ts";
 import type { PathEvents } from "../../../block/volume/paths.ts";
 import type { VolumeRef } from "../../../block/volume/record.ts";
 import { RECORDS_END } from "../../../client/record-catalog.ts";
+import { concatBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { Disk, OBJECT_SIZE } from "../volumes/actor.ts";
 import type { MemoryBackend, Request } from "../volumes/memory-backend.ts";
@@ -119,7 +120,8 @@ describe("B16: a volume has one active path", () => {
       const { path, disk } = await (await startServer(stage, "again")).open(volume);
       expect(path.isActive).toBe(true);
       await disk.read(FIRST);
-      const range = { from: RECORDS_END, until: Uint8Array.of(0xff, 0xff) };
+      const from = concatBytes(RECORDS_END, utf8("heartbeat/"));
+      const range = { from, until: concatBytes(from, RECORDS_END) };
       let heartbeatCount = 0;
       for await (const _ of operator.volumes.catalog.scan(range)) heartbeatCount += 1;
       expect(heartbeatCount).toBe(1);

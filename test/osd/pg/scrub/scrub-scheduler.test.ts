@@ -34,7 +34,9 @@ function createScheduler(
     write: async () => {},
     updateInfo: async (changes: object) => void local.updateInfo(changes),
   } as Partial<PgWriter>;
-  const context: object = { host, local, writer, peers: [], interval: { throwIfEnded: () => {} } };
+  // An erasure-coded PG does not wait for disk verifications.
+  const interval = { mapping: { erasure: { k: 2, m: 1 } }, throwIfEnded: () => {} };
+  const context: object = { host, local, writer, peers: [], interval };
   return { scheduler: new ScrubScheduler(context as ActiveContext), local, host };
 }
 
