@@ -27,14 +27,16 @@ function createScheduler(
   const host: Partial<PgHost> = {
     clock: { wallMs: () => nowMs } as PgHost["clock"],
     settings,
-    map: { flags: new Set(flags), features: new Set() } as Partial<PgHost["map"]> as PgHost["map"],
+    map: { flags: new Set(flags) } as Partial<PgHost["map"]> as PgHost["map"],
     reserve: async () => () => {},
   };
   const writer = {
     write: async () => {},
     updateInfo: async (changes: object) => void local.updateInfo(changes),
   } as Partial<PgWriter>;
-  const context: object = { host, local, writer, peers: [], interval: { throwIfEnded: () => {} } };
+  // An erasure-coded PG does not wait for disk verifications.
+  const interval = { mapping: { erasure: { k: 2, m: 1 } }, throwIfEnded: () => {} };
+  const context: object = { host, local, writer, peers: [], interval };
   return { scheduler: new ScrubScheduler(context as ActiveContext), local, host };
 }
 
