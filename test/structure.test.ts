@@ -117,6 +117,7 @@ const OTHER_ENTRY_POINTS = [
   "test/harness/osd-stub-process.ts",
   "test/harness/setup.ts",
   "test/campaigns/upgrade/expose-constants.ts",
+  "test/campaigns/upgrade/record-formats.ts",
   "test/campaigns/upgrade/record-release.ts",
   "test/campaigns/upgrade/samples.ts",
   "vitest.config.ts",

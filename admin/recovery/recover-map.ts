@@ -14,6 +14,7 @@ import { MapPublisher } from "../../cluster/coordination/map-publisher.ts";
 import { readEpochNode, readNewestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { RECOVERY_AUTHOR } from "../../cluster/coordination/recoveries.ts";
+import { requireBaselineFeatures } from "../../cluster/map/features.ts";
 import { diffMaps, nextEpoch, toIncremental } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -72,6 +73,7 @@ export async function mergeOsdMaps(
     await client.setData(PATHS.mapEpoch, encode(epochNode, node));
   }
   const { map } = await readNewestMap(client);
+  requireBaselineFeatures("the recovered cluster", map);
   const members = osds.filter(({ osd, uuid }) => map.osds.get(osd)?.uuid === uuid);
   const stranded = members.filter((member) => !canCatchUp(member, records, map));
   if (stranded.length === members.length) {

@@ -13,6 +13,7 @@ import {
   type ControllerAccess,
   withControllerClient,
 } from "../../cluster/coordination/client-messenger.ts";
+import { requireFinishedUpgrade } from "../../cluster/coordination/cluster-node.ts";
 import { advertiseUrl, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
@@ -165,6 +166,7 @@ export class LocalCluster {
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     const access = { client: this.#zookeeper, keyring };
     await access.client.connected();
+    await requireFinishedUpgrade(access.client);
     const { erasure } = layout;
     const options = { keyring, isLocal: true, erasure, settings: SNAPSHOTS };
     const key = await bootstrapCluster(access.client, {

@@ -9,7 +9,11 @@ import { type KeyLocation, openKeyringAt } from "../../agent/layout/keyring.ts";
 import { type HostMembership, isJoined } from "../../agent/layout/layout.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
-import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
+import {
+  type ClusterIdentity,
+  readCluster,
+  requireFinishedUpgrade,
+} from "../../cluster/coordination/cluster-node.ts";
 import {
   loadRevocations,
   renewIfDue,
@@ -150,6 +154,7 @@ export async function withSession<T>(
       waitMs,
     });
     await prepareKeyring({ client, keyring });
+    await requireFinishedUpgrade(client);
     return await body(client);
   } finally {
     await client.close();

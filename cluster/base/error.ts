@@ -8,7 +8,7 @@ export const CLUSTER_ERRORS = {
   CONFIG_INVALID: "a setting is unknown or has an invalid value",
   CONNECTION_LOST: "the connection was lost; the request may or may not have taken effect",
   DATA_OUTDATED:
-    "this build cannot open the data; start the build that wrote it, and copy the data to a new cluster",
+    "this build cannot open the data; back it up with Kelp 0.3.0, and restore it into a new cluster",
   FENCED: "the client was blocklisted; its requests may or may not have taken effect",
   FORBIDDEN: "the credential is invalid or lacks the permission; see kelp auth --help",
   HANDSHAKE_REFUSED: "the peer has a different cluster key or an incompatible protocol version",
@@ -33,6 +33,8 @@ export const CLUSTER_ERRORS = {
   UNAVAILABLE: "the data cannot be read at present; see kelp health",
   UNREACHABLE:
     "cannot connect to the peer; check that it is running and that its address is correct",
+  UPGRADE_UNFINISHED:
+    "finish the upgrade with Kelp 0.3.0 first; run it until kelp versions shows every feature as enabled",
 } as const;
 
 export type ClusterErrorCode = keyof typeof CLUSTER_ERRORS;

@@ -7,6 +7,7 @@
 import { type Clock, exponentialBackoffMs, sleep } from "../base/clock.ts";
 import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
+import { requireBaselineFeatures } from "../map/features.ts";
 import { EMPTY_MAP } from "../map/incremental.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import { decode, encode, record, str, u32, u53 } from "../wire/codec.ts";
@@ -17,6 +18,7 @@ import { type Acl, formatAcl } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { epochNode } from "./map-nodes.ts";
+import { readLatestMap } from "./map-reader.ts";
 import { DIRECTORIES, PATHS } from "./paths.ts";
 
 /** Version of the znode layout under /kelp. A program rejects a newer one. */
@@ -139,12 +141,43 @@ function formatAclList(acl: readonly Acl[]): string {
   return acl.map(formatAcl).join(" ");
 }
 
+/**
+ * Throws UPGRADE_UNFINISHED if the newest map lacks a baseline feature (invariant C12). Features are
+ * never disabled, so a process calls this once, before it writes anything.
+ */
+export async function requireFinishedUpgrade(client: ZooKeeperClient): Promise<void> {
+  const map = await readLatestMap(client).catch((error: unknown) => {
+    // Repairs must work without a readable map. A process that needs the map reports the error.
+    if (!isUnreadableMap(error)) throw error;
+  });
+  if (map !== undefined) requireBaselineFeatures("the cluster", map);
+}
+
+/** The cluster does not exist yet, the key is wrong, or the map is corrupt or too new. */
+function isUnreadableMap(error: unknown): boolean {
+  return (
+    isClusterError(error, "CONFIG_INVALID") ||
+    isZooKeeperError(error, "NOAUTH") ||
+    isClusterError(error, "MAP_CORRUPT") ||
+    isClusterError(error, "PROGRAM_OUTDATED")
+  );
+}
+
+async function readSupportedCluster(client: ZooKeeperClient): Promise<ClusterIdentity | undefined> {
+  const cluster = await readCluster(client);
+  if (cluster !== undefined) await requireFinishedUpgrade(client);
+  return cluster;
+}
+
 /** `kelp up` initializes the cluster just after its daemons connect, so the first polls are quick. */
 const MIN_POLL_INTERVAL_MS = 50;
 const MAX_POLL_INTERVAL_MS = 1_000;
 const LOG_INTERVAL_MS = 30_000;
 
-/** Polls until the cluster has been initialized. Rejects with INTERRUPTED on shutdown. */
+/**
+ * Polls until the cluster has been initialized. Rejects with INTERRUPTED on shutdown, and with
+ * UPGRADE_UNFINISHED if the cluster lacks a baseline feature.
+ */
 export async function waitForCluster(
   client: ZooKeeperClient,
   {
@@ -164,7 +197,7 @@ export async function waitForCluster(
   });
   for (let retry = 0; ; retry++) {
     let problem = "no cluster found at the coordinator yet; run kelp cluster init";
-    const cluster = await readCluster(client).catch((error: unknown) => {
+    const cluster = await readSupportedCluster(client).catch((error: unknown) => {
       if (!isClusterError(error, "UNREACHABLE")) throw error;
       problem = "the coordinator is unreachable, or refuses this credential; still trying";
     });

@@ -5,6 +5,7 @@
  * anything that a daemon without the feature would have to decode. The set only grows.
  */
 import { ClusterError } from "../base/error.ts";
+import { formatQuantity } from "../base/format.ts";
 import { type Codec, str } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 
@@ -34,7 +35,10 @@ export const BASELINE = [
   "rgw-admin",
 ] as const;
 
-/** The features that this build supports. Only append: names are stored, and builds count them. */
+/**
+ * The features that this build supports: one for each release after the baseline. Only append,
+ * because names are stored and builds count them.
+ */
 export const FEATURES = [...BASELINE, "release-0-4"] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -46,16 +50,30 @@ export function isFeature(name: string): name is Feature {
   return FEATURES.some((feature) => feature === name);
 }
 
+interface FeatureMap {
+  readonly epoch: number;
+  readonly features: ReadonlySet<Feature>;
+}
+
 /** Epoch 0 is the empty map of a new cluster. */
-export function predatesBaseline(map: { epoch: number; features: ReadonlySet<Feature> }): boolean {
+export function predatesBaseline(map: FeatureMap): boolean {
   return map.epoch > 0 && !BASELINE.every((feature) => map.features.has(feature));
 }
 
+/** Throws UPGRADE_UNFINISHED if the map lacks a baseline feature. `subject` names the map's owner. */
+export function requireBaselineFeatures(subject: string, map: FeatureMap): void {
+  if (predatesBaseline(map)) throw unfinishedUpgradeError(subject, map);
+}
+
+export function unfinishedUpgradeError(subject: string, { features }: FeatureMap): ClusterError {
+  const missing = BASELINE.filter((feature) => !features.has(feature));
+  const message = `the map of ${subject} lacks ${formatQuantity(missing.length, "feature")} of release 0.3.0, starting with "${missing[0]}"`;
+  return new ClusterError("UPGRADE_UNFINISHED", message);
+}
+
+/** The error for data in a format that release 0.3.0 can read, and this build cannot. */
 export function outdatedDataError(subject: string): ClusterError {
-  return new ClusterError(
-    "DATA_OUTDATED",
-    `${subject} was written by a build older than commit a499f06c`,
-  );
+  return new ClusterError("DATA_OUTDATED", `${subject} has a format from before release 0.3.0`);
 }
 
 export class UnknownFeatureError extends CodecError {

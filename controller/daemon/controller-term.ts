@@ -32,7 +32,7 @@ import {
 import { SecurityLogWriter, type SecuritySource } from "../../cluster/coordination/security-log.ts";
 import { MAX_JOB_DETAIL_LENGTH } from "../../cluster/jobs/job-alerts.ts";
 import type { UndoRecord } from "../../cluster/map/epoch-record.ts";
-import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
+import { requireBaselineFeatures } from "../../cluster/map/features.ts";
 import {
   GATEWAY_HEALTH_CODES,
   JOB_HEALTH_CODES,
@@ -146,7 +146,7 @@ export class ControllerTerm {
       await client.sync(PATHS.mapEpoch);
       return await readNewestMap(client);
     });
-    if (predatesBaseline(newest.map)) throw outdatedDataError("the cluster map");
+    requireBaselineFeatures("the cluster", newest.map);
     const { requests, oldestEpoch } = await withRetries(client, () =>
       this.#readHistory(newest.map.epoch),
     );

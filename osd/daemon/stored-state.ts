@@ -4,6 +4,7 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { epoch } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Recovery } from "../../cluster/coordination/recoveries.ts";
+import { requireBaselineFeatures } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
 import { loadLocalPgs } from "../pg/state/pg-loader.ts";
@@ -29,6 +30,8 @@ export async function loadStoredState(
   log: Log,
 ): Promise<StoredState> {
   const { map, mapStore } = await loadMap(store);
+  // Features changed how epochs map PGs, so only release 0.3.0 can catch up from an older map.
+  if (map !== undefined) requireBaselineFeatures("this OSD", map);
   const repairs = await RepairHistory.load(store, clock);
   const { localPgs, damagedPgs } = await loadLocalPgs(store, map?.epoch ?? epoch(0), clock.nowMs());
   if (repairs.hasNewFileRepair) {

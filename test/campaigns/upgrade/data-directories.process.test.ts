@@ -1,28 +1,23 @@
-/** Starts this build on the data directories of earlier builds (see record-release.ts). */
+/** Starts this build on the data directories of each release (see record-release.ts). */
 import { execFileSync } from "node:child_process";
-import { hash } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { osdDirectory } from "../../../agent/layout/layout.ts";
 import type { VersionReport } from "../../../cli/commands/cluster/versions.ts";
-import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { runKelp } from "../../harness/run-kelp.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { forkHistoryData, verifyHistoryData } from "./history-data.ts";
 import { verifyLaterData } from "./later-data.ts";
+import { RELEASES } from "./releases.ts";
 import { startCluster, verifySampleData } from "./sample-data.ts";
 import { changeServiceData, verifyServiceData } from "./service-data.ts";
 
-const DIRECTORY = "test/campaigns/upgrade/releases";
-/** This cluster has two OSDs instead of three, and predates later-data.ts. */
-const OLDEST = "0.1.0-a499f06c.tar.gz";
-
-test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
+test.each(readdirSync(RELEASES).filter((name) => name.endsWith(".tar.gz")))(
   "each OSD serves all data in %s, and accepts writes",
   async (archive) => {
     const directory = temporaryDirectory();
-    execFileSync("tar", ["-xzf", `${DIRECTORY}/${archive}`, "--no-same-owner", "-C", directory]);
+    execFileSync("tar", ["-xzf", `${RELEASES}/${archive}`, "--no-same-owner", "-C", directory]);
     const checkStores = (): void => {
       for (const osd of [0, 1])
         expect(runKelp(["osd", "fsck", "--dir", osdDirectory(directory, osd)])).toMatchObject({
@@ -37,18 +32,14 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
     // Check the stores first: once the cluster runs, one could be repaired from the other.
     checkStores();
     const upgraded = await start();
-    if (archive !== OLDEST) {
-      await verifyLaterData(upgraded);
-      upgraded.kelp("osd", "set", "2", "--primary-affinity", "0");
-    }
-    if (!archive.startsWith("0.1.0")) {
-      await waitFor("all features are enabled", () => {
-        const { features }: VersionReport = JSON.parse(upgraded.kelp("versions", "--json"));
-        return features.every(({ isEnabled }) => isEnabled);
-      });
-      await forkHistoryData(upgraded, "upgraded");
-      await verifyHistoryData(upgraded);
-    }
+    await verifyLaterData(upgraded);
+    upgraded.kelp("osd", "set", "2", "--primary-affinity", "0");
+    await waitFor("all features are enabled", () => {
+      const { features }: VersionReport = JSON.parse(upgraded.kelp("versions", "--json"));
+      return features.every(({ isEnabled }) => isEnabled);
+    });
+    await forkHistoryData(upgraded, "upgraded");
+    await verifyHistoryData(upgraded);
     for (const osd of [0, 1]) {
       upgraded.kelp("osd", "set", `${osd}`, "--primary-affinity", "1");
       upgraded.kelp("osd", "set", `${1 - osd}`, "--primary-affinity", "0");
@@ -71,21 +62,3 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
   },
   480_000,
 );
-
-test("a directory from before commit a499f06c is refused and left unchanged", async () => {
-  const directory = temporaryDirectory();
-  execFileSync("tar", [
-    "-xzf",
-    "test/campaigns/upgrade/before-baseline.tar.gz",
-    "--no-same-owner",
-    "-C",
-    directory,
-  ]);
-  const hashFiles = () => hash("sha256", execFileSync("tar", ["-cz", "-C", directory, "."]));
-  const original = hashFiles();
-  const osd = osdDirectory(directory, 1);
-  await expect(directoryDisk(osd).claim("")).rejects.toMatchObject({ code: "DATA_OUTDATED" });
-  expect(runKelp(["osd", "fsck", "--repair", "--dir", osd]).err).toContain("DATA_OUTDATED");
-  expect(runKelp(["up", "--dir", directory]).err).toContain("DATA_OUTDATED");
-  expect(hashFiles()).toBe(original);
-});

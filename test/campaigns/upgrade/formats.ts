@@ -20,6 +20,8 @@ const MAX_VARIANT_ID = 99;
 const MAX_INNER_ID = 15;
 
 interface Format {
+  /** Whether the first byte is a version. */
+  readonly isVersioned?: boolean;
   decode(bytes: Uint8Array): unknown;
   encode(value: unknown): Uint8Array;
   /** Lists the bytes with which the samples must start. */
@@ -79,6 +81,7 @@ function isCodec(value: unknown): value is Codec<unknown> {
 
 function ofCodec(codec: Codec<unknown>): Format {
   return {
+    isVersioned: "version" in codec,
     decode: (bytes) => decode(codec, bytes),
     encode: (value) => encode(codec, value),
     listPrefixes: () => [new Uint8Array()],

@@ -1,4 +1,4 @@
-/** The snapshots, extended attributes and history in the directories of 0.2.0 and later. Only add to it. */
+/** The snapshots, extended attributes and history in the recorded directories. Only add to it. */
 import assert from "node:assert/strict";
 import { Nfs4Client, op } from "../../fs/nfs4/nfs4-client.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";

@@ -1,4 +1,4 @@
-/** Starts this build on the hosts of earlier builds, whose certificates have expired (see record-release.ts). */
+/** Starts this build on the hosts of each release, whose certificates have expired (see record-release.ts). */
 import { execFileSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";

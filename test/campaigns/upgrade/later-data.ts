@@ -1,4 +1,4 @@
-/** The data that the recorded directories have from wire version 16 on. Only add to it. */
+/** The erasure-coded object, iSCSI grant and backup in the recorded directories. Only add to it. */
 import assert from "node:assert/strict";
 import { IscsiClient } from "../../block/iscsi/iscsi-client.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";

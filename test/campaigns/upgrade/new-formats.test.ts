@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { listNewSamples } from "./recorded-samples.ts";
 
 test("every format is recorded", { timeout: 300_000 }, async () => {
-  const advice = "gate the new format with a cluster feature, then run npm run record-release";
+  const advice =
+    "gate the new format with the next release's feature, then run npm run record-formats";
   expect(await listNewSamples(), advice).toEqual([]);
 });

@@ -1,11 +1,10 @@
 /**
- * `npm run record-release -- NAME`: adds this build's directories and new formats to releases/.
+ * `npm run record-release -- VERSION`: adds the data directories of a release to releases/.
  *
  * It needs root, and runs under faketime with a clock that is three years behind. All certificates,
  * tokens and locks in the archives have therefore expired, and their tests do not depend on the date.
  */
 import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,6 +15,7 @@ import { createHistoryData } from "./history-data.ts";
 import { createHostData, HOST_ARCHIVES, HOST_PATHS, SampleHosts } from "./host-data.ts";
 import { createLaterData } from "./later-data.ts";
 import { listNewSamples } from "./recorded-samples.ts";
+import { isReleased, listFormatReleases, RELEASES } from "./releases.ts";
 import { startCluster, USER, writeSampleData } from "./sample-data.ts";
 import { createServiceData } from "./service-data.ts";
 
@@ -56,11 +56,12 @@ function pack(archive: string, directory: string, paths: readonly string[]): voi
   execFileSync("tar", ["-czf", archive, ...flags, "-C", directory, ...paths]);
 }
 
-const [name] = process.argv.slice(2);
-if (name === undefined) throw new Error("usage: npm run record-release -- NAME");
-const base = `test/campaigns/upgrade/releases/${name}`;
-if (existsSync(`${base}.tar.gz`)) throw new Error(`${name} is already recorded; use another name`);
-const samples = await listNewSamples();
-if (samples.length > 0) await writeFile(`${base}.tsv`, samples.join(""), { flag: "a" });
-await recordHosts(`${HOST_ARCHIVES}/${name}.tar.gz`);
-await recordDataDirectory(`${base}.tar.gz`);
+const [version = ""] = process.argv.slice(2);
+if (!/^\d+\.\d+\.\d+$/.test(version)) throw new Error("usage: npm run record-release -- VERSION");
+if (isReleased(version)) throw new Error(`${version} is already recorded`);
+const next = listFormatReleases().find((each) => !isReleased(each)) ?? version;
+if (next !== version) throw new Error(`this build has the formats of ${next}; release it as that`);
+if ((await listNewSamples()).length > 0)
+  throw new Error("some formats have no samples; run npm run record-formats");
+await recordHosts(`${HOST_ARCHIVES}/${version}.tar.gz`);
+await recordDataDirectory(`${RELEASES}/${version}.tar.gz`);

@@ -8,6 +8,7 @@ import {
   type InitResult,
   initCluster,
   readCluster,
+  requireFinishedUpgrade,
   waitForCluster,
 } from "../../../cluster/coordination/cluster-node.ts";
 import { createAclPolicy } from "../../../cluster/coordination/identity.ts";
@@ -25,13 +26,14 @@ import {
   undoPath,
 } from "../../../cluster/coordination/paths.ts";
 import { readAllNodes, readExistingNodes } from "../../../cluster/coordination/read-many.ts";
+import { BASELINE, type Feature } from "../../../cluster/map/features.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { nameOf, parentOf, validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
-import { KEYRING, MapFixture } from "./map-fixture.ts";
+import { type Controller, KEYRING, MapFixture, publicationOf } from "./map-fixture.ts";
 
 let fixture: MapFixture;
 let client: ZooKeeperClient;
@@ -155,6 +157,38 @@ test("waitForCluster polls until the cluster exists, logging periodically", asyn
   await fixture.until(initCluster(client, { id: "one", wallMs: 5 }));
   expect(await fixture.until(found)).toMatchObject({ id: "one" });
   expect(warnings[0]).toContain("kelp cluster init");
+});
+
+describe("a cluster that lacks a baseline feature", () => {
+  let controller: Controller;
+  const publishFeatures = async (features: readonly Feature[]): Promise<void> => {
+    const draft = { ...controller.map, features: new Set(features) };
+    const publication = publicationOf(controller.map, draft, "features");
+    await fixture.until(controller.publisher.publish(publication));
+    controller.map = publication.map;
+  };
+
+  beforeEach(async () => {
+    await fixture.until(init(client));
+    controller = await fixture.controller();
+    await publishFeatures(BASELINE.slice(0, -1));
+  });
+
+  test("is refused", async () => {
+    await expect(fixture.until(startWaiting().found)).rejects.toMatchObject({
+      code: "UPGRADE_UNFINISHED",
+    });
+  });
+
+  test("is accepted once it has the feature, although its older epochs do not", async () => {
+    await publishFeatures(BASELINE);
+    expect(await fixture.until(startWaiting().found)).toEqual(FIRST);
+  });
+
+  test("can still be repaired if its map is corrupt", async () => {
+    fixture.server.change(PATHS.mapEpoch, utf8("garbage"));
+    await expect(fixture.until(requireFinishedUpgrade(client))).resolves.toBeUndefined();
+  });
 });
 
 test("waitForCluster rejects on shutdown", async () => {

@@ -110,7 +110,7 @@ describe("a new controller term", () => {
     await fixture.until(elected.publisher.publish(old));
     const running = await startTerm(elected);
     await fixture.untilTrue(() => running.failures.length > 0);
-    expect(running).toMatchObject({ events: [], failures: [{ code: "DATA_OUTDATED" }] });
+    expect(running).toMatchObject({ events: [], failures: [{ code: "UPGRADE_UNFINISHED" }] });
   });
 
   test("warns about and ignores unreadable mutes", async () => {

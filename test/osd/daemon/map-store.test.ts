@@ -1,9 +1,16 @@
 import fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { BASELINE } from "../../../cluster/map/features.ts";
+import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { EPOCHS_KEPT, loadIncrementals, loadMap } from "../../../osd/daemon/map-store.ts";
+import { loadStoredState } from "../../../osd/daemon/stored-state.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { applyStep, EDIT_NAMES, startMap } from "../../cluster/map/random-edits.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { type PublishedMap, publishEpoch } from "../pg/pg-cluster.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 
@@ -110,4 +117,21 @@ test("loadMap tolerates a corrupt incremental only if the checkpoint covers it",
   expect((await loadMap(store)).map?.digest).toBe(map.digest);
   corruptEpoch(map.epoch + 1);
   await expect(loadMap(store)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+});
+
+test("an OSD refuses to start if its newest map lacks a baseline feature", async () => {
+  const store = await createMemoryObjectStore();
+  const load = () => loadStoredState(store, realClock, SILENT_LOG);
+  const enable = (map: OsdMap, count: number) =>
+    assertDefined(
+      publishEpoch(map, { ...map, features: new Set(BASELINE.slice(0, count)) }),
+      "an epoch",
+    );
+  await persist(store, [{ map: EMPTY_MAP, record: undefined }], 1);
+  expect((await load()).map?.epoch).toBe(0);
+  const unfinished = enable(EMPTY_MAP, BASELINE.length - 1);
+  await persist(store, [unfinished], 1);
+  await expectRejection(load(), "UPGRADE_UNFINISHED");
+  await persist(store, [enable(unfinished.map, BASELINE.length)], 1);
+  expect((await load()).map?.epoch).toBe(2);
 });

@@ -5,6 +5,25 @@ const UPGRADES_TEST = "test/controller/core/upgrades.test.ts";
 
 export const FEATURE_MUTANTS: readonly Mutant[] = [
   {
+    name: "features/unfinished-upgrade-joined",
+    invariant: "A daemon refuses a cluster that lacks a baseline feature (C12).",
+    file: "cluster/coordination/cluster-node.ts",
+    find: "if (cluster !== undefined) await requireFinishedUpgrade(client);",
+    replace: "",
+    killedBy: {
+      test: "test/cluster/coordination/cluster-node.test.ts",
+      title: "lacks a baseline feature is refused",
+    },
+  },
+  {
+    name: "features/stale-osd-catches-up",
+    invariant: "An OSD does not catch up from a map that lacks a baseline feature (C12).",
+    file: "osd/daemon/stored-state.ts",
+    find: 'if (map !== undefined) requireBaselineFeatures("this OSD", map);',
+    replace: "",
+    killedBy: { test: "test/osd/daemon/map-store.test.ts", title: "lacks a baseline feature" },
+  },
+  {
     name: "features/down-osd-ignored",
     invariant: "An OSD that is down holds back the features that its build lacks (C12).",
     file: "cluster/map/build.ts",
@@ -27,16 +46,5 @@ export const FEATURE_MUTANTS: readonly Mutant[] = [
     find: "throw new UnknownFeatureError(name, input.offset);",
     replace: "return name as Feature;",
     killedBy: { test: "test/cluster/map/features.test.ts", title: "teleport" },
-  },
-  {
-    name: "features/older-store-converted",
-    invariant: "A store from before the baseline is refused unchanged (C12).",
-    file: "osd/daemon/baseline.ts",
-    find: "predatesBaseline(map)) return true;",
-    replace: "predatesBaseline(map)) return false;",
-    killedBy: {
-      test: "test/campaigns/upgrade/data-directories.process.test.ts",
-      title: "is refused and left unchanged",
-    },
   },
 ];
