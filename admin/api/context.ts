@@ -9,6 +9,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
+import { startUpgradeCheck } from "../../cluster/coordination/cluster-node.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import type { Endpoint } from "../../cluster/coordination/endpoint.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
@@ -100,7 +101,7 @@ export class AdminContext extends OperationContext {
     this.#missingMonitors = new MissingMonitors(session);
     this.agents = this.#watch("agent", () => void this.#missingMonitors.readHostNames());
     this.endpoint = new ServedEndpoint(keyring, { client, log, onFailure: fail });
-    this.#firstReads.push(this.#watchConfig(), this.endpoint.loaded);
+    this.#firstReads.push(this.#watchConfig(), this.endpoint.loaded, startUpgradeCheck(client, fail));
   }
 
   async loaded(): Promise<void> {

@@ -16,6 +16,7 @@ import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { type Acl, formatAcl } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { epochNode } from "./map-nodes.ts";
 import { readLatestMap } from "./map-reader.ts";
@@ -151,6 +152,24 @@ export async function requireFinishedUpgrade(client: ZooKeeperClient): Promise<v
     if (!isUnreadableMap(error)) throw error;
   });
   if (map !== undefined) requireBaselineFeatures("the cluster", map);
+}
+
+/**
+ * Runs `requireFinishedUpgrade` in the background, for a process that must start without a quorum.
+ * Resolves once the check has passed.
+ */
+export function startUpgradeCheck(
+  client: ZooKeeperClient,
+  onFailure: (error: unknown) => void,
+): Promise<void> {
+  return new Promise((resolve) => {
+    const reconcile = async (): Promise<void> => {
+      await requireFinishedUpgrade(client);
+      reconciler.stop();
+      resolve();
+    };
+    const reconciler = new Reconciler({ client, reconcile, onFailure });
+  });
 }
 
 /** The cluster does not exist yet, the key is wrong, or the map is corrupt or too new. */

@@ -7,7 +7,7 @@ import { hash } from "node:crypto";
 import { existsSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { connectStringOf } from "../../../agent/layout/daemons.ts";
+import { connectStringOf, urlOf } from "../../../agent/layout/daemons.ts";
 import { keyPath, osdDirectory } from "../../../agent/layout/layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { refuseUnfinishedUpgrade } from "../../../osd/daemon/stored-features.ts";
@@ -74,5 +74,7 @@ test("daemons and commands refuse the cluster before they write, and its monitor
     const refusal = { status: 1, err: expect.stringContaining(CODE) };
     expect(runKelp(line.split(" "), { env }), line).toMatchObject(refusal);
   }
+  await expect(fetch(`${urlOf(layout, "mon.1 dashboard")}/v1/status`)).rejects.toThrow();
+  await monitor.until("the admin API has refused", () => /admin.*UPGRADE_UNFINISHED/.test(monitor.stderr));
   expect([hashTree(osd), existsSync(newOsd), monitor.isRunning]).toEqual([original, false, true]);
 });

@@ -9,6 +9,7 @@ import {
   initCluster,
   readCluster,
   requireFinishedUpgrade,
+  startUpgradeCheck,
   waitForCluster,
 } from "../../../cluster/coordination/cluster-node.ts";
 import { createAclPolicy } from "../../../cluster/coordination/identity.ts";
@@ -178,6 +179,13 @@ describe("a cluster that lacks a baseline feature", () => {
     await expect(fixture.until(startWaiting().found)).rejects.toMatchObject({
       code: "UPGRADE_UNFINISHED",
     });
+  });
+
+  test("ends a process that checks it in the background", async () => {
+    const failures: unknown[] = [];
+    void startUpgradeCheck(client, (error) => failures.push(error));
+    await fixture.untilTrue(() => failures.length > 0);
+    expect(failures).toMatchObject([{ code: "UPGRADE_UNFINISHED" }]);
   });
 
   test("is accepted once it has the feature, although its older epochs do not", async () => {
