@@ -101,7 +101,11 @@ export class AdminContext extends OperationContext {
     this.#missingMonitors = new MissingMonitors(session);
     this.agents = this.#watch("agent", () => void this.#missingMonitors.readHostNames());
     this.endpoint = new ServedEndpoint(keyring, { client, log, onFailure: fail });
-    this.#firstReads.push(this.#watchConfig(), this.endpoint.loaded, startUpgradeCheck(client, fail));
+    this.#firstReads.push(
+      this.#watchConfig(),
+      this.endpoint.loaded,
+      startUpgradeCheck(client, fail),
+    );
   }
 
   async loaded(): Promise<void> {

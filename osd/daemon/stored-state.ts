@@ -30,7 +30,7 @@ export async function loadStoredState(
   log: Log,
 ): Promise<StoredState> {
   const { map, mapStore } = await loadMap(store);
-  // Features changed how epochs map PGs, so only release 0.3.0 can catch up from an older map.
+  // Catching up would replay epochs that lack features which this build uses without a check.
   if (map !== undefined) requireBaselineFeatures("this OSD", map);
   const repairs = await RepairHistory.load(store, clock);
   const { localPgs, damagedPgs } = await loadLocalPgs(store, map?.epoch ?? epoch(0), clock.nowMs());

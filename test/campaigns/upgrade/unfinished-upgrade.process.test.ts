@@ -75,6 +75,8 @@ test("daemons and commands refuse the cluster before they write, and its monitor
     expect(runKelp(line.split(" "), { env }), line).toMatchObject(refusal);
   }
   await expect(fetch(`${urlOf(layout, "mon.1 dashboard")}/v1/status`)).rejects.toThrow();
-  await monitor.until("the admin API has refused", () => /admin.*UPGRADE_UNFINISHED/.test(monitor.stderr));
+  await monitor.until("the admin API has refused", () =>
+    /admin.*UPGRADE_UNFINISHED/.test(monitor.stderr),
+  );
   expect([hashTree(osd), existsSync(newOsd), monitor.isRunning]).toEqual([original, false, true]);
 });
