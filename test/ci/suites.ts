@@ -63,7 +63,7 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
     { name: "failover", run: "release", isLong: true, setupSeconds: 45 },
   ],
 
-  [/^test\/smoke\./, UNIT],
+  [/^test\/smoke\.process\./, UNIT],
   [/\.process\./, { name: "process", run: "ci", workers: 3, setupSeconds: 15 }],
   [/\/journey\.browser\./, { name: "journey", run: "ci" }],
   [
