@@ -1,7 +1,5 @@
 /** npm run mutants -- [NAME...]. Exits with 0 only if every selected mutant is killed. */
 
-import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { Command } from "commander";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -16,14 +14,12 @@ const MAX_SANDBOXES = 8;
 const command = new Command("npm run mutants --")
   .description("Injects each bug of the catalog and checks that the tests detect it.")
   .argument("[name...]", "run only the mutants whose name contains one of these")
-  .option("--sample <count>", "run only this many of them", parseCount)
   .option("--check-types", "only check that the mutants have no type errors")
   .option("--test <path>", "run these tests instead of the recorded killer")
   .option("--scenario <name>", "run this simulation instead of the recorded killer")
   .option("--seed <n>", "first seed for --scenario", parseCount, 1)
   .parse();
-const { sample, checkTypes, test, scenario, seed } = command.opts<{
-  sample?: number;
+const { checkTypes, test, scenario, seed } = command.opts<{
   checkTypes?: true;
   test?: string;
   scenario?: string;
@@ -36,15 +32,6 @@ function selectMutants(names: readonly string[]): readonly Mutant[] {
   return MUTANTS.filter(({ name }) => names.length === 0 || names.some((n) => name.includes(n)));
 }
 
-/** The sample depends only on the checkout. Editing a file draws its mutants' ranks again. */
-function takeSample(mutants: readonly Mutant[], count = mutants.length): readonly Mutant[] {
-  const ranks = mutants.map(({ name, file }) =>
-    createHash("sha256").update(name).update(readFileSync(file)).digest("hex"),
-  );
-  const chosen = new Set<string | undefined>(ranks.toSorted().slice(0, count));
-  return mutants.filter((_, index) => chosen.has(ranks[index]));
-}
-
 function selectKiller(mutant: Mutant): Mutant["killedBy"] {
   if (test !== undefined) return { test, title: "" };
   return scenario === undefined ? mutant.killedBy : { scenario, seed };
@@ -54,7 +41,7 @@ function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-const mutants = takeSample(selectMutants(command.args), sample);
+const mutants = selectMutants(command.args);
 const queue = [...mutants];
 const counts = { killed: 0, survived: 0, invalid: 0 };
 
