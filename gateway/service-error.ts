@@ -38,7 +38,6 @@ const SERVICE_ERRORS = {
   REPLICATION_REFUSED: "client",
   STALE_REPLICA_STREAM: "client",
   UNKNOWN_STORAGE_CLASS: "client",
-  /** The request would store a format that a daemon of the cluster may not support. */
   MASTER_KEY_NOT_FOUND: "client",
   MASTER_KEY_DISABLED: "client",
   /** The SSE-C key is wrong or missing, or the object has none. */

@@ -503,7 +503,7 @@ const CODES: Readonly<Record<string, ClusterErrorCode>> = {
 };
 
 /** Translates a LevelDB error, unwrapping the generic error that a failed open adds. */
-export function storeError(error: unknown, action: string, directory: string): ClusterError {
+function storeError(error: unknown, action: string, directory: string): ClusterError {
   if (error instanceof ClusterError) return error;
   const reason = error instanceof Error && error.cause instanceof Error ? error.cause : error;
   const text = messageOf(reason);

@@ -71,11 +71,6 @@ export function unfinishedUpgradeError(subject: string, { features }: FeatureMap
   return new ClusterError("UPGRADE_UNFINISHED", message);
 }
 
-/** The error for data in a format that release 0.3.0 can read, and this build cannot. */
-export function outdatedDataError(subject: string): ClusterError {
-  return new ClusterError("DATA_OUTDATED", `${subject} has a format from before release 0.3.0`);
-}
-
 export class UnknownFeatureError extends CodecError {
   readonly #problem: string;
 

@@ -118,7 +118,7 @@ export const userRecord = extended(
 );
 export type User = TypeOf<typeof userRecord>;
 
-export function usesRgwAdmin(user: {
+function usesRgwAdmin(user: {
   readonly managedBy?: string | undefined;
   readonly apiKeys: readonly TypeOf<typeof apiKey>[];
 }): boolean {

@@ -49,7 +49,7 @@ export class KvBlobStore implements BlobStore {
   }
 }
 
-export function putBlob({ number, bytes }: NumberedBlob): Write {
+function putBlob({ number, bytes }: NumberedBlob): Write {
   return { type: "put", key: blobKey(number), value: bytes };
 }
 

@@ -134,7 +134,7 @@ function formatBuild(build: Build | undefined): string {
 
 async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): Promise<void> {
   await withContext(flags, async (context) => {
-    // The controller checks this too, but an older controller cannot decode the command.
+    // The controller checks this too, but only after the operator has confirmed.
     const { features } = await readVersions(context.session, await context.map());
     const { blockers = [] } = features.find(({ name }) => name === feature) ?? {};
     if (blockers.length > 0) {
