@@ -13,6 +13,8 @@ const MAX_ROUND_INTERVAL_MS = 10_000;
 /** Between two steps of the cleaner, clients may write this share of the free space, or this much. */
 const WRITE_SHARE = 1 / 16;
 const MIN_WRITE_BYTES = 4 << 20;
+/** On a disk that is too small for MIN_WRITE_BYTES, this share of its capacity applies instead. */
+const MIN_WRITE_SHARE = 1 / 64;
 
 export interface SpaceReclaimerOptions {
   readonly store: Pick<ObjectStore, "reclaim" | "sweep">;
@@ -33,7 +35,8 @@ export interface OsdLoad {
 export class SpaceReclaimer {
   readonly #options: SpaceReclaimerOptions;
   #maxGarbageBytes = Number.POSITIVE_INFINITY;
-  #freeBytes = Number.POSITIVE_INFINITY;
+  /** Client writes of this size end a pause of the cleaner. */
+  #stepBytes = Number.POSITIVE_INFINITY;
   #writtenBytes = 0;
   #admission: AbortController | undefined;
   #turn: Turn | undefined;
@@ -59,14 +62,15 @@ export class SpaceReclaimer {
   }
 
   recordSpace({ totalBytes, usedBytes, garbageBytes = 0 }: StoreSpace, nearfull: number): void {
-    this.#freeBytes = totalBytes - usedBytes;
+    const minStepBytes = Math.min(MIN_WRITE_BYTES, totalBytes * MIN_WRITE_SHARE);
+    this.#stepBytes = Math.max((totalBytes - usedBytes) * WRITE_SHARE, minStepBytes);
     this.#maxGarbageBytes = totalBytes * nearfull - (usedBytes - garbageBytes);
   }
 
   /** Clients can fill a small disk within one pause of the cleaner, so their writes end its pauses. */
   recordWrite(bytes: number): void {
     this.#writtenBytes += bytes;
-    if (this.#writtenBytes < Math.max(this.#freeBytes * WRITE_SHARE, MIN_WRITE_BYTES)) return;
+    if (this.#writtenBytes < this.#stepBytes) return;
     this.#writtenBytes = 0;
     this.#admission?.abort();
     if (!this.#isSweeping) this.#startSweep();

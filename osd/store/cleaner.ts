@@ -31,8 +31,11 @@ const CLEANING_PRESSURE = 0.7;
 const PACING_PRESSURE = 0.8;
 /** Bytes to free per byte written. The cap keeps writers moving after a bulk delete. */
 const MAX_PRICE = 1.25;
-/** Credit that writers may save up or borrow, to bridge the pauses between two units. */
-export const BURST_BYTES = 16 * MIB;
+/**
+ * Credit that writers may save up or borrow, to bridge the pauses between two units. It is lower
+ * only on a platform with small partitions.
+ */
+export const BURST_BYTES = MAX_PARTITION_BYTES / 4;
 
 /** The lowest share of garbage at which a unit is cleaned. */
 const MIN_SHARE = { busy: 0.9, plentiful: 1 / 3, normal: 0.12, urgent: 0.02 } as const;
@@ -51,7 +54,7 @@ export type CleanableStore = Pick<PartitionedBlobStore, "units" | "clean">;
 type Candidate = Usage & { readonly unit: string };
 
 export class Cleaner {
-  readonly pacer = new WritePacer();
+  readonly pacer: WritePacer;
   readonly #store: CleanableStore;
   readonly #space: CleanerSpace;
   readonly #maxPartitionBytes: number;
@@ -63,6 +66,7 @@ export class Cleaner {
     this.#store = store;
     this.#space = space;
     this.#maxPartitionBytes = maxPartitionBytes;
+    this.pacer = new WritePacer((BURST_BYTES * maxPartitionBytes) / MAX_PARTITION_BYTES);
   }
 
   /** Cleans until no unit is worth cleaning or fits on the disk. Calls must not overlap. */
@@ -145,9 +149,15 @@ export class Cleaner {
 
 /** A token bucket that the cleaner fills with the bytes that it frees. Writers wait in order. */
 export class WritePacer {
+  readonly #burstBytes: number;
   #price = 0;
-  #creditBytes = BURST_BYTES;
+  #creditBytes: number;
   readonly #waiters: { readonly bytes: number; readonly resume: () => void }[] = [];
+
+  constructor(burstBytes: number) {
+    this.#burstBytes = burstBytes;
+    this.#creditBytes = burstBytes;
+  }
 
   /** Returns undefined, rather than a resolved promise, if the write may start immediately. */
   admit(bytes: number): Promise<void> | undefined {
@@ -160,17 +170,17 @@ export class WritePacer {
   /** `price` is the credit that each written byte costs. Zero releases all writers. */
   update(price: number, freedBytes: number): void {
     this.#price = price;
-    this.#creditBytes = price === 0 ? BURST_BYTES : this.#creditBytes + freedBytes;
+    this.#creditBytes = price === 0 ? this.#burstBytes : this.#creditBytes + freedBytes;
     while (this.#creditBytes > 0) {
       const waiter = this.#waiters.shift();
       if (waiter === undefined) break;
       this.#charge(waiter.bytes);
       waiter.resume();
     }
-    this.#creditBytes = Math.min(this.#creditBytes, BURST_BYTES);
+    this.#creditBytes = Math.min(this.#creditBytes, this.#burstBytes);
   }
 
   #charge(bytes: number): void {
-    this.#creditBytes -= Math.min(bytes * this.#price, BURST_BYTES);
+    this.#creditBytes -= Math.min(bytes * this.#price, this.#burstBytes);
   }
 }

@@ -119,6 +119,13 @@ describe("SpaceReclaimer", () => {
     expect(rounds[0]?.isIdle()).toBe(true);
   });
 
+  test("on a full disk of 64 MB, one megabyte of writes starts a sweep", () => {
+    const { reclaimer, sweep } = start();
+    reclaimer.recordSpace({ totalBytes: 64e6, usedBytes: 64e6 }, 0.85);
+    reclaimer.recordWrite(1e6);
+    expect(sweep).toHaveBeenCalledOnce();
+  });
+
   test("on a small disk, writes start a round, end its pauses and reveal new garbage", async () => {
     const { reclaimer, rounds, sweep } = start(false);
     reclaimer.recordSpace({ totalBytes: 8e12, usedBytes: 7e12 }, 0.75);

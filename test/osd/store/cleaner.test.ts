@@ -101,6 +101,14 @@ test("paces writers by its progress, and releases them when it fails", async () 
   await Promise.all(writes);
 });
 
+test("the writers' credit shrinks with the size of a partition", () => {
+  const store = { units: new UsageTable<string>(), clean: async () => undefined };
+  const space = { spareBytes: async () => 0, hasSpaceFor: async () => false };
+  const { pacer } = new Cleaner(store, space, 4 * MIB);
+  pacer.update(1, 0);
+  expect([pacer.admit(MIB), pacer.admit(MIB)]).toEqual([undefined, expect.any(Promise)]);
+});
+
 test.each([
   [200, true],
   [1_000, false],
