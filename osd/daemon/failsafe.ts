@@ -3,7 +3,8 @@
  * halfway between the map's full ratio and the OSD's capacity, so the map's flag normally comes first.
  *
  * A replica cannot refuse a write that its primary has logged. An OSD at its limit therefore keeps
- * notifying its peers, and they refuse writes and pause recovery on its behalf.
+ * notifying its peers, and they refuse writes and pause recovery on its behalf. Recovery that was
+ * already in flight, or that a client needs, continues only up to the OSD's capacity.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -24,6 +25,8 @@ export interface FailsafeOptions {
   readonly fullRatio: () => number;
   /** Tells the OSDs that share a PG with this one that it is full. */
   readonly notifyPeers: () => void;
+  /** False while a primary of an older release may take a refused push for a corrupt object. */
+  readonly mayRefuseRecovery: () => boolean;
   readonly fail: (error: unknown) => void;
 }
 
@@ -34,6 +37,8 @@ export class Failsafe {
   readonly #peersFullUntilMs = new Map<OsdId, number>();
   /** Bytes left below the limit at the last measurement. */
   #headroomBytes: number;
+  /** Bytes of recovery chunks that have been admitted and are not yet stored. */
+  #inFlightBytes = 0;
   /** Bytes written since the start of the last completed measurement. */
   #unmeasuredBytes = 0;
   #measuring: Promise<StoreSpace> | undefined;
@@ -68,6 +73,21 @@ export class Failsafe {
     this.#update();
   }
 
+  /** Runs `store` for a recovery chunk, or returns undefined if the OSD has reached its capacity. */
+  async admitRecovery<T>(bytes: number, store: () => Promise<T>): Promise<T | undefined> {
+    const isAtCapacity = this.#pendingBytes > roomBelow(this.space, 1);
+    // A chunk without data may remove an object.
+    if (isAtCapacity && bytes > 0 && this.#options.mayRefuseRecovery()) return undefined;
+    this.#inFlightBytes += bytes;
+    this.#update();
+    try {
+      return await store();
+    } finally {
+      this.#inFlightBytes -= bytes;
+      this.recordWrite(bytes);
+    }
+  }
+
   tick(): void {
     if (this.#isFull) this.#options.notifyPeers();
   }
@@ -93,14 +113,24 @@ export class Failsafe {
     return this.#measuring;
   }
 
+  /** Bytes that the last measurement does not include. */
+  get #pendingBytes(): number {
+    return this.#unmeasuredBytes + this.#inFlightBytes;
+  }
+
   #update(): void {
     const wasFull = this.#isFull;
-    this.#isFull = this.#unmeasuredBytes > this.#headroomBytes;
+    this.#isFull = this.#pendingBytes > this.#headroomBytes;
     if (this.#isFull && !wasFull) this.#options.notifyPeers();
   }
 
-  #headroomOf({ totalBytes, usedBytes, metadata }: StoreSpace): number {
-    const bytes = (totalBytes * (1 + this.#options.fullRatio())) / 2 - usedBytes;
-    return metadata === undefined ? bytes : Math.min(bytes, this.#headroomOf(metadata));
+  #headroomOf(space: StoreSpace): number {
+    return roomBelow(space, (1 + this.#options.fullRatio()) / 2);
   }
+}
+
+/** Returns the bytes left below the ratio on the data or metadata device, whichever has fewer. */
+function roomBelow({ totalBytes, usedBytes, metadata }: StoreSpace, ratio: number): number {
+  const bytes = totalBytes * ratio - usedBytes;
+  return metadata === undefined ? bytes : Math.min(bytes, roomBelow(metadata, ratio));
 }

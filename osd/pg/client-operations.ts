@@ -262,9 +262,10 @@ class RunningOperation {
     for (;;) {
       if (this.#wouldRecoverInVain())
         return { message: { type: "failed", ...failFull(host.self) } };
-      const unfound = this.#isRecovered() ? undefined : await this.#waitForRecovery();
-      if (unfound !== undefined) {
-        const response = await this.#handleUnfound(unfound === "lost");
+      const obstacle = this.#isRecovered() ? undefined : await this.#waitForRecovery();
+      if (obstacle === "full") return this.#askToRetry();
+      if (obstacle !== undefined) {
+        const response = await this.#handleUnfound(obstacle === "lost");
         if (response !== undefined) return response;
         continue;
       }
@@ -339,15 +340,17 @@ class RunningOperation {
   }
 
   /**
-   * Recovers the object on the OSDs that this operation needs. If that fails, returns "unfound" if
-   * an OSD that is down may have the object, and otherwise "lost".
+   * Recovers the object on the OSDs that this operation needs. If that fails, returns "full" if one
+   * of them has no room, "unfound" if an OSD that is down may have the object, and otherwise "lost".
    */
-  async #waitForRecovery(): Promise<"unfound" | "lost" | undefined> {
+  async #waitForRecovery(): Promise<"full" | "unfound" | "lost" | undefined> {
     const { host, backend, recovery, interval } = this.#context;
     const retry = this.#isMutation ? this.#request : undefined;
     while (!this.#isRecovered()) {
       const { map } = host;
-      if ((await recovery.recover(this.#object, { retry })) === "unfound") {
+      const outcome = await recovery.recover(this.#object, { retry });
+      if (outcome === "full" && !this.#isRecovered()) return "full";
+      if (outcome === "unfound") {
         // An immutable object can be deleted without knowing its contents.
         const isRemoval = this.#request.operation.steps[0]?.type === "remove";
         if (isRemoval && !backend.allowsOverwrites) return "lost";

@@ -29,6 +29,7 @@ import { ClientOperations } from "./client-operations.ts";
 import { ErasureBackend } from "./erasure/erasure-backend.ts";
 import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
 import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
+import { chooseHandover, isStandInNeeded } from "./peering/full-primary.ts";
 import {
   type PeeringBlocker,
   type PeeringContext,
@@ -469,9 +470,9 @@ export class Primary {
       if (interval.canActivate && pgEntry(host.map.creating, local.pg) !== undefined)
         host.reportCreated(local.pg);
       const isRecovered = await this.#recoverOnce(services);
-      const withoutSurplus = this.#chooseActingWithoutSurplus(services);
-      if (withoutSurplus !== undefined) host.requestPgTemp(local.pg, withoutSurplus);
-      else if (isRecovered) await this.#finishRecovery(services);
+      const pgTemp = this.#chooseActingWithoutSurplus(services) ?? chooseHandover(services);
+      if (pgTemp !== undefined) host.requestPgTemp(local.pg, pgTemp);
+      else if (isRecovered && !isStandInNeeded(services)) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
       if (this.#canScrub(services)) await services.scrubScheduler.runDue();
       await (this.isIdle ? interval.waitFor(this.#waiting.wait()) : waitForMap(this.#context));

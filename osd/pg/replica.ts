@@ -55,7 +55,7 @@ export class Replica {
     this.#writer = writer;
     this.#interval = interval;
     this.#primary = primary;
-    this.#receiver = new PushReceiver(host.store, local, writer);
+    this.#receiver = new PushReceiver(host, local, writer);
     interval.onEnd(() => this.#receiver.clear());
   }
 

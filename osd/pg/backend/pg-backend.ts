@@ -26,7 +26,8 @@ export interface ClientRequest {
 /** `change` and `payload` are what the primary stores, and by default also what its peers store. */
 export type BackendPlan = Plan & Pick<PlannedWrite, "changeFor">;
 
-export type RecoveryOutcome = "recovered" | "unfound";
+/** "full" means that a member has refused the object for lack of space, and still lacks it. */
+export type RecoveryOutcome = "recovered" | "unfound" | "full";
 
 export interface RecoveryOptions {
   /** Skips full OSDs, and objects that are known to stay unfound. */

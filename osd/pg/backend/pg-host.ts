@@ -97,6 +97,8 @@ export interface PgHost {
   requestVerification(maxAgeMs: number): Promise<number | undefined>;
   /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant R10). */
   isFailsafeFull(osd: OsdId): boolean;
+  /** Runs `store` for a recovery chunk, or returns undefined if this OSD has no room (invariant R10). */
+  admitRecovery<T>(bytes: number, store: () => Promise<T>): Promise<T | undefined>;
   /** Whether the logs of this OSD's PGs have yet to use up `pg-log-extra-entries`. */
   canExtendLogs(): boolean;
   /** Updates the recovery statistics. */

@@ -36,6 +36,7 @@ import {
   type StoredFragment,
 } from "../backend/stored-fragment.ts";
 import type { ScrubbedObject } from "../message/peer-messages.ts";
+import type { PushResult } from "../recovery/push-receiver.ts";
 import type { Recovery } from "../recovery/recovery.ts";
 import { isVoteFor } from "../recovery/version-vote.ts";
 import type { MissingObject } from "../state/missing-set.ts";
@@ -144,7 +145,8 @@ export class ErasureBackend implements PgBackend {
     const stored = await Promise.all(
       targets.map((osd) => this.#store(osd, object, this.#fragmentFor(osd, name, encoded, need))),
     );
-    return stored.every(Boolean) ? "recovered" : undefined;
+    if (stored.includes("full")) return "full";
+    return stored.every((result) => result === "complete") ? "recovered" : undefined;
   }
 
   async backfill({ osd }: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
@@ -155,7 +157,7 @@ export class ErasureBackend implements PgBackend {
       if (encoded === undefined || search.damaged.size > 0) return false;
       fragment = this.#fragmentFor(osd, object.object, encoded, version);
     }
-    return await this.#store(osd, object, fragment);
+    return (await this.#store(osd, object, fragment)) === "complete";
   }
 
   /** Objects are never overwritten, so there is no older version. */
@@ -323,16 +325,16 @@ export class ErasureBackend implements PgBackend {
     return { ...assertDefined(fragment, "a fragment of a verified object"), attributes, version };
   }
 
-  /** Stores a fragment on a member, which may be the primary. Returns false if it must be retried. */
+  /** Stores a fragment on a member, which may be the primary. Returns undefined if it is down. */
   async #store(
     osd: OsdId,
     { object, hash }: ObjectRef,
     fragment: StoredFragment,
-  ): Promise<boolean> {
+  ): Promise<PushResult | undefined> {
     const { version, attributes, data } = fragment;
     const change = { ...fragmentChange(fragment, attributes), version };
     const chunk = { object, hash, change, next: undefined, isPartial: false };
-    return (await this.#recovery.deliver(osd, { chunk, parts: [data] })) === "complete";
+    return await this.#recovery.deliver(osd, { chunk, parts: [data] });
   }
 }
 

@@ -11,7 +11,7 @@
 
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { membersOf } from "../../../cluster/map/pg-interval.ts";
+import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import {
   compareVersions,
@@ -43,6 +43,7 @@ import {
   type PgInfos,
 } from "./authoritative-log.ts";
 import { assignPositions, type PositionAssignment } from "./fragment-positions.ts";
+import { preferStandIn } from "./full-primary.ts";
 import { createPlaceCheck, isShortOfSpace, isSurplus } from "./surplus-copies.ts";
 import { withoutUnrelatedLogs } from "./unrelated-logs.ts";
 
@@ -103,8 +104,9 @@ export async function runPeering(
       authoritativeOsd = await chooseSurvivor(context, collected.infos);
       if (authoritativeOsd === undefined) continue;
     }
+    const preferred = preferStandIn(host.map, interval.mapping);
     const infos = mayHaveUnrelatedLogs(context)
-      ? await keepMergeableLogs(context, collected.infos, authoritativeOsd)
+      ? await keepMergeableLogs(context, collected.infos, authoritativeOsd, preferred)
       : collected.infos;
     if (infos === undefined) continue;
     const assignment = assignFragments(context, infos, authoritativeOsd);
@@ -113,7 +115,7 @@ export async function runPeering(
     const choice = chooseActing(
       assignment.infos,
       authoritativeOsd,
-      interval.mapping,
+      preferred,
       (stray, chosen) => isShortOfSpace(host.map, stray) && isSurplus(placement, stray, chosen),
       createPlaceCheck(placement),
     );
@@ -202,10 +204,10 @@ async function keepMergeableLogs(
   context: PgContext,
   infos: PgInfos,
   authoritativeOsd: OsdId,
+  mapping: PgMapping,
 ): Promise<PgInfos | undefined> {
   const related = await withoutUnrelatedLogs(context, infos, authoritativeOsd);
   if (related === undefined) return undefined;
-  const { mapping } = context.interval;
   const candidates = assignFragments(context, related, authoritativeOsd).infos;
   const [primary] = chooseActing(candidates, authoritativeOsd, mapping).acting;
   if (primary === authoritativeOsd) return related;

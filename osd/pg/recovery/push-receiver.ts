@@ -17,10 +17,11 @@ import type {
   Position,
 } from "../../store/object-store.ts";
 import { compareEnds, positionOf } from "../../store/position.ts";
+import type { PgHost } from "../backend/pg-host.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
 import type { OsdMessageOf, RecoveryChunk } from "../message/peer-messages.ts";
 import type { LocalPg } from "../state/local-pg.ts";
-import { isWholeObject, withoutOldAttributes } from "./push-builder.ts";
+import { chunkBytes, isWholeObject, withoutOldAttributes } from "./push-builder.ts";
 
 /** "unexpected" means that the chunk is out of sequence and the sender must start over. */
 export type PushResult = OsdMessageOf<"pushed">["result"];
@@ -35,7 +36,10 @@ interface IncomingObject {
   readonly version: ObjectVersion;
 }
 
+type ReceiverHost = Pick<PgHost, "store" | "admitRecovery">;
+
 export class PushReceiver {
+  readonly #host: ReceiverHost;
   readonly #store: ObjectStore;
   readonly #local: LocalPg;
   readonly #writer: PgWriter;
@@ -44,8 +48,9 @@ export class PushReceiver {
   #omap: OpenObject | undefined;
   #lastOmapPush = { sequence: 0, result: Promise.resolve<PushResult>("unexpected") };
 
-  constructor(store: ObjectStore, local: LocalPg, writer: PgWriter) {
-    this.#store = store;
+  constructor(host: ReceiverHost, local: LocalPg, writer: PgWriter) {
+    this.#host = host;
+    this.#store = host.store;
     this.#local = local;
     this.#writer = writer;
   }
@@ -54,7 +59,24 @@ export class PushReceiver {
    * Applies a chunk durably, and clears the missing entry once the needed version is complete.
    * Versions other than `need` are rejected, because log merging could not roll them back.
    */
-  async receive(
+  receive(incoming: IncomingChunk, need?: ObjectVersion): Promise<PushResult> {
+    return this.#admit([incoming.chunk], () => this.#applyChunk(incoming, need));
+  }
+
+  /** A refusal also frees the earlier chunks of these objects, and any unfinished omap copy. */
+  async #admit(
+    chunks: readonly RecoveryChunk[],
+    apply: () => Promise<PushResult>,
+  ): Promise<PushResult> {
+    const bytes = chunks.reduce((sum, chunk) => sum + chunkBytes(chunk), 0);
+    const result = await this.#host.admitRecovery(bytes, apply);
+    if (result !== undefined) return result;
+    for (const { object } of chunks) this.#drop(object);
+    this.dropOmap();
+    return "full";
+  }
+
+  async #applyChunk(
     { chunk, payload }: IncomingChunk,
     need = this.#local.missing.get(chunk.object)?.need,
   ): Promise<PushResult> {
@@ -87,7 +109,8 @@ export class PushReceiver {
     const last = this.#lastOmapPush;
     if (sequence <= last.sequence) return sequence === last.sequence ? last.result : "unexpected";
     if (sequence > last.sequence + 1) this.dropOmap();
-    this.#lastOmapPush = { sequence, result: this.#applyOmapChunks(chunks) };
+    const result = this.#admit(chunks, () => this.#applyOmapChunks(chunks));
+    this.#lastOmapPush = { sequence, result };
     return await this.#lastOmapPush.result;
   }
 
@@ -130,7 +153,11 @@ export class PushReceiver {
   }
 
   /** Stores whole objects in one transaction, or none of them. `payload` holds their data in order. */
-  async receiveBatch(chunks: readonly RecoveryChunk[], payload: Uint8Array): Promise<PushResult> {
+  receiveBatch(chunks: readonly RecoveryChunk[], payload: Uint8Array): Promise<PushResult> {
+    return this.#admit(chunks, () => this.#applyBatch(chunks, payload));
+  }
+
+  async #applyBatch(chunks: readonly RecoveryChunk[], payload: Uint8Array): Promise<PushResult> {
     const { missing, pg } = this.#local;
     const pushes: Omit<Change, "object">[] = [];
     let offset = 0;

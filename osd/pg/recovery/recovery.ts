@@ -13,6 +13,7 @@ import type { BackgroundKind } from "../../scheduler/scheduler.ts";
 import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { WriteBlocker } from "../backend/chunk.ts";
+import { IntervalEnded } from "../backend/interval.ts";
 import type { PgBackend, RecoveryOptions, RecoveryOutcome } from "../backend/pg-backend.ts";
 import { type PgContext, recordDamage, requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
@@ -62,7 +63,7 @@ export class Recovery {
     this.backend = createBackend(this);
     this.#context = context;
     this.staleObjects = new StaleObjects(context, this.unfound);
-    this.#receiver = new PushReceiver(context.host.store, context.local, context.writer);
+    this.#receiver = new PushReceiver(context.host, context.local, context.writer);
     context.interval.onEnd(() => this.#receiver.clear());
   }
 
@@ -190,7 +191,7 @@ export class Recovery {
    * is not acknowledged (invariant O8).
    */
   async repair({ object, hash }: ObjectRef, peer?: PgPeer): Promise<void> {
-    const { local } = this.#context;
+    const { local, interval } = this.#context;
     const need = local.log.latestVersionOf(object);
     // The latest write removed the object.
     if (need === undefined) return;
@@ -198,14 +199,20 @@ export class Recovery {
     else peer.missing.set({ object, hash, need, have: undefined, omapKeys: [] });
     const { missing } = peer ?? local;
     while (missing.has(object) && !this.unfound.has(object)) {
-      await this.#restore({ object, hash });
+      if ((await this.#restore({ object, hash })) === "full") await interval.sleep(RETRY_MS);
     }
   }
 
-  /** Recovers the objects that the primary is missing in a range, on behalf of a client. */
+  /**
+   * Recovers the objects that the primary is missing in a range, on behalf of a client. Throws
+   * IntervalEnded if the primary has no room for one, so that the client retries.
+   */
   async recoverRange(range: PositionRange): Promise<void> {
-    for (const missing of this.#context.local.missing.within(range)) {
-      await this.#recoverLocked(missing);
+    const { local } = this.#context;
+    for (const missing of local.missing.within(range)) {
+      const outcome = await this.#recoverLocked(missing);
+      if (outcome === "full" && local.missing.has(missing.object))
+        throw new IntervalEnded("the primary has no room for a missing object");
     }
   }
 
@@ -312,7 +319,7 @@ export class Recovery {
     interval.throwIfEnded();
     const peer = peers.find((each) => each.osd === osd);
     if (peer && result === "full") peer.isTooFull = true;
-    else if (result !== undefined)
+    if (result !== undefined && result !== "full")
       host.recordRecovery(Number(result === "complete"), chunkBytes(chunk));
     if (result === "complete") peer?.missing.delete(chunk.object);
     return result;
@@ -324,12 +331,12 @@ export class Recovery {
     return batcher;
   }
 
-  async #recoverLocked(object: ObjectRef, options?: RecoveryOptions): Promise<void> {
+  async #recoverLocked(object: ObjectRef, options?: RecoveryOptions): Promise<RecoveryOutcome> {
     const { locks, interval } = this.#context;
     await locks.acquire(object.object, true);
     try {
       interval.throwIfEnded();
-      await this.recover(object, options);
+      return await this.recover(object, options);
     } finally {
       locks.release(object.object);
     }

@@ -23,6 +23,9 @@ import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
 import { RETRY_MS, type Recovery, type RecoveryContext } from "./recovery.ts";
 import { isVoteFor, queryVersion } from "./version-vote.ts";
 
+/** "full" means that the receiving OSD has refused a chunk for lack of space. */
+type TransferResult = "complete" | "full" | "failed";
+
 export class ReplicatedBackend implements PgBackend {
   readonly allowsOverwrites = true;
   readonly #context: RecoveryContext;
@@ -68,18 +71,20 @@ export class ReplicatedBackend implements PgBackend {
   ): Promise<RecoveryOutcome | undefined> {
     const { local, interval } = this.#context;
     const missing = local.missing.get(object.object);
-    if (missing !== undefined && !(await this.#pull(missing))) return "unfound";
+    const pulled = missing === undefined ? "complete" : await this.#pull(missing);
+    if (pulled === "failed") return "unfound";
+    if (pulled === "full") return "full";
     interval.throwIfEnded();
     const pushed = await Promise.all(listTargets().map((peer) => this.#push(peer, object)));
     interval.throwIfEnded();
-    if (pushed.every((isPushed) => isPushed)) return "recovered";
+    if (!pushed.includes("failed")) return pushed.includes("full") ? "full" : "recovered";
     // Either the local copy is corrupt, or a peer is down and the interval is about to end.
     await this.#recovery.markCorrupt(object);
     return undefined;
   }
 
   async backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
-    if (await this.#push(target, object)) return true;
+    if ((await this.#push(target, object)) === "complete") return true;
     if (target.isTooFull) return false;
     await this.#recovery.markCorrupt(object, version.number > 0 ? version : undefined);
     return false;
@@ -120,27 +125,32 @@ export class ReplicatedBackend implements PgBackend {
     await writer.write([local.markMissing({ object, hash }, need)]);
     interval.throwIfEnded();
     const older = { object, hash, need: version, have: undefined, omapKeys: [] };
-    return await this.#pullFrom(osd, older);
+    for (;;) {
+      const result = await this.#pullFrom(osd, older);
+      // Lack of space must not count as failure, because the caller would then delete the object.
+      if (result !== "full") return result === "complete";
+      await interval.sleep(RETRY_MS);
+    }
   }
 
   /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */
-  async #push(peer: PgPeer, object: ObjectRef): Promise<boolean> {
+  async #push(peer: PgPeer, object: ObjectRef): Promise<TransferResult> {
     const { host, local, interval } = this.#context;
     const { store } = host;
     const missing = peer.missing.get(object.object);
     let delta = missing?.have !== undefined ? { omapKeys: missing.omapKeys } : undefined;
     const key = { pool: local.pg.pool, hash: object.hash, name: object.object };
     const opened = await openReadable(store, key);
-    if (opened === undefined) return false;
+    if (opened === undefined) return "failed";
     try {
-      if (missing !== undefined && !isVoteFor(opened.head?.version, missing.need)) return false;
+      if (missing !== undefined && !isVoteFor(opened.head?.version, missing.need)) return "failed";
       let cursor: RecoveryCursor | undefined;
       for (;;) {
         const next = await buildRecoveryChunk(store, opened, cursor, delta);
         interval.throwIfEnded();
-        if (next === "corrupt") return false;
+        if (next === "corrupt") return "failed";
         const result = await this.#recovery.deliver(peer.osd, next);
-        if (result !== "more" && result !== "unexpected") return result === "complete";
+        if (result !== "more" && result !== "unexpected") return result ?? "failed";
         cursor = result === "unexpected" ? undefined : next.chunk.next;
         if (result === "more") continue;
         // The peer rejects a full push until it has received the write that produced this version.
@@ -153,7 +163,7 @@ export class ReplicatedBackend implements PgBackend {
   }
 
   /** Pulls the needed version from the first OSD that has it. */
-  async #pull(missing: MissingObject): Promise<boolean> {
+  async #pull(missing: MissingObject): Promise<TransferResult> {
     const { peers, replication, mightHaveUnfound } = this.#context;
     const holders = peers
       .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
@@ -162,20 +172,22 @@ export class ReplicatedBackend implements PgBackend {
     const isCommitted = !replication.hasUncommittedWrite(missing.object);
     const damaged: OsdId[] = [];
     for (const osd of new Set([...holders, ...mightHaveUnfound()])) {
-      if (await this.#pullFrom(osd, missing)) {
+      const result = await this.#pullFrom(osd, missing);
+      if (result === "full") return result;
+      if (result === "complete") {
         for (const holder of damaged) this.#recovery.reportDamage(holder, missing, true);
         await this.#recovery.markMissingOn(damaged, missing, missing.need);
-        return true;
+        return result;
       }
       if (isCommitted && holders.includes(osd)) damaged.push(osd);
     }
-    return false;
+    return "failed";
   }
 
   async #pullFrom(
     osd: OsdId,
     { object, hash, need, have, omapKeys }: MissingObject,
-  ): Promise<boolean> {
+  ): Promise<TransferResult> {
     const { host, interval } = this.#context;
     const header = { ...requestHeader(this.#context), object, hash, need };
     let isPartial = have !== undefined;
@@ -185,10 +197,10 @@ export class ReplicatedBackend implements PgBackend {
       const pull = { type: "pull", ...header, ...known, cursor } as const;
       const response = await host.call(interval, osd, pull, "pulled");
       const chunk = response?.message.chunk;
-      if (response === undefined || chunk === undefined) return false;
+      if (response === undefined || chunk === undefined) return "failed";
       const parts = [response.payload];
       const result = await this.#recovery.deliver(host.self, { chunk, parts }, need);
-      if (result === "complete") return true;
+      if (result === "complete" || result === "full") return result;
       if (result === "unexpected") isPartial = false;
       cursor = result === "unexpected" ? undefined : chunk.next;
     }

@@ -97,7 +97,7 @@ function giveUpRequestId(object: string): RequestId {
   return { client: `unfound ${object}`, sequence: 0, oldestInFlight: 0 };
 }
 
-/** Returns undefined if the object could be recovered after all. */
+/** Returns undefined if the object has been found after all, even if an OSD has no room for it. */
 async function markLost(
   context: ActiveContext,
   missing: MissingObject,
@@ -108,7 +108,7 @@ async function markLost(
     locks.isHeld(missing.object) && writeBlocker.isBlocking,
     "an object must be locked while it is marked lost",
   );
-  if ((await recovery.recover(missing)) === "recovered") return undefined;
+  if ((await recovery.recover(missing)) !== "unfound") return undefined;
   const isReverted = shouldRevert && (await context.backend.restoreOlderVersion(missing));
   await logLostObject(context, missing, isReverted);
   recovery.unfound.delete(missing.object);

@@ -8,8 +8,17 @@ const spaceOf = (usedBytes: number) => ({ totalBytes: 1_000, usedBytes });
 
 function createFailsafe(space: () => Promise<StoreSpace>, nowMs = () => 0) {
   const [notifyPeers, fail] = [vi.fn(), vi.fn()];
-  const options = { self, clock: { nowMs }, store: { space }, notifyPeers, fail };
-  return { failsafe: new Failsafe({ fullRatio: () => 0.9, ...options }, spaceOf(0)), notifyPeers };
+  const mayRefuseRecovery = vi.fn(() => true);
+  const options = {
+    self,
+    clock: { nowMs },
+    store: { space },
+    notifyPeers,
+    mayRefuseRecovery,
+    fail,
+  };
+  const failsafe = new Failsafe({ fullRatio: () => 0.9, ...options }, spaceOf(0));
+  return { failsafe, notifyPeers, mayRefuseRecovery };
 }
 
 test("stops near the limit without a timer, even if writes take four times their size", async () => {
@@ -33,6 +42,25 @@ test("counts writes against the limit while a measurement is slow", () => {
   expect(failsafe.isFull(self)).toBe(false);
   failsafe.recordWrite(1);
   expect(failsafe.isFull(self)).toBe(true);
+});
+
+test("counts recovery in flight against the limit, and admits none beyond the capacity", () => {
+  const { failsafe, notifyPeers } = createFailsafe(async () => spaceOf(0));
+  const store = vi.fn(() => new Promise(() => {}));
+  for (let count = 0; count < 32; count++) void failsafe.admitRecovery(30, store);
+  expect(failsafe.isFull(self)).toBe(true);
+  expect(notifyPeers).toHaveBeenCalledOnce();
+  for (let count = 0; count < 32; count++) void failsafe.admitRecovery(30, store);
+  expect(store).toHaveBeenCalledTimes(34);
+});
+
+test("beyond the capacity, admits only removals and what an older primary may have sent", async () => {
+  const { failsafe, mayRefuseRecovery } = createFailsafe(async () => spaceOf(1_001));
+  await failsafe.measure();
+  const admit = (bytes: number) => failsafe.admitRecovery(bytes, async () => "stored");
+  expect([await admit(1), await admit(0)]).toEqual([undefined, "stored"]);
+  mayRefuseRecovery.mockReturnValue(false);
+  expect(await admit(1)).toBe("stored");
 });
 
 test("applies the limit to a metadata device too", async () => {

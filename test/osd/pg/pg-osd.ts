@@ -133,6 +133,8 @@ interface PgOsdOptions {
   readonly disk: FakeDisk;
 }
 
+const DISK_BYTES = 2 ** 40;
+
 export class PgOsd {
   readonly id: OsdId;
   readonly pgs: PgRegistry;
@@ -152,6 +154,9 @@ export class PgOsd {
   hasClients = true;
   /** The newest epoch passed to `advanceMap`. A split can delay its application. */
   receivedEpoch: Epoch;
+  /** Only recovery uses up this space. */
+  #freeBytes = DISK_BYTES;
+  readonly #failsafe: Failsafe;
   readonly #mapQueue: MapQueue;
   readonly #verifier: DiskVerifier;
   readonly #options: PgOsdOptions;
@@ -222,9 +227,11 @@ export class PgOsd {
     this.activity = new OsdActivity({ clock, settings: host.settings });
     const { pgs, leases, activity } = this;
     const services = { host, maps, peers, pgs, leases, activity, reservations };
-    const space = { totalBytes: 2 ** 40, usedBytes: 0 };
-    const disk = { store: { space: async () => space }, fullRatio: () => 1, notifyPeers() {} };
-    const failsafe = new Failsafe({ self: host.self, clock, fail: host.fail, ...disk }, space);
+    const space = () => ({ totalBytes: DISK_BYTES, usedBytes: DISK_BYTES - this.#freeBytes });
+    const disk = { store: { space: async () => space() }, fullRatio: () => 1, notifyPeers() {} };
+    const common = { self, clock, fail: host.fail, mayRefuseRecovery: () => true };
+    const failsafe = new Failsafe({ ...common, ...disk }, space());
+    this.#failsafe = failsafe;
     const backfillSpace = new BackfillSpace(host, failsafe, pgs);
     this.dispatcher = new Dispatcher({ failsafe, backfillSpace, ...services });
     this.#tick();
@@ -241,6 +248,12 @@ export class PgOsd {
   advanceMap(map: OsdMap, record: EpochRecord | undefined): void {
     this.receivedEpoch = map.epoch;
     this.#mapQueue.push(map, record);
+  }
+
+  /** A negative number puts the OSD above its capacity. */
+  async setFreeBytes(bytes: number): Promise<void> {
+    this.#freeBytes = bytes;
+    await this.#failsafe.measure();
   }
 
   kill(): void {
@@ -371,6 +384,12 @@ export class PgOsd {
       },
       canExtendLogs: () => this.pgs.canExtendLogs(),
       isFailsafeFull: (osd) => this.failsafeFullOsds.has(osd),
+      admitRecovery: (bytes, store) =>
+        this.#failsafe.admitRecovery(bytes, () =>
+          store().finally(() => {
+            this.#freeBytes -= bytes;
+          }),
+        ),
       recordRecovery: () => {},
       findVerifiedEnd: (maxAgeMs) => this.#verifier.findVerifiedEnd(maxAgeMs),
       requestVerification: (maxAgeMs) => this.#verifier.requestPass(maxAgeMs),

@@ -40,7 +40,7 @@ async function push(
   const writer = new PgWriter(to, local, (error) => {
     throw error;
   });
-  const receiver = new PushReceiver(to, local, writer);
+  const receiver = new PushReceiver({ store: to, admitRecovery: (_, run) => run() }, local, writer);
   const object = await from.open(keyOf(name));
   const missing = local.missing.get(name);
   let delta = missing?.have && { omapKeys: missing.omapKeys };

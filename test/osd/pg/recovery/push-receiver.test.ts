@@ -14,6 +14,7 @@ import { changeOf, getObject, POOL, putObject } from "../stored-objects.ts";
 let store: ObjectStore;
 let local: LocalPg;
 let receiver: PushReceiver;
+let hasRoom: boolean;
 
 beforeEach(async () => {
   store = await createMemoryObjectStore();
@@ -21,7 +22,10 @@ beforeEach(async () => {
   const writer = new PgWriter(store, local, (error) => {
     throw error;
   });
-  receiver = new PushReceiver(store, local, writer);
+  hasRoom = true;
+  const admitRecovery = async <T>(_: number, run: () => Promise<T>) =>
+    hasRoom ? run() : undefined;
+  receiver = new PushReceiver({ store, admitRecovery }, local, writer);
   await putObject(store, "o", { omapEntries: { a: "old" } });
   local.addMissing(entry("1'5", { prior: v("1'1") }));
 });
@@ -53,6 +57,15 @@ describe("a multi-chunk push", () => {
     expect(await receiver.receive(pushChunk("1'5", "c", { isLast: true }))).toBe("complete");
     expect(await storedOmap()).toEqual({ a: "1'5", b: "1'5", c: "1'5" });
     expect(local.missing.has("o")).toBe(false);
+  });
+
+  test("gives up its earlier chunks when one is refused for lack of space", async () => {
+    await receiver.receive(pushChunk("1'5", "a", { isFirst: true }));
+    hasRoom = false;
+    expect(await receiver.receive(pushChunk("1'5", "b"))).toBe("full");
+    hasRoom = true;
+    expect(await receiver.receive(pushChunk("1'5", "c", { isLast: true }))).toBe("unexpected");
+    expect(await storedOmap()).toEqual({ a: "old" });
   });
 
   test("restarts when the sender restarts from the first chunk", async () => {

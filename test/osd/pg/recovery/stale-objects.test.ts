@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from "vitest";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
 import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
+import type { Fullness } from "../../../../cluster/map/osd-info.ts";
 import { VERSION_ZERO } from "../../../../cluster/message/object-version.ts";
 import { removalChange } from "../../../../osd/pg/backend/pg-writer.ts";
 import type { OsdMessage } from "../../../../osd/pg/message/peer-messages.ts";
@@ -20,8 +21,8 @@ async function missWrites(position: number, options: PgClusterOptions = {}) {
   cluster.stop(full);
   await cluster.putAll(["changed", "new"], "2");
   await cluster.execute("deleted", REMOVE);
-  const restart = async ({ isAtFailsafe = false } = {}) => {
-    cluster.setFullness(full, "full");
+  const restart = async ({ isAtFailsafe = false, fullness = "full" as Fullness } = {}) => {
+    cluster.setFullness(full, fullness);
     await cluster.restart(full);
     for (const osd of isAtFailsafe ? cluster.osds.values() : []) osd.failsafeFullOsds.add(full);
     await cluster.advance(10_000);
@@ -57,7 +58,7 @@ describe.each([
 
   test("does not take an object for a write that is refused", async () => {
     const { cluster, restart, stored, expectToHeal } = await missWrites(position);
-    await restart({ isAtFailsafe: true });
+    await restart({ isAtFailsafe: true, fullness: "ok" });
     const result = await cluster.execute("new", [{ type: "append", length: 1 }], { data: "3" });
     expect(result).toMatchObject({ code: "FULL" });
     expect(await stored()).toEqual(["one", undefined, undefined, undefined]);

@@ -82,21 +82,38 @@ test("revert deletes the object if its older version is corrupt", async () => {
   await cluster.untilClean();
 });
 
-test("revert pulls the older version from a replica if the primary's is corrupt", async () => {
-  const cluster = await PgCluster.start({ osds: 3, size: 3, minSize: 1 });
-  const [first, ...others] = cluster.acting;
-  const one = "one".repeat(10_000);
-  await cluster.put("a", one);
-  for (const osd of others) cluster.stop(osd);
-  await cluster.put("a", "two", LOST_WRITE);
-  await cluster.restartWithoutRecovery(others);
-  cluster.stop(first as OsdId);
-  cluster.shouldDrop = () => false;
-  await cluster.untilUnfound(1);
-  await cluster.corruptExtents(cluster.acting[0] as OsdId);
-  await cluster.runCommand("revert-unfound");
-  expect(await cluster.get("a")).toBe(one);
+test("delete-unfound keeps an object that has been found, but does not fit", async () => {
+  const { cluster, failed, survivor } = await withUnfound();
+  cluster.remap([survivor, failed]);
+  await cluster.osd(survivor).setFreeBytes(-1);
+  await cluster.restart(failed);
+  await cluster.advance(3_000);
+  await cluster.runCommand("delete-unfound");
+  await cluster.osd(survivor).setFreeBytes(1e6);
+  expect(await cluster.get("a")).toBe("two");
 });
+
+test.each([0, 1_000])(
+  "revert pulls the older version from a replica if the primary's is corrupt, and waits %i ms for space",
+  async (fullMs) => {
+    const cluster = await PgCluster.start({ osds: 3, size: 3, minSize: 1 });
+    const [first, ...others] = cluster.acting;
+    const one = "one".repeat(10_000);
+    await cluster.put("a", one);
+    for (const osd of others) cluster.stop(osd);
+    await cluster.put("a", "two", LOST_WRITE);
+    await cluster.restartWithoutRecovery(others);
+    cluster.stop(first as OsdId);
+    cluster.shouldDrop = () => false;
+    await cluster.untilUnfound(1);
+    await cluster.corruptExtents(cluster.acting[0] as OsdId);
+    const primary = cluster.osd(cluster.acting[0] as OsdId);
+    if (fullMs > 0) await primary.setFreeBytes(-1);
+    void cluster.sleep(fullMs).then(() => primary.setFreeBytes(1e6));
+    await cluster.runCommand("revert-unfound");
+    expect(await cluster.get("a")).toBe(one);
+  },
+);
 
 test("delete-unfound has no effect if its interval ends first", async () => {
   const { cluster, failed, survivor } = await withUnfound();
