@@ -4,7 +4,8 @@
  *
  * - a cluster whose data fits (fit.ts) becomes clean and writable without an operator (owner.ts);
  * - a full cluster accepts every removal, and each object equals the model (client.ts);
- * - no complete copy of a PG is released before its replacement is complete (copies.ts).
+ * - no complete copy of a PG is released before its replacement is complete (copies.ts);
+ * - a rebuild that cannot finish stops at the nearfull ratio (rebuild.ts).
  */
 import { peerName } from "../../../cluster/base/ids.ts";
 import { randomPick } from "../../../cluster/base/prng.ts";
@@ -29,8 +30,12 @@ import { improvise, STORIES } from "./stories.ts";
 import { Workload } from "./workload.ts";
 
 const MIB = 1 << 20;
-const EQUAL_DISK_BYTES = 3 * MIB;
-const UNEQUAL_DISK_BYTES = [2.5 * MIB, 3 * MIB, 4 * MIB];
+/**
+ * The store's reserve is a third of these sizes, and half of it is ballast. The rest must hold the
+ * journal's contents, the cleaner's copy of a partition, and each client's rewrite of a forked object.
+ */
+const EQUAL_DISK_BYTES = 4.5 * MIB;
+const UNEQUAL_DISK_BYTES = [4 * MIB, 4.5 * MIB, 6 * MIB];
 const MIXES: readonly (readonly Kind[])[] = [
   KINDS,
   [...KINDS, ...Array<Kind>(20).fill("forked")],
@@ -77,8 +82,7 @@ class CapacityRun {
     startController(simulation, { streams, coordinator: SINGLE_MONITOR }, controller);
     this.#hasShortLogs = simulation.choose("short logs", 0, 2) === 2;
     const pgLogEntries = this.#hasShortLogs ? 1 : 1_000;
-    // The pushes in flight must fit into a disk's reserve (invariant R10).
-    const settings = { ...OSD_SETTINGS, pgLogEntries, recoveriesMax: 1 };
+    const settings = { ...OSD_SETTINGS, pgLogEntries };
     const syncMsMean = simulation.choose("sync ms", 1, 4);
     this.#hardware = new Hardware({ simulation, streams, settings, syncMsMean });
     this.#hostCount = simulation.choose("extra host", 0, 2) === 2 ? 4 : 3;
@@ -101,7 +105,7 @@ class CapacityRun {
     });
     const mix = MIXES[simulation.choose("mix", 0, MIXES.length - 1)] ?? KINDS;
     const workerCount = simulation.choose("workers", 1, 3);
-    const workload = new Workload({ env, client, hardware, mix, workerCount });
+    const workload = new Workload({ env, client, mix, workerCount });
     const copies = new CopyChecker(simulation, hardware.disks);
     const owner = new Owner({
       ...{ simulation, env, cluster, hardware, client, workload, copies },

@@ -4,7 +4,7 @@
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { formatPgId } from "../../../cluster/map/pg-id.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, type PgMapping, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { pgsOf } from "../controller/daemons.ts";
 import { type Disk, JOURNAL_BYTES } from "./hardware.ts";
@@ -84,6 +84,13 @@ function computeShare(disk: Disk, disks: readonly Disk[], size: number): number 
     bytesLeft -= hostBytes(host);
   }
   return 0;
+}
+
+/** Returns the size of one copy of a PG's data. The store always needs more than this. */
+export function measureData({ map, objects }: Layout, pg: PgId): number {
+  const { erasure } = assertDefined(pgMappingOf(map, pg), "a mapping");
+  const settled = objects.filter((each) => !each.pending && formatPgId(each.pg) === formatPgId(pg));
+  return settled.reduce((sum, object) => sum + measureObject(object), 0) / (erasure?.k ?? 1);
 }
 
 function measurePgs({ map, objects }: Layout): PgLoad[] {

@@ -47,11 +47,6 @@ export class Hardware {
     return this.disks.filter(({ isStopped }) => isStopped);
   }
 
-  /** The free space of the fullest file system, including the store's reserve. */
-  get minFreeBytes(): number {
-    return Math.min(...this.running.map(({ node }) => node.disk.freeBytes));
-  }
-
   addDisk(host: string, bytes: number): void {
     const { simulation, streams, settings, syncMsMean } = this.#options;
     const osd = osdId(this.disks.length);

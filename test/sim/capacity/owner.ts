@@ -2,6 +2,7 @@
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { randomPick } from "../../../cluster/base/prng.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { formatPgState } from "../../../cluster/map/pg-state.ts";
@@ -17,6 +18,7 @@ import type { CopyChecker } from "./copies.ts";
 import { estimateAsPlaced, estimateByWeight, isFitting, type Layout } from "./fit.ts";
 import type { Disk, Hardware } from "./hardware.ts";
 import type { Kind } from "./model.ts";
+import { RebuildChecker } from "./rebuild.ts";
 import type { Workload } from "./workload.ts";
 
 const POLL_MS = 250;
@@ -24,6 +26,8 @@ const POLL_MS = 250;
 const DEADLINE_MS = 45_000;
 const MAX_FILL_MS = 20_000;
 const RECLAIM_MS = 2_000;
+/** After this time, a rebuild has copied everything that its targets accept. */
+const REBUILD_MS = 5_000;
 
 /** The states that a run can reach, for its summary. */
 export const DANGERS = [
@@ -31,6 +35,7 @@ export const DANGERS = [
   "full returns by backfill",
   "additions while degraded and full",
   "rebuilds without room",
+  "rebuilds that stop early",
   "endings that did not fit",
 ] as const;
 export type Danger = (typeof DANGERS)[number];
@@ -154,6 +159,29 @@ export class Owner {
     const needsMoreRoom = this.neededRatio > this.#options.client.map.ratios.full;
     if (needsMoreRoom && !running.some((disk) => this.#isFull(disk)))
       this.dangers.add("rebuilds without room");
+  }
+
+  /** Stops a disk and marks it out while these ratios apply, and checks the rebuild (invariant O27). */
+  async expectLimitedRebuild(limits: { nearfull: number; backfillfull: number }): Promise<void> {
+    const { env, client, simulation } = this.#options;
+    const { ratios } = client.map;
+    await this.#waitForChanges();
+    await this.#setRatios({ ...ratios, ...limits });
+    await this.stop("disk", "paired");
+    const rebuild = new RebuildChecker(() => this.#layout);
+    await this.markOut();
+    await sleep(env, REBUILD_MS);
+    await this.#waitFor(() => rebuild.findWaitingPg());
+    const excess = rebuild.findExcess();
+    if (excess !== undefined) simulation.reportViolation(excess);
+    if (rebuild.overloadedDisks.length > 0) this.dangers.add("rebuilds that stop early");
+    await this.#setRatios(ratios);
+  }
+
+  async #setRatios(ratios: OsdMap["ratios"]): Promise<void> {
+    const response = await this.#send({ type: "ratiosSet", ...ratios });
+    if (response.type !== "commandDone") throw new Error(`ratiosSet failed with ${response.type}`);
+    await this.#options.cluster.waitForEpoch(response.epoch);
   }
 
   async markIn(): Promise<void> {

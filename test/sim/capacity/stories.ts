@@ -23,6 +23,7 @@ export const STORIES: readonly Story[] = [
   addDisksWhileDegraded,
   addDisksWhileDegraded,
   rebuildWithoutRoom,
+  rebuildWithLowRatios,
   ({ owner }) => owner.fill(),
 ];
 
@@ -95,6 +96,13 @@ async function rebuildWithoutRoom({ env, owner, workload }: Cast): Promise<void>
   await sleep(env, FAILOVER_MS);
   await workload.overwrite(0.2);
   if (randomChance(env.prng, 0.3)) await owner.fill();
+}
+
+/** The default ratios are less than one PG apart on these disks, so they would hide an excess. */
+async function rebuildWithLowRatios({ env, owner }: Cast): Promise<void> {
+  await owner.fillTo(0.88);
+  const nearfull = randomBetween(env.prng, 35, 50) / 100;
+  await owner.expectLimitedRebuild({ nearfull, backfillfull: nearfull + 0.2 });
 }
 
 /** Usually purges the history first, and deletes objects only if that is not enough. */

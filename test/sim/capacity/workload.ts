@@ -2,9 +2,8 @@
 import { randomChance, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
 import { TRIM_STEP } from "../../../osd/pg/state/local-pg.ts";
 import { pgsOf } from "../controller/daemons.ts";
-import { type SimEnv, sleep } from "../engine/process.ts";
+import type { SimEnv } from "../engine/process.ts";
 import type { ModelClient } from "./client.ts";
-import type { Hardware } from "./hardware.ts";
 import {
   type Change,
   ChangeGenerator,
@@ -20,15 +19,10 @@ const REFUSAL_PAUSE_MS = 400;
 const MAX_FORKS = 4;
 /** The chance that an existing object gets a fork, instead of a new one being created. */
 const GROW_CHANCE = 0.8;
-/** Room for the journal's contents and one rewritten object. */
-const REMOVAL_BYTES = 384 << 10;
-const PACING_MS = 100;
-const MAX_PACING_MS = 1_500;
 
 export interface WorkloadOptions {
   readonly env: SimEnv<never>;
   readonly client: ModelClient;
-  readonly hardware: Hardware;
   /** The kind of each write is drawn from this list. */
   readonly mix: readonly Kind[];
   readonly workerCount: number;
@@ -55,17 +49,15 @@ export class Workload {
 
   /** Deletes about this share of the objects. */
   delete(share: number): Promise<void> {
-    return this.#forEach(this.#sample(share), async (object) => {
-      await this.#paceRemoval();
-      await this.#apply(object, removeObject(object));
-    });
+    return this.#forEach(this.#sample(share), (object) =>
+      this.#apply(object, removeObject(object)),
+    );
   }
 
   /** Removes all but the newest fork of each object, as purging a volume's history does. */
   async purge(): Promise<void> {
     for (const object of this.#sample(1).filter(({ kind }) => kind === "forked")) {
       while (object.content.size > 1 && object.pending === undefined) {
-        await this.#paceRemoval();
         await this.#apply(object, removeOldestPart(object));
       }
     }
@@ -87,18 +79,6 @@ export class Workload {
       const change = removesKey ? removeOldestPart(object) : this.changes.overwrite(object);
       return this.#apply(object, change);
     });
-  }
-
-  /**
-   * A removal can write to a full disk, to pack forks or to recover the object (invariant R10). The
-   * cleaner paces writers only after a burst that is larger than these disks, so the client must wait.
-   */
-  async #paceRemoval(): Promise<void> {
-    const { env, hardware } = this.#options;
-    for (let waitedMs = 0; waitedMs < MAX_PACING_MS; waitedMs += PACING_MS) {
-      if (hardware.minFreeBytes >= REMOVAL_BYTES) return;
-      await sleep(env, PACING_MS);
-    }
   }
 
   #chooseObjectToGrow(mix: readonly Kind[]): ModelObject {

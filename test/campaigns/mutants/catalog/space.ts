@@ -3,6 +3,9 @@ import type { Mutant } from "../mutant.ts";
 
 const STALE_TEST = "test/osd/pg/recovery/stale-objects.test.ts";
 const SURPLUS_TEST = "test/osd/pg/peering/surplus-copies.test.ts";
+const FULL_TEST = "test/osd/pg/recovery/full-members.test.ts";
+const UNFOUND_TEST = "test/osd/pg/recovery/unfound.test.ts";
+const FAILSAFE_TEST = "test/osd/daemon/failsafe.test.ts";
 const SPACE_TEST = "test/osd/daemon/backfill-space.process.test.ts";
 
 export const SPACE_MUTANTS: readonly Mutant[] = [
@@ -189,6 +192,97 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     find: "payload.byteLength === 0 ||",
     replace: "payload.byteLength >= 0 ||",
     killedBy: { test: STALE_TEST, title: "for a write that is refused" },
+  },
+  {
+    name: "space/ignores-recovery-in-flight",
+    invariant: "R10: recovery in flight counts against the limits.",
+    file: "osd/daemon/failsafe.ts",
+    find: "this.#unmeasuredBytes + this.#inFlightBytes",
+    replace: "this.#unmeasuredBytes",
+    killedBy: { test: FAILSAFE_TEST, title: "counts recovery in flight" },
+  },
+  {
+    name: "space/recovery-exceeds-capacity",
+    invariant: "R10: recovery stops at the OSD's capacity.",
+    file: "osd/daemon/failsafe.ts",
+    find: "roomBelow(this.space, 1)",
+    replace: "roomBelow(this.space, 2)",
+    killedBy: { test: FULL_TEST, title: "several concurrent objects" },
+  },
+  {
+    name: "space/refused-object-keeps-space",
+    invariant: "R10: a refused object frees its earlier chunks.",
+    file: "osd/pg/recovery/push-receiver.ts",
+    find: "for (const { object } of chunks) this.#drop(object);\n    this.dropOmap();",
+    replace: "this.dropOmap();",
+    killedBy: {
+      test: "test/osd/pg/recovery/push-receiver.test.ts",
+      title: "refused for lack of space",
+    },
+  },
+  {
+    name: "space/refusal-counts-as-corruption",
+    invariant: "R10: a refused push does not make the source corrupt.",
+    file: "osd/pg/recovery/replicated-backend.ts",
+    find: 'return result ?? "failed";',
+    replace: 'return result === "complete" ? result : "failed";',
+    killedBy: { test: FULL_TEST, title: "several concurrent objects" },
+  },
+  {
+    name: "space/gives-up-object-without-room",
+    invariant: "R10: an object is not given up for lack of space.",
+    file: "osd/pg/recovery/unfound.ts",
+    find: '!== "unfound") return undefined',
+    replace: '=== "recovered") return undefined',
+    killedBy: { test: UNFOUND_TEST, title: "does not fit" },
+  },
+  {
+    name: "space/revert-deletes-without-room",
+    invariant: "R10: a revert waits for space instead of deleting the object.",
+    file: "osd/pg/recovery/replicated-backend.ts",
+    find: 'if (result !== "full") return',
+    replace: "if (result !== undefined) return",
+    killedBy: { test: UNFOUND_TEST, title: "ms for space" },
+  },
+  {
+    name: "space/full-primary-keeps-pg",
+    invariant: "R10: a primary at the failsafe limit hands over a PG in which it lacks objects.",
+    file: "osd/pg/peering/full-primary.ts",
+    find: "local.missing.size === 0",
+    replace: "local.missing.size >= 0",
+    killedBy: { test: FULL_TEST, title: "hands the PG over" },
+  },
+  {
+    name: "space/peering-undoes-handover",
+    invariant: "R10: peering leaves the PG with the stand-in.",
+    file: "osd/pg/peering/full-primary.ts",
+    find: "primary: mapping.acting.primary",
+    replace: "primary: mapping.up.primary",
+    killedBy: { test: FULL_TEST, title: "hands the PG over" },
+  },
+  {
+    name: "space/stand-in-returns-pg-early",
+    invariant: "R10: the stand-in keeps the PG while the full OSD lacks objects.",
+    file: "osd/pg/peering/full-primary.ts",
+    find: "missing.size > 0",
+    replace: "missing.size < 0",
+    killedBy: { test: FULL_TEST, title: "hands the PG over" },
+  },
+  {
+    name: "space/small-disk-cleans-late",
+    invariant: "R10: the cleaner keeps up with writers on a small disk.",
+    file: "osd/daemon/space-reclaimer.ts",
+    find: "Math.min(MIN_WRITE_BYTES,",
+    replace: "Math.max(MIN_WRITE_BYTES,",
+    killedBy: { test: "test/osd/daemon/disk.test.ts", title: "on a full disk of 64 MB" },
+  },
+  {
+    name: "space/rebuild-ignores-nearfull",
+    invariant: "O27: a PG that can wait does not take a target beyond the nearfull ratio.",
+    file: "osd/daemon/backfill-space.ts",
+    find: '? "backfillfull" : "nearfull"',
+    replace: '? "backfillfull" : "backfillfull"',
+    killedBy: { scenario: "capacity", seed: 11 },
   },
   {
     name: "space/rebuild-passes-nearfull",
