@@ -83,6 +83,7 @@ const PRODUCT_ENTRY_POINTS = [
   "dashboard/main.tsx",
   "dashboard/pages/placement/worker.ts",
   "dashboard/vite.config.ts",
+  "osd/daemon/stored-features-main.ts",
 ];
 
 /** Files that are started by npm scripts, by vitest or as child processes of tests. */

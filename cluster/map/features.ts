@@ -50,7 +50,7 @@ export function isFeature(name: string): name is Feature {
   return FEATURES.some((feature) => feature === name);
 }
 
-interface FeatureMap {
+export interface FeatureMap {
   readonly epoch: number;
   readonly features: ReadonlySet<Feature>;
 }

@@ -44,6 +44,7 @@ const ENTRY_POINTS = [
   "admin/daemon/backup-main.ts",
   "controller/daemon/balancer-worker.ts",
   "crush/api/index.ts",
+  "osd/daemon/stored-features-main.ts",
 ];
 
 /** These packages locate files of their own, or are large and loaded only on demand. */

@@ -1,17 +1,19 @@
 /** Detects an unfinished upgrade from the maps in stopped OSDs, without changing a file. */
+import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { isSystemError } from "../../cluster/base/operation-error.ts";
-import { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { openLevelStore } from "../../cluster/kv/level-store.ts";
-import type { KvStore } from "../../cluster/kv/store.ts";
-import { predatesBaseline, unfinishedUpgradeError } from "../../cluster/map/features.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { callerRange, stripCallerPrefix } from "../store/meta-keys.ts";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import {
+  type FeatureMap,
+  predatesBaseline,
+  unfinishedUpgradeError,
+} from "../../cluster/map/features.ts";
+import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import { locateMetadata } from "../store/metadata-device.ts";
 import { createScratchCopy } from "../store/offline-store.ts";
 import { storeDirectory } from "./data-directory.ts";
-import { loadMap } from "./map-store.ts";
+
+const CHILD_MODULE = locateEntryPoint("osd/daemon/stored-features-main.js");
 
 /**
  * Throws UPGRADE_UNFINISHED if every readable map lacks a baseline feature. One map with the
@@ -20,10 +22,8 @@ import { loadMap } from "./map-store.ts";
 export async function refuseUnfinishedUpgrade(directories: readonly string[]): Promise<void> {
   let refusal: Error | undefined;
   for (const directory of directories) {
-    const map = await readStoredMap(directory).catch((error: unknown) => {
-      // The OSD is running, has no store yet, or will report its unreadable disk itself.
-      if (!isClusterError(error) && !isSystemError(error)) throw error;
-    });
+    // After an error, the OSD is running, has no store yet, or will report its damage itself.
+    const map = await readStoredMap(directory).catch(() => undefined);
     if (map === undefined || map.epoch === 0) continue;
     if (!predatesBaseline(map)) return;
     refusal ??= unfinishedUpgradeError(directory, map);
@@ -31,26 +31,19 @@ export async function refuseUnfinishedUpgrade(directories: readonly string[]): P
   if (refusal !== undefined) throw refusal;
 }
 
-/** Ignores the journal, so the map of an OSD that crashed may be a few epochs behind. */
-async function readStoredMap(directory: string): Promise<OsdMap | undefined> {
+/**
+ * Uses a child process, because a damaged table can make LevelDB kill its process (invariant R9).
+ * Ignores the journal, so the map of an OSD that crashed may be a few epochs behind.
+ */
+async function readStoredMap(directory: string): Promise<FeatureMap> {
   const metadata = await locateMetadata(storeDirectory(directory));
   const copy = await createScratchCopy(join(metadata, "meta"));
   try {
-    const database = await openLevelStore({ directory: copy.directory });
-    return await loadMapFrom(database).finally(() => database.close());
+    const args = [fileURLToPath(CHILD_MODULE), copy.directory];
+    const { stdout } = await promisify(execFile)(process.execPath, args);
+    const { epoch, features } = JSON.parse(stdout);
+    return { epoch, features: new Set(features) };
   } finally {
     await copy.remove();
   }
-}
-
-async function loadMapFrom(database: KvStore): Promise<OsdMap | undefined> {
-  // Only the records' checksums are verified. The OSD checks for lost batches when it starts.
-  const meta = new ChecksummedStore(database, { name: "the metadata", remedy: "" }, 0);
-  const { map } = await loadMap({
-    async *scanRecords(range) {
-      for await (const [key, value] of meta.iterateLenient(callerRange(range)))
-        yield [stripCallerPrefix(key), value];
-    },
-  });
-  return map;
 }

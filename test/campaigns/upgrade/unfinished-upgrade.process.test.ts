@@ -4,20 +4,22 @@
  */
 import { execFileSync } from "node:child_process";
 import { hash } from "node:crypto";
-import { existsSync, renameSync } from "node:fs";
+import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { connectStringOf, urlOf } from "../../../agent/layout/daemons.ts";
 import { keyPath, osdDirectory } from "../../../agent/layout/layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
-import { refuseUnfinishedUpgrade } from "../../../osd/daemon/stored-features.ts";
 import { spawnKelp } from "../../harness/cluster/daemon.ts";
-import { expectRejection } from "../../harness/expect-rejection.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
 import { runKelp } from "../../harness/run-kelp.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { RELEASES } from "./releases.ts";
 
 const CODE = "UPGRADE_UNFINISHED";
+/** The check starts a child process from a compiled module beside it. */
+const { refuseUnfinishedUpgrade }: typeof import("../../../osd/daemon/stored-features.ts") =
+  await import(compiledPath("osd/daemon/stored-features.js"));
 
 function unpack(archive = "test/campaigns/upgrade/unfinished-upgrade.tar.gz"): string {
   const directory = temporaryDirectory();
@@ -50,7 +52,25 @@ test("an OSD that missed the features does not keep the other OSDs of its host d
   const stale = osdDirectory(unpack(), 0);
   const current = osdDirectory(unpack(`${RELEASES}/0.3.0.tar.gz`), 0);
   await refuseUnfinishedUpgrade([stale, current]);
-  await expectRejection(refuseUnfinishedUpgrade([temporaryDirectory(), stale]), CODE);
+  const checking = refuseUnfinishedUpgrade([temporaryDirectory(), stale]);
+  await expect(checking).rejects.toMatchObject({ code: CODE });
+});
+
+test("a table that makes LevelDB abort does not keep the other OSDs of its host down", async () => {
+  const damaged = osdDirectory(unpack(`${RELEASES}/0.3.0.tar.gz`), 0);
+  const table = join(damaged, "store/meta/000005.ldb");
+  const indexOffset = 223_372;
+  writeFileSync(table, readFileSync(table).fill(0, indexOffset, indexOffset + 512));
+  await expect(refuseUnfinishedUpgrade([damaged])).resolves.toBeUndefined();
+});
+
+test("kelp osd fsck checks the OSD, but refuses to repair it", () => {
+  const osd = osdDirectory(unpack(), 0);
+  const original = hashTree(osd);
+  expect(runKelp(["osd", "fsck", "--dir", osd])).toMatchObject({ status: 0 });
+  const refusal = { status: 1, err: expect.stringContaining(CODE) };
+  expect(runKelp(["osd", "fsck", "--repair", "--dir", osd])).toMatchObject(refusal);
+  expect(hashTree(osd)).toBe(original);
 });
 
 test("daemons and commands refuse the cluster before they write, and its monitor keeps running", async () => {
