@@ -34,7 +34,7 @@ export const CLUSTER_ERRORS = {
   UNREACHABLE:
     "cannot connect to the peer; check that it is running and that its address is correct",
   UPGRADE_UNFINISHED:
-    "finish the upgrade with Kelp 0.3.0 first; run it until kelp versions shows every feature as enabled",
+    "finish the upgrade with Kelp 0.3.0 first; run it until every OSD is up and kelp versions shows every feature as enabled",
 } as const;
 
 export type ClusterErrorCode = keyof typeof CLUSTER_ERRORS;

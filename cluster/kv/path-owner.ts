@@ -78,6 +78,15 @@ export async function asUser<T>(owner: PathOwner | undefined, work: () => Promis
   }
 }
 
+/** Makes a child process that was started within `asUser` unable to become root again. */
+export function keepEffectiveUser(): void {
+  const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
+  if (process.getuid?.() !== 0 || uid === 0) return;
+  process.seteuid?.(0);
+  process.setgid?.(gid);
+  process.setuid?.(uid);
+}
+
 /** Reads a small file. Another user's links may lead only to that user's own regular files. */
 export function readConfinedFile(path: string): Buffer {
   const owner = findOwner(path);

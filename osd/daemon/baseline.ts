@@ -7,7 +7,7 @@
  */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { MIN_FORMAT, readIdentity, storeDirectory, storeFailure } from "./data-directory.ts";
 
@@ -21,25 +21,28 @@ const MIXED_PARTITION_NAME = /-mixed(?:\.tmp)?$/;
  */
 export async function requireBaseline(directory: string): Promise<void> {
   const layout = await findOutdatedLayout(directory);
-  if (layout === undefined) return;
-  throw new ClusterError(
-    "DATA_OUTDATED",
-    `the OSD in ${directory} has ${layout}, which this release cannot read; its data is unchanged. ` +
-      "Run Kelp 0.3.0 again, back up the cluster, and restore it into a new cluster. " +
-      "If other OSDs hold copies of its data, you can instead replace this OSD with kelp disk replace in 0.3.0",
-  );
+  if (layout !== undefined) throw outdatedOsdError(directory, layout);
+  const { format = MIN_FORMAT } = (await readIdentity(directory)) ?? {};
+  if (format < MIN_FORMAT) throw outdatedOsdError(directory, `format ${format}`);
 }
 
 /**
- * Checks the OSDs of a host before it starts. An unreadable disk must not keep the other daemons
- * down, so its error is left to its OSD, which repeats the check.
+ * Checks the OSDs of a host before it starts. An unreadable disk or a damaged osd.json must not keep
+ * the other daemons down, so those are left to the OSD, which repeats the check.
  */
 export async function refuseOutdatedOsds(directories: readonly string[]): Promise<void> {
   for (const directory of directories) {
-    await requireBaseline(directory).catch((error: unknown) => {
-      if (isClusterError(error, "DATA_OUTDATED")) throw error;
-    });
+    const layout = await findOutdatedLayout(directory).catch(() => undefined);
+    if (layout !== undefined) throw outdatedOsdError(directory, layout);
   }
+}
+
+function outdatedOsdError(directory: string, layout: string): ClusterError {
+  return new ClusterError(
+    "DATA_OUTDATED",
+    `the OSD in ${directory} has ${layout}; its data is unchanged. ` +
+      "If other OSDs hold copies of its data, it is enough to run kelp disk replace with Kelp 0.3.0",
+  );
 }
 
 async function findOutdatedLayout(directory: string): Promise<string | undefined> {
@@ -51,8 +54,7 @@ async function findOutdatedLayout(directory: string): Promise<string | undefined
   const partitions = await listNames(join(store, "partitions"));
   if (partitions.some((name) => MIXED_PARTITION_NAME.test(name)))
     return "partitions that were converted from segment files";
-  const { format = MIN_FORMAT } = (await readIdentity(directory)) ?? {};
-  return format < MIN_FORMAT ? `format ${format}` : undefined;
+  return undefined;
 }
 
 async function listNames(directory: string): Promise<string[]> {

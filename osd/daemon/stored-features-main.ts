@@ -4,9 +4,11 @@
  */
 import { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
+import { keepEffectiveUser } from "../../cluster/kv/path-owner.ts";
 import { callerRange, stripCallerPrefix } from "../store/meta-keys.ts";
 import { loadMap } from "./map-store.ts";
 
+keepEffectiveUser();
 const database = await openLevelStore({ directory: process.argv[2] ?? "" });
 // Only the records' checksums are verified. The OSD checks for lost batches when it starts.
 const meta = new ChecksummedStore(database, { name: "the metadata", remedy: "" }, 0);

@@ -14,6 +14,7 @@ import { createScratchCopy } from "../store/offline-store.ts";
 import { storeDirectory } from "./data-directory.ts";
 
 const CHILD_MODULE = locateEntryPoint("osd/daemon/stored-features-main.js");
+const CHILD_OPTIONS = { timeout: 30_000, killSignal: "SIGKILL" } as const;
 
 /**
  * Throws UPGRADE_UNFINISHED if every readable map lacks a baseline feature. One map with the
@@ -40,7 +41,7 @@ async function readStoredMap(directory: string): Promise<FeatureMap> {
   const copy = await createScratchCopy(join(metadata, "meta"));
   try {
     const args = [fileURLToPath(CHILD_MODULE), copy.directory];
-    const { stdout } = await promisify(execFile)(process.execPath, args);
+    const { stdout } = await promisify(execFile)(process.execPath, args, CHILD_OPTIONS);
     const { epoch, features } = JSON.parse(stdout);
     return { epoch, features: new Set(features) };
   } finally {

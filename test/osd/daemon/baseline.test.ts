@@ -70,6 +70,8 @@ test.each([1, 2])("refuses format %i, whatever the store holds", async (format) 
   await mkdir(storeDirectory(disk));
   await writeFile(join(disk, "osd.json"), JSON.stringify({ format, cluster: CLUSTER, uuid: "u" }));
   await expectRejection(requireBaseline(disk), "DATA_OUTDATED");
+  // One flipped bit can cause this, so the rest of the host starts.
+  await refuseOutdatedOsds([disk]);
 });
 
 test("accepts a missing directory, and a store that has lost its guard database", async () => {
