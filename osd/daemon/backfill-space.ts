@@ -2,12 +2,17 @@
  * Decides whether a backfill fits on this OSD (invariants O16 and O27). The map's backfillfull flag
  * cannot do that: it arrives late, and says nothing about the size of a PG.
  */
-import { membersOf, type PgMapping } from "../../cluster/map/pg-interval.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import type { PgId } from "../../cluster/map/pg-id.ts";
+import { mayMovePgs, membersOf, type PgMapping } from "../../cluster/map/pg-interval.ts";
 import { backfillPriority, kindOfPriority, type PgHost } from "../pg/backend/pg-host.ts";
 import { isComplete } from "../pg/peering/authoritative-log.ts";
 import type { Pg } from "../pg/pg.ts";
 import { measurePg, type PgSize } from "../pg/recovery/pg-size.ts";
 import type { Failsafe } from "./failsafe.ts";
+import type { PgRegistry } from "./pg-registry.ts";
 import type { SpaceRequest } from "./reservations.ts";
 
 /** A PG is listed again once its size has changed, or its objects have been discarded, by this share. */
@@ -15,6 +20,7 @@ const MAX_DRIFT = 1 / 64;
 /** Other OSDs may share the disk, so it is measured after pushes of this share of the room. */
 const MEASURE_SHARE = 1 / 32;
 
+type SpaceHost = Pick<PgHost, "map" | "self" | "store">;
 type Limit = "nearfull" | "backfillfull";
 
 /** The objects of a PG that this OSD stores. */
@@ -28,15 +34,17 @@ interface Listing {
 }
 
 export class BackfillSpace {
-  readonly #host: Pick<PgHost, "map" | "store">;
+  readonly #host: SpaceHost;
   readonly #failsafe: Failsafe;
-  readonly #pgs: Iterable<Pg>;
+  readonly #pgs: PgRegistry;
   /** Keyed by the PG's mapping, so that an entry expires with its interval. */
   readonly #listings = new WeakMap<PgMapping, Listing>();
   readonly #allocatedShares = new WeakMap<PgMapping, number>();
   #inFlightBytes = 0;
+  /** Cached, because the list takes a CRUSH computation for each PG of the cluster. */
+  #assigned: { readonly map: OsdMap; readonly pgs: readonly PgId[] } | undefined;
 
-  constructor(host: Pick<PgHost, "map" | "store">, failsafe: Failsafe, pgs: Iterable<Pg>) {
+  constructor(host: SpaceHost, failsafe: Failsafe, pgs: PgRegistry) {
     this.#host = host;
     this.#failsafe = failsafe;
     this.#pgs = pgs;
@@ -86,7 +94,7 @@ export class BackfillSpace {
   /** Whether all PGs that are moving to this OSD fit, once those that are moving away have gone. */
   async #canFinishAll(): Promise<boolean> {
     let spareBytes = this.#reservableBytes("backfillfull");
-    if (spareBytes < 0) return false;
+    if (spareBytes < 0 || !this.#knowsAllIncoming()) return false;
     const pgs = [...this.#pgs];
     for (const pg of pgs) {
       if (pg.mapping === undefined || pg.isLeaving || isComplete(pg.local.info)) continue;
@@ -100,6 +108,17 @@ export class BackfillSpace {
       spareBytes += (await this.#list(pg, pg.mapping).stored).allocatedBytes;
     }
     return spareBytes >= 0;
+  }
+
+  /** PGs peer one by one, and the OSD learns the size of each only when it is activated. */
+  #knowsAllIncoming(): boolean {
+    const { map, self } = this.#host;
+    if (this.#assigned === undefined || mayMovePgs(this.#assigned.map, map))
+      this.#assigned = { map, pgs: listAssignedPgs(map, self) };
+    return this.#assigned.pgs.every((id) => {
+      const info = this.#pgs.get(id)?.local.info;
+      return info !== undefined && (info.lastIntervalStarted > 0 || info.counts.bytes > 0);
+    });
   }
 
   #estimatePgBytes({ local, mapping }: Pg): number {
@@ -142,6 +161,18 @@ export class BackfillSpace {
     if (metadata && metadata.usedBytes >= metadata.totalBytes * ratio) return -Infinity;
     return totalBytes * ratio - usedBytes;
   }
+}
+
+/** Returns the PGs whose up set has the OSD. */
+function listAssignedPgs(map: OsdMap, osd: OsdId): PgId[] {
+  const placement = placementOf(map);
+  const pgs: PgId[] = [];
+  for (const [pool, { pgNum }] of map.pools) {
+    for (let seed = 0; seed < pgNum; seed++) {
+      if (placement.pgToUp({ pool, seed }).osds.includes(osd)) pgs.push({ pool, seed });
+    }
+  }
+  return pgs;
 }
 
 async function hasChanged(listing: Listing): Promise<boolean> {

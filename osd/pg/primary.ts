@@ -107,6 +107,7 @@ export class Primary {
     return isRemovableStray(this.#placement, {
       osd,
       info,
+      isOutdated: info.lastUpdate.number < services.replication.committedNumber,
       intact: listCurrentCopies(services).intact,
       hasMissing: services.recovery.hasMissing,
       isWaitingForSpace: this.isBackfillTooFull,

@@ -100,6 +100,8 @@ export function chooseActingWithoutSurplus(
 export interface Stray extends Pick<PgCopies, "intact"> {
   readonly osd: OsdId;
   readonly info: PgInfo;
+  /** Whether the copy lacks writes, so that it adds nothing to the PG's failure tolerance. */
+  readonly isOutdated: boolean;
   /** Whether any member of the PG has missing objects. */
   readonly hasMissing: boolean;
   /** Whether a backfill target of the PG is too full. */
@@ -121,6 +123,12 @@ export function isRemovableStray(placement: PgPlacement, stray: Stray): boolean 
   const positions = new Map(placement.positions);
   if (info.fragmentPosition !== undefined) positions.set(osd, info.fragmentPosition);
   if (isSurplus({ ...placement, positions }, osd, others)) return true;
-  // The remains of an abandoned backfill may take the space that other PGs are waiting for.
-  return !isComplete(info) && stray.isWaitingForSpace && others.length >= mapping.minSize;
+  // A partial or outdated copy may take the space that other PGs are waiting for.
+  if (!stray.isWaitingForSpace || others.length < mapping.minSize) return false;
+  if (!isComplete(info)) return true;
+  // As in invariant O25, old data is the last resort until two copies have the current data.
+  if (!stray.isOutdated || others.length < 2) return false;
+  // An OSD that is out takes no PGs, and its copy is useful again if it is marked in.
+  const isIn = (map.reweights.get(osd)?.weight ?? 0) > 0;
+  return isIn && isShortOfSpace(map, osd);
 }

@@ -27,7 +27,7 @@ const AMPLIFICATION: Readonly<Record<Kind, number>> = {
 };
 
 interface PgLoad {
-  readonly pool: number;
+  readonly id: PgId;
   readonly mapping: PgMapping;
   /** The size of one replica, or of one fragment of each object. */
   bytes: number;
@@ -49,6 +49,36 @@ export function isFitting(layout: Layout): boolean {
   return utilization < layout.map.ratios.backfillfull;
 }
 
+/**
+ * Whether disks wait for each other in a ring. Each has an old copy that invariant O26 keeps until
+ * the next disk has that PG, and lacks the margin of one PG that invariant O25 requires.
+ */
+export function hasRingWithoutMargin(layout: Layout): boolean {
+  const { disks, map } = layout;
+  const pgs = measurePgs(layout);
+  const listAwaited = (disk: Disk): Disk[] =>
+    pgs.flatMap(({ id, mapping, bytes }) => {
+      const up = disks.filter(({ osd }) => mapping.up.osds.includes(osd));
+      if (up.includes(disk) || !hasCopy(disk, id)) return [];
+      const isReplaced = up.some((other) => other.host === disk.host && hasCopy(other, id));
+      const utilization = estimateAsPlaced({ ...layout, disks: [disk] }) + bytes / disk.bytes;
+      if (isReplaced || utilization < map.ratios.backfillfull) return [];
+      return up.filter((other) => !hasCopy(other, id));
+    });
+  const awaited = new Map(disks.map((disk) => [disk, listAwaited(disk)]));
+  // Removing the disks that wait for no remaining disk leaves only those that a ring blocks.
+  let waiting = disks;
+  for (const _ of disks)
+    waiting = waiting.filter((disk) => awaited.get(disk)?.some((other) => waiting.includes(other)));
+  return waiting.length > 0;
+}
+
+/** A new member looks complete until it is activated, but has no writes yet. */
+export function hasCopy({ running }: Disk, pg: PgId): boolean {
+  const info = running?.osd.pgs.get(pg)?.local.info;
+  return info !== undefined && info.lastBackfill === undefined && info.lastUpdate.number > 0;
+}
+
 /** Returns the utilization of the fullest disk once each PG is on its up set and nowhere else. */
 export function estimateAsPlaced(layout: Layout): number {
   const pgs = measurePgs(layout);
@@ -66,7 +96,7 @@ export function estimateByWeight(layout: Layout): number {
   const pgs = measurePgs(layout).sort((left, right) => right.bytes - left.bytes);
   return findFullest(disks, (disk) =>
     [...map.poolSettings].flatMap(([id, { size }]) => {
-      const ofPool = pgs.filter(({ pool }) => pool === id);
+      const ofPool = pgs.filter((pg) => pg.id.pool === id);
       return ofPool.slice(0, Math.ceil(computeShare(disk, disks, size) * ofPool.length) + 1);
     }),
   );
@@ -97,7 +127,7 @@ function measurePgs({ map, objects }: Layout): PgLoad[] {
   const pgs = new Map<string, PgLoad>();
   for (const pg of pgsOf(map)) {
     const mapping = assertDefined(pgMappingOf(map, pg), "a mapping");
-    pgs.set(formatPgId(pg), { pool: pg.pool, mapping, bytes: 0 });
+    pgs.set(formatPgId(pg), { id: pg, mapping, bytes: 0 });
   }
   for (const object of objects) {
     const pg = assertDefined(pgs.get(formatPgId(object.pg)), "the object's PG");

@@ -15,7 +15,14 @@ import { type SimEnv, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { ModelClient } from "./client.ts";
 import type { CopyChecker } from "./copies.ts";
-import { estimateAsPlaced, estimateByWeight, isFitting, type Layout } from "./fit.ts";
+import {
+  estimateAsPlaced,
+  estimateByWeight,
+  hasRingWithoutMargin,
+  isFitting,
+  type Layout,
+  measureData,
+} from "./fit.ts";
 import type { Disk, Hardware } from "./hardware.ts";
 import type { Kind } from "./model.ts";
 import { RebuildChecker } from "./rebuild.ts";
@@ -173,7 +180,8 @@ export class Owner {
     await sleep(env, REBUILD_MS);
     await this.#waitFor(() => rebuild.findWaitingPg());
     const excess = rebuild.findExcess();
-    if (excess !== undefined) simulation.reportViolation(excess);
+    if (excess !== undefined)
+      simulation.reportViolation(`${excess}\n\n${await this.describeSpace()}`);
     if (rebuild.overloadedDisks.length > 0) this.dangers.add("rebuilds that stop early");
     await this.#setRatios(ratios);
   }
@@ -243,8 +251,9 @@ export class Owner {
     const { client, hardware, simulation } = this.#options;
     const { disks } = hardware;
     const currentMap = () => assertDefined(disks[0]?.running, "osd.0").osd.map;
-    const doesNotFit = () => !isFitting(this.#layout);
-    if (!(await this.#writeToEach([...pgsOf(client.map)], doesNotFit))) return false;
+    const isTooLarge = () => !isFitting(this.#layout);
+    if (!(await this.#writeToEach([...pgsOf(client.map)], isTooLarge))) return false;
+    const doesNotFit = () => isTooLarge() || hasRingWithoutMargin(this.#layout);
     for (;;) {
       await this.#waitFor(() =>
         doesNotFit() ? undefined : (whyNotClean(disks) ?? findStray(disks) ?? this.#whyBusy()),
@@ -313,6 +322,11 @@ export class Owner {
       lines.push(
         `${formatDisks([disk])}: ${used}, ${garbage} garbage, ${needed} needed, ${fullness}`,
       );
+      const copies = [...(disk.running?.osd.pgs ?? [])].map(({ local }) => {
+        const share = percent(measureData(layout, local.pg) / disk.bytes);
+        return `${local.name} (${share}${local.info.lastBackfill ? ", incomplete" : ""})`;
+      });
+      lines.push(`  ${copies.sort().join(", ")}`);
     }
     return lines.join("\n");
   }

@@ -6,7 +6,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { pgsOf } from "../controller/daemons.ts";
-import { estimateAsPlaced, type Layout, measureData } from "./fit.ts";
+import { estimateAsPlaced, hasCopy, type Layout, measureData } from "./fit.ts";
 import type { Disk } from "./hardware.ts";
 
 export class RebuildChecker {
@@ -47,8 +47,9 @@ export class RebuildChecker {
       const stored = this.#placedOn(disk).filter((pg) => hasCopy(disk, pg));
       const optional = stored.filter((pg) => !isOld(pg) && !this.#urgent.includes(pg));
       const share = this.#shareOf(disk, [...stored.filter(isOld), ...optional]);
-      if (optional.length > 0 && share > this.#getLayout().map.ratios.nearfull)
-        return `osd.${disk.osd} cannot finish its rebuild, but has taken PGs ${optional.map(formatPgId)} and is ${Math.round(share * 100)} % full`;
+      const { nearfull } = this.#getLayout().map.ratios;
+      if (optional.length > 0 && share > nearfull)
+        return `osd.${disk.osd} cannot finish its rebuild, but has taken PGs ${optional.map(formatPgId)} and is ${Math.round(share * 100)} % full, above the nearfull ratio ${nearfull}`;
     }
     return undefined;
   }
@@ -95,10 +96,4 @@ export class RebuildChecker {
 
 function findPg({ running }: Disk, pg: PgId) {
   return running?.osd.pgs.get(pg);
-}
-
-/** A new member looks complete until it is activated, but has no writes yet. */
-function hasCopy(disk: Disk, pg: PgId): boolean {
-  const info = findPg(disk, pg)?.local.info;
-  return info !== undefined && info.lastBackfill === undefined && info.lastUpdate.number > 0;
 }

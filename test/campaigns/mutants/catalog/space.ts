@@ -83,11 +83,19 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/releases-outdated-copy",
-    invariant: "O26: a complete copy without a replacement is kept, even if it is outdated.",
+    invariant: "O26: an outdated copy is kept while the PG has only one current copy.",
     file: "osd/pg/peering/surplus-copies.ts",
-    find: "!isComplete(info) &&",
-    replace: "(isComplete(info) || true) &&",
+    find: "others.length < 2",
+    replace: "others.length < 1",
     killedBy: { test: SURPLUS_TEST, title: "has no replacement" },
+  },
+  {
+    name: "space/outdated-copy-fills-disk",
+    invariant: "O26: an outdated copy does not keep an OSD full while its PG waits for space.",
+    file: "osd/pg/peering/surplus-copies.ts",
+    find: "return isIn && isShortOfSpace",
+    replace: "return !isIn && isShortOfSpace",
+    killedBy: { test: SURPLUS_TEST, title: "only if its space is needed" },
   },
   {
     name: "space/discards-after-loss",
@@ -283,6 +291,14 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     find: '? "backfillfull" : "nearfull"',
     replace: '? "backfillfull" : "backfillfull"',
     killedBy: { scenario: "capacity", seed: 11 },
+  },
+  {
+    name: "space/rebuild-overlooks-peering-pgs",
+    invariant: "O27: a rebuild is not known to fit while the size of an incoming PG is unknown.",
+    file: "osd/daemon/backfill-space.ts",
+    find: " || !this.#knowsAllIncoming()",
+    replace: " || (!this.#knowsAllIncoming() && false)",
+    killedBy: { scenario: "capacity", seed: 156 },
   },
   {
     name: "space/rebuild-passes-nearfull",

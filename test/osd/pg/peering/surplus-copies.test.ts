@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
 import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
+import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
 import { PgCluster, type PgClusterOptions } from "../pg-cluster.ts";
 
 const WRITE = [{ type: "writeFull", length: 4 }] as const;
@@ -84,6 +85,27 @@ test("an outdated copy that has no replacement is kept", async () => {
   await cluster.restart(OLD);
   await expectCopy(cluster, { isKept: true });
 });
+
+test.each([
+  { fullness: "full", weight: WEIGHT_ONE, isKept: false },
+  { fullness: "ok", weight: WEIGHT_ONE, isKept: true },
+  { fullness: "full", weight: 0, isKept: true },
+] as const)(
+  "an outdated copy beside two current ones is released only if its space is needed: %j",
+  async ({ fullness, weight, isKept }) => {
+    const cluster = await PgCluster.start({ osds: 4, logEntries: 50, upmap: toIds(1, 2, OLD) });
+    await cluster.put("a", "data");
+    cluster.stop(OLD);
+    cluster.setFullness(osdId(3), "backfillfull");
+    cluster.remap(toIds(1, 2, 3));
+    await cluster.advance(3_000);
+    await cluster.overflowLog();
+    cluster.setFullness(OLD, fullness);
+    cluster.setWeight(OLD, weight);
+    await cluster.restart(OLD);
+    await expectCopy(cluster, { isKept });
+  },
+);
 
 test("the old copy stays as a spare until its OSD is short of space", async () => {
   const cluster = await start();

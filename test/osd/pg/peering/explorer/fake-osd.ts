@@ -88,6 +88,7 @@ export class FakeOsd {
   readonly requestUpThru = () => this.#environment.requestUpThru();
   readonly requestPgTemp = (_: unknown, osds: OsdId[]) => this.#environment.requestPgTemp(osds);
   readonly fail = (error: unknown) => this.#environment.fail(error);
+  readonly isFailsafeFull = () => false;
   reportClean(): void {}
 
   /** A backfill target gets only the log entry. */
