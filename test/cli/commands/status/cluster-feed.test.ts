@@ -56,12 +56,13 @@ test("offers and accepts no demo action on joined hosts", () =>
     await registration.stop();
   }));
 
-test("a single report reads the map only once an OSD is down", () =>
+test("a single report asks for the recovery episode only once an OSD is down", () =>
   withContext({}, async (context) => {
-    const readMap = vi.spyOn(context, "map");
+    const request = vi.spyOn(context, "request");
+    const listQueries = () => request.mock.calls.map(([{ type }]) => type);
     await readClusterState(context);
-    expect(readMap).not.toHaveBeenCalled();
+    expect(listQueries()).not.toContain("queryEpisode");
     await kelp.out("osd", "down", "1");
     await readClusterState(context);
-    expect(readMap).toHaveBeenCalled();
+    expect(listQueries()).toContain("queryEpisode");
   }));
