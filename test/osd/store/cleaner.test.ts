@@ -102,7 +102,7 @@ test("paces writers by its progress, and releases them when it fails", async () 
 });
 
 test("the writers' credit shrinks with the size of a partition", () => {
-  const store = { units: new UsageTable<string>(), clean: async () => undefined };
+  const store = { units: new UsageTable(), clean: async () => undefined };
   const space = { spareBytes: async () => 0, hasSpaceFor: async () => false };
   const { pacer } = new Cleaner(store, space, 4 * MIB);
   pacer.update(1, 0);
