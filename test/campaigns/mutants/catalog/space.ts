@@ -141,8 +141,8 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     name: "space/releases-below-min-size",
     invariant: "O26: releasing a copy does not stop writes.",
     file: "osd/pg/peering/surplus-copies.ts",
-    find: "others.length < mapping.minSize",
-    replace: "others.length < 1",
+    find: "if (others.length < mapping.minSize",
+    replace: "if (others.length < 1",
     killedBy: { test: SURPLUS_TEST, title: "that min_size needs" },
   },
   {
