@@ -290,7 +290,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/backfill-space.ts",
     find: '? "backfillfull" : "nearfull"',
     replace: '? "backfillfull" : "backfillfull"',
-    killedBy: { scenario: "capacity", seed: 11 },
+    killedBy: { scenario: "capacity", seed: 156 },
   },
   {
     name: "space/rebuild-overlooks-peering-pgs",
