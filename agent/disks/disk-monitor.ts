@@ -60,6 +60,7 @@ export class DiskMonitor {
   #disks: WatchedDisk[] = [];
   #cache: ReadonlyMap<string, DiskReport["drives"]> | undefined;
   #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
 
   constructor(options: DiskMonitorOptions) {
     this.#options = options;
@@ -73,8 +74,11 @@ export class DiskMonitor {
     await withDeadline(Promise.all(probeAll()), 1_000);
   }
 
-  close(): void {
+  /** Resolves once the file is no longer written. It does not wait for probes, which can hang. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
     clearInterval(this.#timer);
+    await this.#saves.drained;
   }
 
   /** Returns the latest results without waiting. */
@@ -155,6 +159,7 @@ export class DiskMonitor {
     if (isSame || drives.length === 0) return;
     disk.report = { ...disk.report, drives, smart: undefined };
     disk.smartDueMs = 0;
+    if (this.#isClosed) return;
     const cache = new Map(this.#disks.map(({ file, report }) => [file, report.drives]));
     this.#saves
       .run(() => writeDurableFile(drivesPath(directory), encode(drivesByFile, cache)))

@@ -69,9 +69,10 @@ export async function refreshUnits(): Promise<void> {
   const unit = readInstalledUnit();
   if (!unit?.text.includes(`\nExecStart=${formatCommand(kelpProgram())} `)) return;
   // The service can write host.json, so an unattended upgrade must not derive privileges from it.
-  const layout = parseLayout(unit.text.split(LAYOUT_COMMENT)[1] ?? "");
-  if (typeof layout === "string") throw usageError(`cannot use the layout in ${UNIT}: ${layout}`);
-  await writeUnits(unit.directory, layout);
+  const parsed = parseLayout(unit.text.split(LAYOUT_COMMENT)[1] ?? "");
+  if (parsed.type !== "valid")
+    throw usageError(`cannot use the layout in ${UNIT}: ${parsed.reason}`);
+  await writeUnits(unit.directory, parsed.layout);
   // This starts any new units that the running service wants.
   if (isServiceActive()) startUnit();
 }

@@ -32,7 +32,7 @@ import {
   kindOf,
   type Layout,
   layoutPath,
-  OUTDATED_LAYOUT,
+  OUTDATED_REASON,
   parseLayout,
   RESTORE_ADVICE,
   tlsDirectory,
@@ -164,16 +164,16 @@ export function readLayout(directory: string): Layout | undefined {
     if (existsSync(oldPath) && isKelpDirectory(directory)) throw outdatedLayoutError(oldPath);
     return undefined;
   }
-  const layout = parseLayout(text);
-  if (typeof layout !== "string") return layout;
+  const parsed = parseLayout(text);
+  if (parsed.type === "valid") return parsed.layout;
   if (!isKelpDirectory(directory))
     throw configError(`${path} was not created by Kelp; use another directory`);
-  if (layout === OUTDATED_LAYOUT) throw outdatedLayoutError(path);
-  throw configError(`cannot use ${path}: ${layout}. ${RESTORE_ADVICE}`);
+  if (parsed.type === "outdated") throw outdatedLayoutError(path);
+  throw configError(`cannot use ${path}: ${parsed.reason}. ${RESTORE_ADVICE}`);
 }
 
 function outdatedLayoutError(path: string): ClusterError {
-  return new ClusterError("DATA_OUTDATED", `cannot use ${path}: ${OUTDATED_LAYOUT}`);
+  return new ClusterError("DATA_OUTDATED", `cannot use ${path}: ${OUTDATED_REASON}`);
 }
 
 function readIfPresent(path: string): string | undefined {

@@ -161,19 +161,24 @@ export const caPath = (directory: string): string => join(tlsDirectory(directory
 export const credentialPath = (directory: string, daemon: string): string =>
   join(tlsDirectory(directory), `${daemon}.pem`);
 
-export const OUTDATED_LAYOUT = "it has a format from before release 0.2";
+export const OUTDATED_REASON = "it has a format from before release 0.2";
 
-/** Returns the layout, or the reason that the text is not one. */
-export function parseLayout(text: string): Layout | string {
+export type ParsedLayout =
+  | { readonly type: "valid"; readonly layout: Layout }
+  | { readonly type: "outdated" | "invalid"; readonly reason: string };
+
+export function parseLayout(text: string): ParsedLayout {
+  const invalid = (reason: string) => ({ type: "invalid", reason }) as const;
   try {
     const json = JSON.parse(text);
-    if (json.format > LAYOUT_FORMAT) return "it is from a newer version of Kelp";
-    if (json.format === 1) return OUTDATED_LAYOUT;
+    if (json.format > LAYOUT_FORMAT) return invalid("it is from a newer version of Kelp");
+    if (json.format === 1) return { type: "outdated", reason: OUTDATED_REASON };
     const layout: Layout = json;
     const [field] = Object.entries(checkFields(layout)).find(([, isValid]) => !isValid) ?? [];
-    return field === undefined ? layout : `"${field}" is missing or invalid`;
+    if (field !== undefined) return invalid(`"${field}" is missing or invalid`);
+    return { type: "valid", layout };
   } catch {
-    return "it is incomplete or malformed";
+    return invalid("it is incomplete or malformed");
   }
 }
 

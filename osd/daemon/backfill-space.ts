@@ -6,7 +6,7 @@ import type { OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
-import { mayMovePgs, membersOf, type PgMapping } from "../../cluster/map/pg-interval.ts";
+import { mayChangeUpSets, membersOf, type PgMapping } from "../../cluster/map/pg-interval.ts";
 import { backfillPriority, kindOfPriority, type PgHost } from "../pg/backend/pg-host.ts";
 import { isComplete } from "../pg/peering/authoritative-log.ts";
 import type { Pg } from "../pg/pg.ts";
@@ -113,7 +113,7 @@ export class BackfillSpace {
   /** PGs peer one by one, and the OSD learns the size of each only when it is activated. */
   #knowsAllIncoming(): boolean {
     const { map, self } = this.#host;
-    if (this.#assigned === undefined || mayMovePgs(this.#assigned.map, map))
+    if (this.#assigned === undefined || mayChangeUpSets(this.#assigned.map, map))
       this.#assigned = { map, pgs: listAssignedPgs(map, self) };
     return this.#assigned.pgs.every((id) => {
       const info = this.#pgs.get(id)?.local.info;

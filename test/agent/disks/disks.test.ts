@@ -25,23 +25,43 @@ function createHost() {
   const { PATH } = process.env;
   vi.stubEnv("PATH", `${root}:${PATH}`);
   onTestFinished(() => void vi.unstubAllEnvs());
-  const start = async (hungAfterMs = 10_000) => {
-    const listOsds = () => [{ id: 3, disk: `${root}/disk`, metadata: `${root}/ssd/osd` }];
-    const monitor = new DiskMonitor({
+  const createMonitor = (hungAfterMs = 10_000) =>
+    new DiskMonitor({
       directory: root,
       root,
       cluster: "c",
       log: SILENT_LOG,
-      listOsds,
+      listOsds: () => [{ id: 3, disk: `${root}/disk`, metadata: `${root}/ssd/osd` }],
       hungAfterMs,
     });
+  const hasSavedDrives = () => existsSync(`${root}/drives`);
+  const start = async (hungAfterMs?: number) => {
+    const monitor = createMonitor(hungAfterMs);
     await monitor.start();
-    monitor.close();
-    await expect.poll(() => existsSync(`${root}/drives`), { interval: 5 }).toBe(true);
+    await expect.poll(hasSavedDrives, { interval: 5 }).toBe(true);
+    await monitor.close();
     return () => monitor.inspect(osdId(3));
   };
-  return { shell, start };
+  return { shell, start, createMonitor, hasSavedDrives };
 }
+
+test("closing waits until the drives are saved", async () => {
+  const { createMonitor, hasSavedDrives } = createHost();
+  const monitor = createMonitor();
+  await monitor.inspect(osdId(3));
+  await monitor.close();
+  expect(hasSavedDrives()).toBe(true);
+});
+
+test("a probe that ends after closing saves nothing", async () => {
+  const { createMonitor, hasSavedDrives } = createHost();
+  const monitor = createMonitor();
+  const inspecting = monitor.inspect(osdId(3));
+  await monitor.close();
+  expect((await inspecting)[0]).toMatchObject({ drives: DRIVES });
+  await monitor.close();
+  expect(hasSavedDrives()).toBe(false);
+});
 
 test.each([
   ["ok", "ok", "true"],

@@ -48,7 +48,7 @@ describe("an existing cluster", () => {
 
   test("keeps its layout", () => {
     expect(updateLayout(layout, {})).toEqual(layout);
-    expect(parseLayout(JSON.stringify(layout))).toEqual(layout);
+    expect(parseLayout(JSON.stringify(layout))).toEqual({ type: "valid", layout });
   });
 
   test.each([
@@ -105,26 +105,28 @@ describe("parseLayout", () => {
       expect.arrayContaining(["/mnt/disk1", "--existing", "10.0.0.2:6802", "10.0.0.2:6803"]),
       expect.arrayContaining(["10.0.0.2:443", "--tls", "/d/tls/gateway.host2.pem"]),
     ]);
-    expect(parse(joined)).toEqual(joined);
+    expect(parse(joined)).toEqual({ type: "valid", layout: joined });
   });
 
   test("rejects a missing or mistyped field", () => {
     for (const field of ["format", "cluster", "address", "tls", "daemons", "ports", "member"]) {
       for (const value of [undefined, -1])
-        expect(parse({ ...joined, [field]: value }), field).toBeTypeOf("string");
+        expect(parse({ ...joined, [field]: value }), field).toMatchObject({ type: "invalid" });
     }
   });
 
   test("rejects a host name that would escape a path or a unit setting", () => {
     for (const name of ["a\nMakeDirectory=yes", "a\n", "a/../../etc"])
-      expect(parse({ ...joined, member: { ...joined.member, name } })).toBeTypeOf("string");
+      expect(parse({ ...joined, member: { ...joined.member, name } })).toMatchObject({
+        type: "invalid",
+      });
   });
 
   test("rejects other text, a newer format and invalid daemons", () => {
     const names = ["mon.2", "mds.1", "nfs.../key", "osd.7"];
     const extended = names.map((name) => ({ ...joined, daemons: [...joined.daemons, { name }] }));
     for (const json of [null, {}, { ...joined, format: 3 }, { ...joined, tls: false }, ...extended])
-      expect(parse(json)).toBeTypeOf("string");
+      expect(parse(json)).toMatchObject({ type: "invalid" });
   });
 });
 

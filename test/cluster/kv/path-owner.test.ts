@@ -9,6 +9,7 @@ import { completeSetup, readMarker, type SetupPlan } from "../../../agent/host/s
 import { readKeyFile, replaceKeyFile } from "../../../cluster/auth/key-file.ts";
 import { SECRET_SIZE } from "../../../cluster/coordination/join-tokens.ts";
 import { asUser, findOwner, isRoot } from "../../../cluster/kv/path-owner.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
 import { PASSWD, SERVICE_UID } from "../../harness/service-user.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -70,6 +71,18 @@ describe.runIf(isRoot())("root in another user's directory", () => {
     await expect(asUser(findOwner(at("host")), write)).rejects.toMatchObject({ code: "EACCES" });
     await write();
     expect(fs.statSync(at("etc/new"))).toMatchObject({ uid: 0, gid: process.getgid?.() });
+  });
+
+  test("cannot be regained by a child process that keeps its effective user", () => {
+    const script = `
+      const { keepEffectiveUser } = await import(${JSON.stringify(compiledPath("cluster/kv/path-owner.js"))});
+      process.setegid(${OPERATOR});
+      process.seteuid(${OPERATOR});
+      keepEffectiveUser();
+      try { process.seteuid(0); } catch {}
+      console.log(process.getuid(), process.geteuid(), process.getgid(), process.getegid());`;
+    const output = execFileSync(process.execPath, ["--input-type=module", "--eval", script]);
+    expect(String(output).split(" ").map(Number)).toEqual(Array(4).fill(OPERATOR));
   });
 
   test("reads neither its own files through a link, nor a FIFO", async () => {

@@ -15,6 +15,14 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: ROOT, title: "joining host" },
   },
   {
+    name: "exposure/child-can-regain-root",
+    invariant: "S18: a child process that reads another user's files cannot become root.",
+    file: "cluster/kv/path-owner.ts",
+    find: "process.setuid?.(uid);",
+    replace: "process.seteuid?.(uid);",
+    killedBy: { test: ROOT, title: "keeps its effective user" },
+  },
+  {
     name: "exposure/renewal-resolves-twice",
     invariant: "S18: a renewal stays in one directory.",
     file: "cluster/auth/key-file.ts",
