@@ -110,15 +110,11 @@ export class BackfillSpace {
     return spareBytes >= 0;
   }
 
-  /** PGs peer one by one, and the OSD learns the size of each only when it is activated. */
   #knowsAllIncoming(): boolean {
     const { map, self } = this.#host;
     if (this.#assigned === undefined || mayChangeUpSets(this.#assigned.map, map))
       this.#assigned = { map, pgs: listAssignedPgs(map, self) };
-    return this.#assigned.pgs.every((id) => {
-      const info = this.#pgs.get(id)?.local.info;
-      return info !== undefined && (info.lastIntervalStarted > 0 || info.counts.bytes > 0);
-    });
+    return this.#assigned.pgs.every((id) => isSizeKnown(this.#pgs.get(id)));
   }
 
   #estimatePgBytes({ local, mapping }: Pg): number {
@@ -173,6 +169,13 @@ function listAssignedPgs(map: OsdMap, osd: OsdId): PgId[] {
     }
   }
   return pgs;
+}
+
+/** A new or removed copy has an empty log, and learns the PG's size only when peering ends. */
+export function isSizeKnown(pg: Pg | undefined): boolean {
+  if (pg === undefined) return false;
+  if (pg.local.info.lastUpdate.number > 0) return true;
+  return pg.primary ? pg.primary.phase !== "peering" : pg.replica?.isActive === true;
 }
 
 async function hasChanged(listing: Listing): Promise<boolean> {

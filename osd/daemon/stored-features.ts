@@ -18,7 +18,7 @@ const CHILD_OPTIONS = { timeout: 30_000, killSignal: "SIGKILL" } as const;
 
 /**
  * Throws UPGRADE_UNFINISHED if every readable map lacks a baseline feature. One map with the
- * features proves that the cluster has them: the other OSDs were down when they were enabled.
+ * features is enough, because the other OSDs may have been down when they were enabled.
  */
 export async function refuseUnfinishedUpgrade(directories: readonly string[]): Promise<void> {
   let refusal: Error | undefined;

@@ -28,8 +28,8 @@ import { Replication } from "./backend/replication.ts";
 import { ClientOperations } from "./client-operations.ts";
 import { ErasureBackend } from "./erasure/erasure-backend.ts";
 import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
-import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
-import { chooseHandover, isStandInNeeded } from "./peering/full-primary.ts";
+import { canRecoverFromLog, chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
+import { chooseHandover, needsTemporaryPrimary } from "./peering/full-primary.ts";
 import {
   type PeeringBlocker,
   type PeeringContext,
@@ -107,7 +107,7 @@ export class Primary {
     return isRemovableStray(this.#placement, {
       osd,
       info,
-      isOutdated: info.lastUpdate.number < services.replication.committedNumber,
+      isOutdated: !canRecoverFromLog(info, this.#context.local.info),
       intact: listCurrentCopies(services).intact,
       hasMissing: services.recovery.hasMissing,
       isWaitingForSpace: this.isBackfillTooFull,
@@ -255,8 +255,11 @@ export class Primary {
     if (command === "revert-unfound" || command === "delete-unfound") {
       const shouldRevert = command === "revert-unfound";
       await services.scrubScheduler.markCorruptUnfound();
-      const { reverted, deleted } = await markUnfoundLost(services, shouldRevert);
-      return `PG ${name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
+      const { reverted, deleted, full } = await markUnfoundLost(services, shouldRevert);
+      const summary = `PG ${name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
+      if (full === 0) return summary;
+      const { self } = this.#context.host;
+      return `${summary}. osd.${self} has no room to revert ${full} more; free space on it, and run the command again`;
     }
     services.scrubScheduler.request({
       isDeep: command !== "scrub",
@@ -473,7 +476,8 @@ export class Primary {
       const isRecovered = await this.#recoverOnce(services);
       const pgTemp = this.#chooseActingWithoutSurplus(services) ?? chooseHandover(services);
       if (pgTemp !== undefined) host.requestPgTemp(local.pg, pgTemp);
-      else if (isRecovered && !isStandInNeeded(services)) await this.#finishRecovery(services);
+      else if (isRecovered && !needsTemporaryPrimary(services))
+        await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
       if (this.#canScrub(services)) await services.scrubScheduler.runDue();
       await (this.isIdle ? interval.waitFor(this.#waiting.wait()) : waitForMap(this.#context));
@@ -501,7 +505,8 @@ export class Primary {
   /**
    * Runs one round of recovery and backfill. Returns true if no work remains for this acting set.
    */
-  async #recoverOnce({ peers, backend, recovery, backfill }: ActiveServices): Promise<boolean> {
+  async #recoverOnce(services: ActiveServices): Promise<boolean> {
+    const { peers, backend, recovery, backfill } = services;
     const { host, local } = this.#context;
     const { flags } = host.map;
     // A full OSD with missing objects must not block the pg_temp change that moves the PG off it.
@@ -519,6 +524,8 @@ export class Primary {
       // Unfound objects do not block backfill. In a replicated PG they prevent a change of acting
       // set, because a current member may hold the last copy of an older version.
       if (recovery.hasWork) return false;
+      // Clients are waiting for the handover, and backfill may take hours.
+      if (chooseHandover(services) !== undefined) return false;
     }
     const targets = peers.filter((peer) => !peer.isComplete);
     if (targets.length === 0) return isRecovered();

@@ -68,6 +68,11 @@ export class Replica {
     return this.#activation !== undefined;
   }
 
+  /** Whether the PG info has been updated from the primary's in this interval. */
+  get isActive(): boolean {
+    return this.#isActive;
+  }
+
   /** Whether peering has confirmed this OSD's copy, and no damage awaits a scrub (invariant O20). */
   isReadable(object: ObjectRef): boolean {
     const local = this.#local;

@@ -32,10 +32,10 @@ const PACING_PRESSURE = 0.8;
 /** Bytes to free per byte written. The cap keeps writers moving after a bulk delete. */
 const MAX_PRICE = 1.25;
 /**
- * Credit that writers may save up or borrow, to bridge the pauses between two units. It is lower
- * only on a platform with small partitions.
+ * Credit that writers may save up or borrow, to bridge the pauses between two units, as a share of
+ * the largest partition.
  */
-export const BURST_BYTES = MAX_PARTITION_BYTES / 4;
+export const BURST_SHARE = 1 / 4;
 
 /** The lowest share of garbage at which a unit is cleaned. */
 const MIN_SHARE = { busy: 0.9, plentiful: 1 / 3, normal: 0.12, urgent: 0.02 } as const;
@@ -66,7 +66,7 @@ export class Cleaner {
     this.#store = store;
     this.#space = space;
     this.#maxPartitionBytes = maxPartitionBytes;
-    this.pacer = new WritePacer((BURST_BYTES * maxPartitionBytes) / MAX_PARTITION_BYTES);
+    this.pacer = new WritePacer(maxPartitionBytes * BURST_SHARE);
   }
 
   /** Cleans until no unit is worth cleaning or fits on the disk. Calls must not overlap. */

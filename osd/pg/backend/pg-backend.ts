@@ -68,8 +68,8 @@ export interface PgBackend {
   restore(object: ObjectRef, options: RestoreOptions): Promise<RecoveryOutcome | undefined>;
   /** Pushes an object to a backfill target. Returns false if it needs recovery first. */
   backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean>;
-  /** Puts the newest readable version on the primary. Returns false if there is none. */
-  restoreOlderVersion(missing: MissingObject): Promise<boolean>;
+  /** Puts the newest readable version on the primary. Returns "unfound" if there is none. */
+  restoreOlderVersion(missing: MissingObject): Promise<RecoveryOutcome>;
   /** Returns a predicate for the objects that another search would not find at present. */
   createUnfoundFilter?(): (object: string) => boolean;
   /** Returns undefined if the unfound object may have been acknowledged. */

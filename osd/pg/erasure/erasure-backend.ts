@@ -161,8 +161,8 @@ export class ErasureBackend implements PgBackend {
   }
 
   /** Objects are never overwritten, so there is no older version. */
-  restoreOlderVersion(): Promise<boolean> {
-    return Promise.resolve(false);
+  restoreOlderVersion(): Promise<RecoveryOutcome> {
+    return Promise.resolve("unfound");
   }
 
   /**

@@ -3,7 +3,7 @@
  *
  * A primary has to pull a missing object before it can serve any operation on it, even a delete. A
  * replica only logs such operations. The full OSD therefore stays in the acting set as a replica, and
- * another member stands in as the primary.
+ * another member becomes the temporary primary.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -15,31 +15,31 @@ export function chooseHandover(context: CopiesContext): readonly OsdId[] | undef
   const { host, local, interval } = context;
   const { up, acting } = interval.mapping;
   if (local.missing.size === 0 || !host.isFailsafeFull(host.self)) return undefined;
-  // Peering gives the role back unless the map shows why it was handed over.
+  // Without the full flag in the map, peering would return the role at once.
   if (!mayHandOver(host.map, interval.mapping, host.self)) return undefined;
   const { intact } = listCurrentCopies(context);
   // The controller would clear a pg_temp that equals the up set, so its first member is skipped.
   const [, ...candidates] = membersOf(up);
-  const standIn = candidates.find((osd) => intact.includes(osd) && acting.osds.includes(osd));
-  return standIn === undefined ? undefined : [...new Set([standIn, ...membersOf(acting)])];
+  const successor = candidates.find((osd) => intact.includes(osd) && acting.osds.includes(osd));
+  return successor === undefined ? undefined : [...new Set([successor, ...membersOf(acting)])];
 }
 
-/** Returns the mapping from which peering chooses the acting set, so that a stand-in keeps its role. */
-export function preferStandIn(map: OsdMap, mapping: PgMapping): PgMapping {
-  if (!hasStandIn(map, mapping)) return mapping;
+/** Returns the mapping from which peering chooses the acting set, so that a temporary primary keeps its role. */
+export function preferTemporaryPrimary(map: OsdMap, mapping: PgMapping): PgMapping {
+  if (!hasTemporaryPrimary(map, mapping)) return mapping;
   return { ...mapping, up: { ...mapping.up, primary: mapping.acting.primary } };
 }
 
-/** Whether the stand-in keeps its role after recovery has done what it can. */
-export function isStandInNeeded({ host, interval, peers }: CopiesContext): boolean {
+/** Whether the temporary primary keeps its role after recovery has done what it can. */
+export function needsTemporaryPrimary({ host, interval, peers }: CopiesContext): boolean {
   const { up, acting } = interval.mapping;
-  if (!hasStandIn(host.map, interval.mapping)) return false;
+  if (!hasTemporaryPrimary(host.map, interval.mapping)) return false;
   // A finished backfill target must join the acting set. The PG is then handed over again.
   if (membersOf(up).some((osd) => !acting.osds.includes(osd))) return false;
   return peers.some(({ osd, missing }) => osd === up.primary && missing.size > 0);
 }
 
-function hasStandIn(map: OsdMap, mapping: PgMapping): boolean {
+function hasTemporaryPrimary(map: OsdMap, mapping: PgMapping): boolean {
   const { up, acting } = mapping;
   if (up.primary === undefined || acting.primary === undefined) return false;
   if (acting.primary === up.primary || !up.osds.includes(acting.primary)) return false;

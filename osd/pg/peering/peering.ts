@@ -43,7 +43,7 @@ import {
   type PgInfos,
 } from "./authoritative-log.ts";
 import { assignPositions, type PositionAssignment } from "./fragment-positions.ts";
-import { preferStandIn } from "./full-primary.ts";
+import { preferTemporaryPrimary } from "./full-primary.ts";
 import { createPlaceCheck, isShortOfSpace, isSurplus } from "./surplus-copies.ts";
 import { withoutUnrelatedLogs } from "./unrelated-logs.ts";
 
@@ -104,7 +104,7 @@ export async function runPeering(
       authoritativeOsd = await chooseSurvivor(context, collected.infos);
       if (authoritativeOsd === undefined) continue;
     }
-    const preferred = preferStandIn(host.map, interval.mapping);
+    const preferred = preferTemporaryPrimary(host.map, interval.mapping);
     const infos = mayHaveUnrelatedLogs(context)
       ? await keepMergeableLogs(context, collected.infos, authoritativeOsd, preferred)
       : collected.infos;

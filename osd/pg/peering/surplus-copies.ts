@@ -100,7 +100,7 @@ export function chooseActingWithoutSurplus(
 export interface Stray extends Pick<PgCopies, "intact"> {
   readonly osd: OsdId;
   readonly info: PgInfo;
-  /** Whether the copy lacks writes, so that it adds nothing to the PG's failure tolerance. */
+  /** Whether the copy is too old to recover from the log, so that it cannot join the acting set. */
   readonly isOutdated: boolean;
   /** Whether any member of the PG has missing objects. */
   readonly hasMissing: boolean;
@@ -128,6 +128,8 @@ export function isRemovableStray(placement: PgPlacement, stray: Stray): boolean 
   if (!isComplete(info)) return true;
   // As in invariant O25, old data is the last resort until two copies have the current data.
   if (!stray.isOutdated || others.length < 2) return false;
+  // Fragments are never overwritten, so those of an outdated copy still protect their objects.
+  if (mapping.erasure !== undefined) return false;
   // An OSD that is out takes no PGs, and its copy is useful again if it is marked in.
   const isIn = (map.reweights.get(osd)?.weight ?? 0) > 0;
   return isIn && isShortOfSpace(map, osd);

@@ -92,7 +92,7 @@ export class Recovery {
     const { object: name } = object;
     await this.#context.replication.untilObjectCommitted(name);
     const outcome = await this.#restore(object, options);
-    if (outcome === "recovered") this.unfound.delete(name);
+    if (outcome !== "unfound") this.unfound.delete(name);
     return outcome;
   }
 

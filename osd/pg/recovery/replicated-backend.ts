@@ -90,17 +90,16 @@ export class ReplicatedBackend implements PgBackend {
     return false;
   }
 
-  async restoreOlderVersion(missing: MissingObject): Promise<boolean> {
+  async restoreOlderVersion(missing: MissingObject): Promise<RecoveryOutcome> {
     const context = this.#context;
     for (const candidate of await findSurvivingVersions(context, missing)) {
-      const isLocal = candidate.osd === context.host.self;
-      const isRestored = await (isLocal
-        ? isReadableLocally(context, missing)
-        : this.#pullVersion(missing, candidate));
+      const result = await this.#restoreVersion(missing, candidate);
       context.interval.throwIfEnded();
-      if (isRestored) return true;
+      if (result === "complete") return "recovered";
+      // Lack of space must not count as failure, because the caller would then delete the object.
+      if (result === "full") return "full";
     }
-    return false;
+    return "unfound";
   }
 
   /** A replica that has logged a write also has all of its data. */
@@ -113,24 +112,22 @@ export class ReplicatedBackend implements PgBackend {
   }
 
   /**
-   * Pulls a version older than the one that the log requires. The object stays in the missing set
-   * until a write supersedes it.
+   * Puts a version older than the one that the log requires on the primary. The object stays in the
+   * missing set until a write supersedes it.
    */
-  async #pullVersion(
-    { object, hash, need }: MissingObject,
+  async #restoreVersion(
+    missing: MissingObject,
     { osd, version }: SurvivingVersion,
-  ): Promise<boolean> {
-    const { local, writer, interval } = this.#context;
+  ): Promise<TransferResult> {
+    const { host, local, writer, interval } = this.#context;
+    const { object, hash, need } = missing;
+    if (osd === host.self)
+      return (await isReadableLocally(this.#context, missing)) ? "complete" : "failed";
     // The local version is about to be replaced, so it can no longer be the base of a partial pull.
     await writer.write([local.markMissing({ object, hash }, need)]);
     interval.throwIfEnded();
     const older = { object, hash, need: version, have: undefined, omapKeys: [] };
-    for (;;) {
-      const result = await this.#pullFrom(osd, older);
-      // Lack of space must not count as failure, because the caller would then delete the object.
-      if (result !== "full") return result === "complete";
-      await interval.sleep(RETRY_MS);
-    }
+    return await this.#pullFrom(osd, older);
   }
 
   /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */

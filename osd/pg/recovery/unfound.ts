@@ -24,6 +24,8 @@ import type { ActiveContext } from "./recovery.ts";
 export interface LostCounts {
   readonly reverted: number;
   readonly deleted: number;
+  /** Objects that stay unfound, because the primary has no room for their older version. */
+  readonly full: number;
 }
 
 export async function markUnfoundLost(
@@ -31,7 +33,7 @@ export async function markUnfoundLost(
   shouldRevert: boolean,
 ): Promise<LostCounts> {
   const { recovery, locks, local, writeBlocker } = context;
-  const counts = { reverted: 0, deleted: 0 };
+  const counts = { reverted: 0, deleted: 0, full: 0 };
   for (const name of [...recovery.unfound]) {
     await locks.acquire(name, true);
     try {
@@ -109,7 +111,9 @@ async function markLost(
     "an object must be locked while it is marked lost",
   );
   if ((await recovery.recover(missing)) !== "unfound") return undefined;
-  const isReverted = shouldRevert && (await context.backend.restoreOlderVersion(missing));
+  const restored = shouldRevert ? await context.backend.restoreOlderVersion(missing) : "unfound";
+  if (restored === "full") return "full";
+  const isReverted = restored === "recovered";
   await logLostObject(context, missing, isReverted);
   recovery.unfound.delete(missing.object);
   await recovery.recover(missing);

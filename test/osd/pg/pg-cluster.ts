@@ -56,6 +56,7 @@ export type TwoOsds = [OsdId, OsdId];
 export type ThreeOsds = [OsdId, OsdId, OsdId];
 
 export const CREATE = [{ type: "create", isExclusive: false }] as const;
+const WRITE_BYTE = [{ type: "writeFull", length: 1 }] as const;
 export const APPEND = [{ type: "append", length: 1 }] as const;
 export const READ = [{ type: "read", offset: 0, length: 99 }] as const;
 
@@ -497,7 +498,12 @@ export class PgCluster implements OsdEnvironment {
 
     while (log.tail.number <= number) {
       const options = { client: "client.busy", data: "x" };
-      const writes = Array.from({ length: 50 }, () => this.operate("busy", APPEND, options));
+      // An erasure-coded pool cannot change an object.
+      const write = (index: number) =>
+        primaryPg?.mapping?.erasure
+          ? this.operate(`busy ${log.head.number} ${index}`, WRITE_BYTE, options)
+          : this.operate("busy", APPEND, options);
+      const writes = Array.from({ length: 50 }, (_, index) => write(index));
       await this.waitFor(Promise.all(writes));
     }
   }

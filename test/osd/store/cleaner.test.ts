@@ -2,7 +2,8 @@ import { expect, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { CleanOptions } from "../../../osd/blob/partitioned-blob-store.ts";
 import { UsageTable } from "../../../osd/blob/usage-table.ts";
-import { BURST_BYTES, Cleaner } from "../../../osd/store/cleaner.ts";
+import { BURST_SHARE, Cleaner } from "../../../osd/store/cleaner.ts";
+import { MAX_PARTITION_BYTES } from "../../../osd/store/disk-space.ts";
 
 const MIB = 1 << 20;
 
@@ -95,7 +96,9 @@ test("paces writers by its progress, and releases them when it fails", async () 
   await expect(run()).rejects.toThrow();
   // Each batch frees 1 MiB, and each write costs 1.25 MiB.
   expect(admitted).toEqual(
-    admitted.map((_, batch) => Math.ceil((BURST_BYTES / MIB + batch) / 1.25)),
+    admitted.map((_, batch) =>
+      Math.ceil(((MAX_PARTITION_BYTES * BURST_SHARE) / MIB + batch) / 1.25),
+    ),
   );
   expect(state.throttleCount).toBe(0);
   await Promise.all(writes);

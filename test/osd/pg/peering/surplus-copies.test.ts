@@ -107,6 +107,24 @@ test.each([
   },
 );
 
+test.each([
+  ["a replica that can recover from the log", { osds: 4 }, (c: PgCluster) => c.put("b", "data")],
+  ["outdated fragments", { osds: 5, erasure: { k: 2, m: 2 } }, (c: PgCluster) => c.overflowLog()],
+])("a full OSD keeps %s while there is no replacement", async (_, options, write) => {
+  const target = osdId(options.osds - 1);
+  const others = toIds(1, 2, 3).filter((osd) => osd !== target);
+  const cluster = await PgCluster.start({ logEntries: 50, upmap: [...others, OLD], ...options });
+  await cluster.put("a", "data");
+  cluster.stop(OLD);
+  cluster.setFullness(target, "backfillfull");
+  cluster.remap([...others, target]);
+  await cluster.advance(3_000);
+  await write(cluster);
+  cluster.setFullness(OLD, "full");
+  await cluster.restart(OLD);
+  await expectCopy(cluster, { isKept: true });
+});
+
 test("the old copy stays as a spare until its OSD is short of space", async () => {
   const cluster = await start();
   cluster.setFullness(OLD, "ok");

@@ -16,6 +16,8 @@ async function missWrites(position: number, options: PgClusterOptions = {}) {
   const cluster = await PgCluster.start({ osds: 3, ...options });
   const full = cluster.acting[position] as OsdId;
   await cluster.put("stored", DATA);
+  // With a trimmed log, a new member needs backfill.
+  if (options.logEntries !== undefined) await cluster.overflowLog();
   cluster.stop(full);
   await cluster.putAll(NAMES, DATA);
   const setFlags = (...flags: "norecover"[]) =>
@@ -93,6 +95,18 @@ describe("a primary at its failsafe limit that lacks objects", () => {
     for (const osd of cluster.osds.values()) osd.failsafeFullOsds.clear();
     await cluster.untilClean();
     expect([cluster.acting[0], await countRecovered()]).toEqual([full, NAMES.length - 1]);
+  });
+
+  test("hands the PG over without waiting for a backfill", async () => {
+    const { cluster, full, resumeRecovery } = await missWrites(0, { osds: 4, logEntries: 50 });
+    const [target] = [...cluster.osds.keys()].filter((osd) => !cluster.acting.includes(osd));
+    await cluster.osd(full).setFreeBytes(-1);
+    cluster.shouldDrop = ({ type }) => type === "scan";
+    cluster.remap(cluster.acting.with(2, target as OsdId));
+    cluster.setFullness(full, "full");
+    for (const osd of cluster.osds.values()) osd.failsafeFullOsds.add(full);
+    await resumeRecovery();
+    expect(cluster.acting.slice(1)).toContain(full);
   });
 
   test("takes the PG back once it lacks nothing, although it is still full", async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
-import { type OsdId, peerName } from "../../../../cluster/base/ids.ts";
+import { type OsdId, osdId, peerName } from "../../../../cluster/base/ids.ts";
 import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
@@ -93,9 +93,27 @@ test("delete-unfound keeps an object that has been found, but does not fit", asy
   expect(await cluster.get("a")).toBe("two");
 });
 
-test.each([0, 1_000])(
-  "revert pulls the older version from a replica if the primary's is corrupt, and waits %i ms for space",
-  async (fullMs) => {
+test("an object that has been found is readable, although a replica has no room for it", async () => {
+  const cluster = await PgCluster.start({ osds: 4, minSize: 1, upmap: [0, 1, 2].map(osdId) });
+  const [first, ...others] = cluster.acting as ThreeOsds;
+  cluster.stopAtOnce(others);
+  await cluster.put("a", "data");
+  await cluster.restartWithoutRecovery(others);
+  cluster.stop(first);
+  cluster.remap(others);
+  cluster.shouldDrop = () => false;
+  await cluster.untilUnfound(1);
+  const [primary, full] = others;
+  await cluster.osd(full).setFreeBytes(-1);
+  await cluster.restart(first);
+  await cluster.advance(10_000);
+  expect([await cluster.dataOn(primary, "a"), cluster.primary?.unfound]).toEqual(["data", []]);
+  expect(await cluster.get("a")).toBe("data");
+});
+
+test.each([false, true])(
+  "revert pulls the older version from a replica if the primary's is corrupt (full at first: %s)",
+  async (isFull) => {
     const cluster = await PgCluster.start({ osds: 3, size: 3, minSize: 1 });
     const [first, ...others] = cluster.acting;
     const one = "one".repeat(10_000);
@@ -108,8 +126,12 @@ test.each([0, 1_000])(
     await cluster.untilUnfound(1);
     await cluster.corruptExtents(cluster.acting[0] as OsdId);
     const primary = cluster.osd(cluster.acting[0] as OsdId);
-    if (fullMs > 0) await primary.setFreeBytes(-1);
-    void cluster.sleep(fullMs).then(() => primary.setFreeBytes(1e6));
+    if (isFull) {
+      await primary.setFreeBytes(-1);
+      await cluster.runCommand("revert-unfound");
+      expect(cluster.primary?.unfound).toEqual(["a"]);
+      await primary.setFreeBytes(1e6);
+    }
     await cluster.runCommand("revert-unfound");
     expect(await cluster.get("a")).toBe(one);
   },
