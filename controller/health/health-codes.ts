@@ -330,7 +330,7 @@ export const HEALTH_CODES = {
   PG_RECOVERY_FULL: {
     ...error("There is no space to rebuild missing copies", "capacity"),
     explanation:
-      "Recovery is blocked because the target OSDs are full, so some objects remain degraded.",
+      "Recovery is blocked because the target OSDs are full, so some objects remain degraded. Reads and deletes of those objects can time out if another OSD is down, or if the pool is erasure-coded.",
     command: "kelp df --osds",
   },
   PG_BACKFILL_FULL: {
