@@ -15,7 +15,10 @@ export function temporaryDirectory(): string {
 /** `beforeEach` or `beforeAll`. It determines the lifetime of a fixture. */
 export type BeforeHook = (setUp: () => Promise<() => Promise<void>>, timeoutMs?: number) => void;
 
-/** Returns the path of a directory that `before` creates. It is deleted after the `after` hooks. */
+/**
+ * Returns the path of a directory that `before` creates. It is deleted after the `after` hooks.
+ * Fixtures stop in reverse order, so call this before any fixture that writes to the directory.
+ */
 export function useTemporaryDirectory(before: BeforeHook): string {
   const directory = join(tmpdir(), `kelp-test-${randomBytes(4).toString("hex")}`);
   before(async () => {

@@ -41,8 +41,8 @@ import { createThirdPartyCa, type LeafOptions } from "../../harness/third-party-
 const NAME = "s3.kelp.test";
 const DAY_MS = 86_400_000;
 const POLL = { interval: 5 };
-const cluster = KelpCluster.use(beforeAll, { withController: false });
 const directory = useTemporaryDirectory(beforeAll);
+const cluster = KelpCluster.use(beforeAll, { withController: false });
 const file = join(directory, "both.pem");
 const ca = await createThirdPartyCa("Operator CA");
 const issue = (options?: LeafOptions) =>

@@ -43,8 +43,8 @@ import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const DAY_MS = 86_400_000;
 const OSD_PORT = 6_800;
-const kelp = KelpCluster.use(beforeEach);
 const root = useTemporaryDirectory(beforeEach);
+const kelp = KelpCluster.use(beforeEach);
 const ipOf = (id: number) => `127.83.${process.pid % 250}.${id}`;
 const directoryOf = (id: number) => join(root, `h${id}`);
 const storeOf = (id: number) => join(root, `disk${id}`, "store");

@@ -47,8 +47,8 @@ import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { uuidOf } from "../../harness/uuid-of.ts";
 
-const kelp = KelpCluster.use(beforeEach, { osds: 4 });
 const root = useTemporaryDirectory(beforeEach);
+const kelp = KelpCluster.use(beforeEach, { osds: 4 });
 /** Agents use a fixed port, so this one gets a loopback address that no other test has. */
 const address = `127.77.${process.pid % 250}.1`;
 const diskOf = (osd: number): string => join(root, `disk${osd}`);

@@ -10,8 +10,8 @@ import { freePorts } from "../../harness/free-ports.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "../local/stub-agent.ts";
 
-const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 const directory = useTemporaryDirectory(beforeEach);
+const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 const restart = (...args: string[]) => kelp.run("restart", "--rolling", "--timeout", "1s", ...args);
 let stopped: string[];
 let onStop: (name: string) => Promise<unknown>;

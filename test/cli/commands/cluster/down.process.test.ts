@@ -9,8 +9,8 @@ import { freePorts } from "../../../harness/free-ports.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../kelp-cluster.ts";
 
-const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 const directory = useTemporaryDirectory(beforeEach);
+const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 let service: ChildProcess;
 
 function writeHost(coordinator: string): void {

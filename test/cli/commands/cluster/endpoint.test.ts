@@ -14,8 +14,8 @@ import { CLUSTER_ID, KelpCluster } from "../../kelp-cluster.ts";
 
 const NAME = "s3.kelp.test";
 const NO_DAEMONS = { monitors: 0, gateways: 0, osds: 0, nbd: false, nfs: false };
-const cluster = KelpCluster.use(beforeEach);
 const directory = useTemporaryDirectory(beforeEach);
+const cluster = KelpCluster.use(beforeEach);
 const ca = await createThirdPartyCa("Operator CA");
 
 test.each([

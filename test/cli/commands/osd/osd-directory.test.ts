@@ -25,8 +25,8 @@ const CHANGE = {
 };
 
 describe("kelp osd mkfs and fsck", () => {
-  const cluster = KelpCluster.use(beforeAll);
   const root = useTemporaryDirectory(beforeAll);
+  const cluster = KelpCluster.use(beforeAll);
   const at = (name: string): string => join(root, name);
 
   test("mkfs allocates the next ID and is idempotent", async () => {
