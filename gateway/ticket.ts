@@ -1,6 +1,7 @@
 /**
- * A request's claim on the gateway's resources, as handlers see it. http/admission.ts implements
- * it, and releases whatever the request still holds when it ends. Refusals are THROTTLED errors.
+ * A request's claim on the gateway's resources, as handlers see it. http/request-ticket.ts
+ * implements it, and releases whatever the request still holds when it ends. Refusals are THROTTLED
+ * errors.
  */
 import type { LoadSource } from "../cluster/coordination/load-meter.ts";
 

@@ -7,13 +7,10 @@ import { parseIpRange } from "../../../cluster/net/ip-range.ts";
 import { userPrincipal } from "../../../cluster/net/ledger.ts";
 import { RateLimiter, type RateUsage } from "../../../cluster/net/rate-limiter.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
-import {
-  Admission,
-  FLOOD_LIMIT_MS,
-  FLOOD_REQUESTS,
-  MAX_WAIT_MS,
-} from "../../../gateway/http/admission.ts";
+import { Admission } from "../../../gateway/http/admission.ts";
 import { S3Server } from "../../../gateway/http/server.ts";
+import { MAX_WAIT_MS } from "../../../gateway/http/throttle.ts";
+import { FLOOD_LIMIT_MS, FLOOD_REQUESTS } from "../../../gateway/http/work-slots.ts";
 import { httpRequest } from "../s3/auth/signer.ts";
 import { startFixture } from "../s3/handlers/gateway-fixture.ts";
 import { FakeClock } from "../store/fake-cluster.ts";
@@ -51,7 +48,7 @@ async function start(memoryMiB: number) {
   onTestFinished(async () => {
     for (const each of [agent, ...sockets]) each.destroy();
     await server.close();
-    await until(() => expect(admission.memory.used).toBe(0));
+    await until(() => expect(admission.memory.budget.used).toBe(0));
   });
   const as = (name: string) =>
     createCaller(gateway, name, (request, body) => sendHttp(address, request, body, agent));
@@ -69,7 +66,7 @@ async function start(memoryMiB: number) {
   await owner.put("/box", "", { "x-amz-acl": "public-read-write" });
   // Fills the bucket and shard caches, so that concurrent requests do not share one lookup.
   await owner.put("/box/first", "");
-  const waits = vi.spyOn(admission.memory, "wait");
+  const waits = vi.spyOn(admission.memory.budget, "wait");
   return {
     fixture,
     gateway,
@@ -97,7 +94,7 @@ test("idle downloads leave memory for users and other clients of the same proxy"
   times(40, () => stalledAs("").get("/box/large", { "x-forwarded-for": "203.0.113.1" }));
   await until(() => expect(waits.mock.calls.length).toBeGreaterThanOrEqual(28));
   // Anonymous clients together have 3 MiB.
-  expect(admission.memory.used).toBeLessThan(3 * MIB);
+  expect(admission.memory.budget.used).toBeLessThan(3 * MIB);
   for (const [name, from] of [
     ["bob", "203.0.113.1"],
     ["", "203.0.113.2"],
@@ -113,14 +110,14 @@ test("idle downloads leave memory for users and other clients of the same proxy"
 test("anonymous clients from many addresses neither block nor evict a user", async () => {
   const { admission, clock, waits, as, stalledAs } = await startWithLargeObject(8);
   const slowUser = { principal: userPrincipal("slow"), stalledSinceMs: () => 0, close: vi.fn() };
-  admission.memory.charge(slowUser, 1);
+  admission.memory.budget.charge(slowUser, 1);
   times(40, (host) => stalledAs("").get("/box/large", { "x-forwarded-for": `203.0.113.${host}` }));
   await until(() => expect(waits.mock.calls.length).toBeGreaterThanOrEqual(8));
-  expect(admission.memory.used).toBeLessThan(7.5 * MIB);
+  expect(admission.memory.budget.used).toBeLessThan(7.5 * MIB);
   expect(await statusOf(as("bob").put("/box/small", Buffer.alloc(100_000)))).toBe(200);
   times(8, () => clock.advance(1_000));
   expect(slowUser.close).not.toHaveBeenCalled();
-  admission.memory.release(slowUser, 1);
+  admission.memory.budget.release(slowUser, 1);
 });
 
 test.each(["GET", "PUT"])(
@@ -128,7 +125,7 @@ test.each(["GET", "PUT"])(
   async (method) => {
     const { admission, clock, events, waits, as, stalledAs } = await startWithLargeObject(0.25);
     void stalledAs("alice").send(method, "/box/large", method === "PUT" ? Buffer.alloc(MIB) : "");
-    await until(() => expect(admission.memory.used).toBeGreaterThan(0));
+    await until(() => expect(admission.memory.budget.used).toBeGreaterThan(0));
     clock.advance(600_000);
     expect(events).toEqual([]);
     const put = async (): Promise<number> => {
@@ -160,7 +157,7 @@ test("nested manifests are charged, and fail instead of waiting for each other",
   expect((await as("").get(path)).bytes.length).toBe(LARGE.length + 9 * 150_000);
   times(6, () => stalledAs("").get(path));
   await until(() => expect(events).toContain("refused memory"));
-  expect(admission.memory.used).toBeLessThan(8 * MIB);
+  expect(admission.memory.budget.used).toBeLessThan(8 * MIB);
 });
 
 test("an idle gateway refuses a reservation above its capacity", async () => {
@@ -178,10 +175,10 @@ test("more copies than fit in memory all complete", async () => {
   await as("alice").put("/box/source", LARGE.subarray(0, MIB));
   const headers = { "x-amz-copy-source": "box/source" };
   const other = { principal: "other", stalledSinceMs: () => Infinity, close() {} };
-  admission.memory.charge(other, MIB);
+  admission.memory.budget.charge(other, MIB);
   const copies = times(20, (index) => statusOf(as("alice").put(`/box/${index}`, "", headers)));
   await until(() => expect(waits).toHaveBeenCalledTimes(20));
-  admission.memory.release(other, MIB);
+  admission.memory.budget.release(other, MIB);
   expect(new Set(await Promise.all(copies))).toEqual(new Set([200]));
 });
 
@@ -238,7 +235,7 @@ test("a flood is limited only while another user is active", async () => {
     times(count, () => statuses.push(statusOf(as(name).head(`/${bucket}/${statuses.length}`))));
     await until(() => {
       expect(stuck.mock.calls.flatMap(([, steps]) => steps)).toHaveLength(startedCount);
-      expect(admission.slots.flood.countWaiting(userPrincipal("alice"))).toBe(waitingCount);
+      expect(admission.work.budgets.flood.countWaiting(userPrincipal("alice"))).toBe(waitingCount);
     });
   };
   await send("alice", FLOOD_REQUESTS + 10, FLOOD_REQUESTS + 10, 0);
@@ -250,17 +247,17 @@ test("a flood is limited only while another user is active", async () => {
   outage.release();
   expect(new Set(await Promise.all(statuses))).toEqual(new Set([404]));
   await as("bob").head("/other");
-  expect(admission.mustYield(userPrincipal("alice"))).toBe(false);
+  expect(admission.work.mustYield(userPrincipal("alice"))).toBe(false);
 });
 
 test("a user can transfer while other users hold all the memory", async () => {
   const { admission, as } = await start(16);
   const other = { principal: userPrincipal("other"), stalledSinceMs: () => Infinity, close() {} };
-  admission.memory.charge(other, 16 * MIB);
+  admission.memory.budget.charge(other, 16 * MIB);
   const data = LARGE.subarray(0, MIB);
   expect(await statusOf(as("alice").put("/box/key", data))).toBe(200);
   expect(data.equals((await as("alice").get("/box/key")).bytes)).toBe(true);
-  admission.memory.release(other, 16 * MIB);
+  admission.memory.budget.release(other, 16 * MIB);
 });
 
 test("pipelined requests are charged", async () => {
@@ -285,7 +282,7 @@ test("guessed Keystone tokens delay neither other addresses nor known tokens", a
   await head("known");
   fixture.clock.advance(61_000);
   keystone.state = "hanging";
-  const waits = vi.spyOn(admission.slots.keystone, "wait");
+  const waits = vi.spyOn(admission.work.budgets.keystone, "wait");
   times(70, (index) => head(`guess${index}`).catch(() => {}));
   await until(() => expect(waits).toHaveBeenCalledTimes(70 - 48));
   await until(() => expect(keystone.requests).toHaveLength(2 + 48));
@@ -305,7 +302,7 @@ test("forged RGW admin calls take no slots from Keystone", async () => {
   Object.assign(gateway, { dashboard });
   stall("GET /admin/bucket HTTP/1.1\r\nhost: s3.test\r\nauthorization: AWS MANAGER:x\r\n\r\n");
   await until(() => expect(readAuthorities).toHaveBeenCalled());
-  const { used } = admission.slots.keystone;
+  const { used } = admission.work.budgets.keystone;
   stalled.release();
   expect(used).toBe(0);
 });
@@ -350,7 +347,7 @@ test("an aborted download does not leave its user in debt for unsent bytes", asy
   void stalledAs("alice").get("/box/large");
   await until(() => expect(spend).toHaveBeenCalled());
   sockets[0]?.resetAndDestroy();
-  await until(() => expect(admission.memory.used).toBe(0));
+  await until(() => expect(admission.memory.budget.used).toBe(0));
   expect(await statusOf(as("alice").put("/box/empty", ""))).toBe(200);
 });
 

@@ -23,15 +23,15 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
   {
     name: "admission/one-share-takes-all",
     invariant: "R11: a principal leaves memory for the others.",
-    file: "gateway/http/admission.ts",
-    find: "share: 0.8",
-    replace: "share: 8",
+    file: "gateway/http/request-memory.ts",
+    find: "ADMISSION_SHARE = 0.8",
+    replace: "ADMISSION_SHARE = 8",
     killedBy: { test: GATEWAY, title: "idle downloads" },
   },
   {
     name: "admission/addresses-take-all",
     invariant: "R11: anonymous clients together leave memory for users.",
-    file: "gateway/http/admission.ts",
+    file: "gateway/http/request-memory.ts",
     find: "ANONYMOUS_SHARE = 0.75",
     replace: "ANONYMOUS_SHARE = 75",
     killedBy: { test: GATEWAY, title: "from many addresses" },
@@ -63,9 +63,9 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
   {
     name: "admission/flood-is-unlimited",
     invariant: "R11: a flood yields to other principals.",
-    file: "gateway/http/admission.ts",
-    find: "!this.#admission.mustYield(this.principal)",
-    replace: "this.principal",
+    file: "gateway/http/request-ticket.ts",
+    find: "work.mustYield(this.principal)",
+    replace: "!this.principal",
     killedBy: { test: GATEWAY, title: "a flood is limited" },
   },
   {
