@@ -23,12 +23,16 @@ import { findRefusal, roleOf, type SignIn } from "../s3/sign-ins.ts";
 import type { AdminContext } from "./context.ts";
 
 /**
- * Who may call a route. "admin" (the default) requires the role admin, and "user" any user. The
- * role read-only may use the GET routes of both, unless `allowsReadOnly` says otherwise. The
- * role provisioner may use only routes with `allowsProvisioner`.
- * "signedOut" requires the dashboard's origin but no session. "public" checks only the Host header,
- * because the browser may have followed a link from another site. "prometheus" requires the bearer
- * token for service discovery, which no other route accepts. A "signed" route verifies the caller itself.
+ * Who may call a route.
+ *
+ * - "admin" (the default) requires the role admin, and "user" any user. The role read-only may use
+ *   the GET routes of both, unless `allowsReadOnly` says otherwise. The role provisioner may use
+ *   only routes with `allowsProvisioner`.
+ * - "signedOut" requires the dashboard's origin but no session.
+ * - "public" checks only the Host header, because the browser may have followed a link from another
+ *   site.
+ * - "prometheus" requires the bearer token for service discovery, which no other route accepts.
+ * - "signed" leaves it to the route to verify the caller.
  */
 export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus" | "signed";
 
@@ -78,7 +82,10 @@ export class Access {
   async authorize(request: FastifyRequest): Promise<void> {
     const { audience = "admin", allowsReadOnly = isRead(request) } = request.routeOptions.config;
     if (audience === "signed") return;
-    if (audience === "public") return void this.originOf(request);
+    if (audience === "public") {
+      this.originOf(request); // Throws for an unknown Host.
+      return;
+    }
     if (audience === "prometheus") return this.#checkPrometheusToken(request);
     const caller = await this.#authenticate(request);
     this.#callers.set(request, caller);
@@ -88,13 +95,13 @@ export class Access {
         "Sign in, or send a key from kelp user key create --api with Basic authentication.",
       );
     }
-    const isAllowed = {
+    const isAllowedByRole: Record<UserRole, boolean> = {
       admin: true,
       "read-only": allowsReadOnly,
       user: audience === "user",
       provisioner: request.routeOptions.config.allowsProvisioner === true,
     };
-    if (!isAllowed[caller.role]) throw roleError(caller);
+    if (!isAllowedByRole[caller.role]) throw roleError(caller);
   }
 
   /** Returns the caller that `authorize` found. */
@@ -130,10 +137,12 @@ export class Access {
     if (publicUrl !== undefined && host === new URL(publicUrl).host) return publicUrl;
     if (this.#context.findEndpointAt(host)) return `https://${host}`;
     const text = `${isEncrypted(socket) ? "https" : "http"}://${host}`;
-    const url = URL.canParse(text) ? new URL(text) : undefined;
-    const name = url?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
-    const isOwn = this.#hosts.has(name) || name === socket.localAddress?.replace(/^::ffff:/, "");
-    if (url !== undefined && isOwn) return url.origin;
+    if (URL.canParse(text)) {
+      const url = new URL(text);
+      const name = url.hostname.replace(/^\[(.*)\]$/, "$1");
+      const localAddress = socket.localAddress?.replace(/^::ffff:/, "");
+      if (this.#hosts.has(name) || name === localAddress) return url.origin;
+    }
     throw accessDenied(
       `Unknown host name "${host}". Use the daemon's IP address, or name the URL with kelp endpoint set --dashboard-url.`,
     );
@@ -150,14 +159,13 @@ export class Access {
     const holder = users.byAccessKey(accessKey);
     const user = holder?.user ?? users.byApiKey(accessKey);
     const apiKey = user?.apiKeys.find((key) => key.accessKey === accessKey);
-    const expected = holder ? hashSecretKey(holder.secretKey.reveal()) : apiKey?.secretHash;
-    if (user && expected && timingSafeEqual(utf8(hashSecretKey(secretKey)), utf8(expected))) {
-      if (apiKey?.rgwSecret !== undefined)
-        throw accessDenied("This key works only with RGW's admin API. Use another API key.");
-      return { user, method: holder ? "s3Key" : "apiKey", source: accessKey };
-    }
-    const message = "The access key or the secret key is wrong, or the user is suspended.";
-    throw new OperationError("DENIED", message, { reason: "InvalidCredentials" });
+    const expectedHash = holder ? hashSecretKey(holder.secretKey.reveal()) : apiKey?.secretHash;
+    if (!user || !expectedHash) throw invalidCredentials();
+    const isCorrect = timingSafeEqual(utf8(hashSecretKey(secretKey)), utf8(expectedHash));
+    if (!isCorrect) throw invalidCredentials();
+    if (apiKey?.rgwSecret !== undefined)
+      throw accessDenied("This key works only with RGW's admin API. Use another API key.");
+    return { user, method: holder ? "s3Key" : "apiKey", source: accessKey };
   }
 
   async #authenticate(request: FastifyRequest): Promise<Caller | undefined> {
@@ -196,7 +204,8 @@ export class Access {
       throw accessDenied("The request must use Signature Version 4 with a signed payload.");
     }
     const user = this.#context.users.byAccessKey(accessKey)?.user;
-    return user && toCaller(request, { user, method: "s3Key", source: accessKey });
+    if (user === undefined) return undefined;
+    return toCaller(request, { user, method: "s3Key", source: accessKey });
   }
 
   async #findSession(request: FastifyRequest): Promise<Caller | undefined> {
@@ -207,7 +216,8 @@ export class Access {
     if (cookie === undefined || typeof secret !== "string") return undefined;
     const session = toSessionToken(cookie, secret);
     const signIn = await signIns.verify("session", session, users);
-    return signIn && { ...toCaller(request, signIn), session };
+    if (signIn === undefined) return undefined;
+    return { ...toCaller(request, signIn), session };
   }
 }
 
@@ -228,6 +238,11 @@ function readBasic({ headers }: FastifyRequest): [name: string, password: string
   if (encoded === undefined) return undefined;
   const [name = "", ...password] = Buffer.from(encoded, "base64").toString().split(":");
   return [name, password.join(":")];
+}
+
+function invalidCredentials(): OperationError {
+  const message = "The access key or the secret key is wrong, or the user is suspended.";
+  return new OperationError("DENIED", message, { reason: "InvalidCredentials" });
 }
 
 function roleError({ user, role }: Caller): OperationError {

@@ -122,7 +122,9 @@ export const S3_ROUTES = {
     async handle({ shareSeconds, ...target }, call) {
       const { context, access, request } = call;
       const { method, key } = target;
-      if ((method === "PUT" || method === "DELETE") && !(target.bucket && key)) {
+      const isChange = method === "PUT" || method === "DELETE";
+      const namesObject = Boolean(target.bucket && key);
+      if (isChange && !namesObject) {
         throw usageError("To change a bucket, use POST /v1/s3/bucket-changes.");
       }
       if (shareSeconds !== undefined && method !== "GET") {
@@ -193,9 +195,10 @@ function selectCredentials(
   const user = isOther ? context.users.byId(userId) : caller.user;
   if (user === undefined) throw new OperationError("NOT_FOUND", `User ${userId} does not exist.`);
   // Revoking an S3 key must also revoke the URLs that it has requested.
-  const keys = user.keys.filter(
-    (key) => caller.method !== "s3Key" || key.accessKey === caller.source,
-  );
+  const keys =
+    caller.method === "s3Key"
+      ? user.keys.filter((key) => key.accessKey === caller.source)
+      : user.keys;
   return credentialsOf(context.options.keyring, { ...user, keys }, lifetimeS);
 }
 
@@ -210,17 +213,22 @@ async function listBucketOptions(
     openWebhooks(context).then((store) => store.list()),
   ]);
   const [gateway] = listUrls(context.gateways);
-  const readSetting = (name: string) =>
-    [`gateway.${gateway?.name}`, "gateway", "global"]
-      .map((who) => entries.find((entry) => entry.who === who && entry.name === name))
-      .find((entry) => entry !== undefined)?.text;
+  const scopes = [`gateway.${gateway?.name}`, "gateway", "global"];
+  const readSetting = (name: string): string | undefined => {
+    for (const who of scopes) {
+      const entry = entries.find((each) => each.who === who && each.name === name);
+      if (entry !== undefined) return entry.text;
+    }
+    return undefined;
+  };
   const classes = gatewayConfig.storageClasses.parse(readSetting("storage-classes") ?? "");
   const domain = readSetting("website-domain") ?? gatewayConfig.websiteDomain.default;
-  const prefix = bucket.tenant && `${bucket.tenant}:`;
+  const prefix = bucket.tenant === "" ? "" : `${bucket.tenant}:`;
+  const tenantPrefixOf = (keyName: string) => keyName.slice(0, keyName.indexOf(":") + 1);
   return {
     storageClasses: [...new Set([STANDARD, ...(classes?.keys() ?? [])])],
     kmsKeys: keys
-      .filter(({ name, isEnabled }) => isEnabled && name.slice(0, name.indexOf(":") + 1) === prefix)
+      .filter(({ name, isEnabled }) => isEnabled && tenantPrefixOf(name) === prefix)
       .map(({ name }) => name.slice(prefix.length)),
     webhooks: webhooks
       .filter(({ webhook }) => allowsOwner(webhook, bucket.owner))

@@ -55,11 +55,14 @@ export class CallerWatch {
     let providerUnverifiedSinceMs: number | undefined;
     const check = (): void => {
       const reason = findRevocation(signIn, users.byId(signIn.user.id));
+      if (reason !== undefined) {
+        deny(reason);
+        return;
+      }
       const nowMs = clock.nowMs();
-      const unverifiedMs =
-        nowMs - Math.min(users.staleSinceMs ?? nowMs, providerUnverifiedSinceMs ?? nowMs);
-      if (reason !== undefined) deny(reason);
-      else if (unverifiedMs >= MAX_UNVERIFIED_MS) {
+      const usersUnverifiedMs = nowMs - (users.staleSinceMs ?? nowMs);
+      const providerUnverifiedMs = nowMs - (providerUnverifiedSinceMs ?? nowMs);
+      if (Math.max(usersUnverifiedMs, providerUnverifiedMs) >= MAX_UNVERIFIED_MS) {
         const problem = "Stopped, because the monitors cannot confirm your access. Try again.";
         onRevoked(new OperationError("FAILED", problem, { reason: "NoQuorum" }));
       }

@@ -61,11 +61,14 @@ export const CLUSTER_ROUTES = {
     input: { pool: decimal("Pool ID."), seed: decimal("PG number, in decimal.") },
     output: views.pgView,
     async handle(input, { context }) {
-      const [pool, seed] = [Number(input.pool), Number(input.seed)];
+      const pool = Number(input.pool);
+      const seed = Number(input.seed);
       const missing = new OperationError("NOT_FOUND", `pool ${pool} has no PG ${seed}`);
       const { pools } = await context.map();
-      const [id, info] = [...pools].find(([each]) => each === pool) ?? [];
-      if (id === undefined || seed >= (info?.pgNum ?? 0)) throw missing;
+      const entry = [...pools].find(([each]) => each === pool);
+      if (entry === undefined) throw missing;
+      const [id, { pgNum }] = entry;
+      if (seed >= pgNum) throw missing;
       const filter = { pool: id, states: 0, unknown: false };
       const after = seed === 0 ? undefined : { pool: id, seed: seed - 1 };
       const { rows } = await context.request({ type: "queryPgs", filter, after, limit: 1 }, "pgs");

@@ -138,23 +138,21 @@ function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
 async function readZnode(client: ZooKeeperClient, path: string): Promise<views.ZnodeView> {
   const problem = validatePath(path);
   if (problem !== undefined) throw usageError(`invalid znode path: ${problem}`);
-  const stat = await ignoreError(
+  const lookup = await ignoreError(
     "NOAUTH",
-    client.exists(path).then((found) => found ?? null),
+    client.exists(path).then((stat) => ({ stat })),
   );
-  const missing = new OperationError("NOT_FOUND", `znode ${path} does not exist`);
-  if (stat === null) throw missing;
-  if (stat === undefined) {
+  if (lookup === undefined) {
     throw new OperationError("DENIED", `the ACL of ${path} does not let Kelp read it`);
   }
+  const { stat } = lookup;
+  if (stat === undefined) throw new OperationError("NOT_FOUND", `znode ${path} does not exist`);
   const read = <T>(result: Promise<T>) => ignoreError("NOAUTH", ignoreError("NONODE", result));
   const [node, acl, listing] = await Promise.all([
     read(client.getData(path)),
     read(client.getAcl(path)),
     stat.numChildren > MAX_ZNODE_CHILDREN ? undefined : read(client.getChildren(path)),
   ]);
-  const data = node && Buffer.from(node.data);
-  const encoding = data && isUtf8(data) && !data.includes(0) ? "utf8" : "hex";
   const { version, dataLength, numChildren, ephemeralOwner } = stat;
   return {
     path,
@@ -165,8 +163,14 @@ async function readZnode(client: ZooKeeperClient, path: string): Promise<views.Z
     modifiedMs: Number(stat.mtime),
     ephemeralOwner:
       ephemeralOwner === 0n ? undefined : `0x${BigInt.asUintN(64, ephemeralOwner).toString(16)}`,
-    data: data && { encoding, text: data.toString(encoding, 0, MAX_ZNODE_BYTES) },
+    data: node && describeData(Buffer.from(node.data)),
     acl: acl?.acl.map(({ id, perms }) => ({ ...id, permissions: formatPerms(perms) })),
     children: listing?.children.toSorted(),
   };
+}
+
+function describeData(data: Buffer): views.ZnodeView["data"] {
+  const isText = isUtf8(data) && !data.includes(0);
+  const encoding = isText ? "utf8" : "hex";
+  return { encoding, text: data.toString(encoding, 0, MAX_ZNODE_BYTES) };
 }

@@ -18,7 +18,8 @@ const scopeOf = ({ name, snapshot, path }: FileInput) => JSON.stringify([name, s
 
 export function createSnapshotRoutes({ options: { keyring } }: AdminContext) {
   // Stuck changes and slow downloads must not block listings.
-  const [query, change] = [{ respond: limitOperations() }, { respond: limitOperations() }];
+  const query = { respond: limitOperations() };
+  const change = { respond: limitOperations() };
   const creation = { ...change, status: 201 } as const;
   const limitDownload = limitOperations();
   return {

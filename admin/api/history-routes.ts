@@ -1,6 +1,7 @@
 /** The routes for history. A restore runs in the process that received it, and outlasts its request. */
 import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { listKeptBackups } from "../backup/kept-backups.ts";
 import { runOperation } from "../core/operation.ts";
@@ -46,6 +47,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
   const limitUsers = limitOperations(MAX_RESTORES);
   const limitAdmins = limitOperations(MAX_RESTORES);
   const jobs = new Map<string, RestoreJob>();
+  /** The IDs of the finished jobs, oldest first. */
   const finished: string[] = [];
   const poll = async (id: string, starter: string) => {
     const job = jobs.get(id);
@@ -82,8 +84,12 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
           );
         const limit = running.isPrivileged ? limitAdmins : limitUsers;
         const done = limit(run, job.starter).finally(() => {
-          if (finished.push(id) > MAX_FINISHED_RESTORES) jobs.delete(finished.shift() ?? id);
+          finished.push(id);
+          if (finished.length <= MAX_FINISHED_RESTORES) return;
+          const oldest = assertDefined(finished.shift(), "the oldest finished restore");
+          jobs.delete(oldest);
         });
+        // The restore writes its progress to `job`, so the map must hold that object, not a copy.
         jobs.set(id, Object.assign(job, { done }));
         return await poll(id, job.starter);
       },

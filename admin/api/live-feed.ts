@@ -36,6 +36,7 @@ const SEND_TIMEOUT_MS = 30_000;
 type Topic = keyof LiveTopics;
 
 interface Stream {
+  /** The role and the user ID that MAX_STREAMS_PER_USER applies to. */
   readonly holder: string;
   /** The role user receives only heartbeats. */
   readonly seesCluster: boolean;

@@ -52,12 +52,10 @@ export async function finishOidcSignIn(
   // openid-client relies on TLS, and does not verify the signature.
   const claims = await context.issuers.verify(provider, tokens.id_token ?? "", [clientId]);
   // Many providers list groups only in the UserInfo response.
-  const userInfo =
-    configuration.serverMetadata().userinfo_endpoint === undefined
-      ? {}
-      : await oidc
-          .fetchUserInfo(configuration, tokens.access_token, claims.sub)
-          .catch(rejectSignIn);
+  const hasUserInfo = configuration.serverMetadata().userinfo_endpoint !== undefined;
+  const userInfo = hasUserInfo
+    ? await oidc.fetchUserInfo(configuration, tokens.access_token, claims.sub).catch(rejectSignIn)
+    : {};
   // A provider can delay its responses until after an admin has stopped trusting it.
   const revalidate = async (): Promise<void> => {
     const current = await readProviders(context.session.client);

@@ -31,32 +31,34 @@ export async function admitPerson(
 ): Promise<User> {
   const { name, issuer, adminGroups, readOnlyGroups, userGroups, groupsClaim } = provider;
   const known = await openUsers(context).findByIdentity({ issuer, subject: claims.sub });
-  if (adminGroups.length + readOnlyGroups.length + userGroups.length === 0) {
+  const mapsGroups = adminGroups.length + readOnlyGroups.length + userGroups.length > 0;
+  if (!mapsGroups) {
     if (known !== undefined) return known;
     const message = `No user is bound to ${name} subject ${claims.sub}. Ask an admin to run kelp user oidc bind.`;
     throw new OperationError("DENIED", message);
   }
   const rights = mapClaims(provider, claims);
-  if (rights !== undefined) {
-    const user =
-      known === undefined
-        ? await createPerson(context, provider, claims, rights)
-        : await updateRights(context, known, rights);
-    if (user.role === "admin" && known?.role !== "admin")
-      await context.announce("access", `made user ${user.name} an admin at an OIDC sign-in`);
-    return user;
+  if (rights === undefined) {
+    if (known !== undefined) {
+      await updateRights(context, known, { role: "user", groups: [] });
+      await endSignIns(context.session, ({ userId }) => userId === known.id);
+    }
+    const message = `The claim "${groupsClaim}" from ${name} lists no group that may use Kelp. Ask an admin for access.`;
+    throw new OperationError("DENIED", message);
   }
-  if (known !== undefined) {
-    await updateRights(context, known, { role: "user", groups: [] });
-    await endSignIns(context.session, ({ userId }) => userId === known.id);
-  }
-  const message = `The claim "${groupsClaim}" from ${name} lists no group that may use Kelp. Ask an admin for access.`;
-  throw new OperationError("DENIED", message);
+  const user =
+    known === undefined
+      ? await createPerson(context, provider, claims, rights)
+      : await updateRights(context, known, rights);
+  if (user.role === "admin" && known?.role !== "admin")
+    await context.announce("access", `made user ${user.name} an admin at an OIDC sign-in`);
+  return user;
 }
 
 /** Returns undefined if the claims give no role. */
 function mapClaims(provider: Provider, claims: Claims): Rights | undefined {
   const { groupsClaim, groupPrefix, adminGroups, readOnlyGroups, userGroups } = provider;
+  // The name of the claim can also be a path, such as realm_access.roles.
   const claim =
     claims[groupsClaim] ??
     groupsClaim.split(".").reduce<unknown>((value, field) => Object(value)[field], claims);
@@ -88,7 +90,8 @@ async function createPerson(
   claims: Claims,
   rights: Rights,
 ): Promise<User> {
-  if (((await context.session.client.exists(PATHS.user))?.numChildren ?? 0) > MAX_USERS) {
+  const usersNode = await context.session.client.exists(PATHS.user);
+  if (usersNode !== undefined && usersNode.numChildren > MAX_USERS) {
     const message = `The cluster already has ${MAX_USERS} users. Ask an admin to create yours.`;
     throw new OperationError("FULL", message);
   }

@@ -134,7 +134,8 @@ export const VOLUME_QUERY_ROUTES = {
 
 export function createVolumeRoutes({ volumes: service }: AdminContext) {
   // Grants have their own limit, so that stuck changes do not delay the fencing of a failed host.
-  const [limitChange, limitGrant] = [limitOperations(), limitOperations()];
+  const limitChange = limitOperations();
+  const limitGrant = limitOperations();
   const change = <F extends Fields>(operation: Operation<F, VolumeRecord>, more?: ServeOptions) =>
     serveAs(operation, volumeEntry, {
       respond: (run, userId) => limitChange(() => service.change(run), userId),

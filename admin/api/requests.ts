@@ -43,11 +43,12 @@ export function formatRequest(route: RouteName, input: object) {
     delete fields[name];
     return encodeURIComponent(value);
   });
-  if (method !== "GET" && method !== "DELETE" && body === undefined)
-    return { method, url: path, body: JSON.stringify(fields) };
+  const areFieldsInBody = method !== "GET" && method !== "DELETE" && body === undefined;
+  if (areFieldsInBody) return { method, url: path, body: JSON.stringify(fields) };
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(fields))
     if (value !== undefined) query.set(name, `${value}`);
-  const url = `${query}` ? `${path}?${query}` : path;
+  const search = query.toString();
+  const url = search === "" ? path : `${path}?${search}`;
   return { method, url, body: body === undefined ? undefined : JSON.stringify(body) };
 }

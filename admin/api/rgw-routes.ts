@@ -60,7 +60,8 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
       const identity = verifySignature(request);
       const caller = authorize(request, identity);
       const run = () => handle(caller, request.query as Query, { request, identity });
-      return (await limit(run, caller.caller.userId ?? "")) ?? {};
+      const result = await limit(run, caller.caller.userId ?? "");
+      return result ?? {};
     };
     scope.route({ method, url, config: { audience: "signed" }, schema: { hide: true }, handler });
   };
@@ -124,7 +125,8 @@ function parseQuota(body: string) {
       /^(?:true|false)$/.test(enabled) &&
       [kibibytes, objects].every((value) => /^-?\d+$/.test(value));
     if (!isValid) throw new SyntaxError(body);
-    const toLimit = (value: number) => (`${enabled}` === "false" || value < 0 ? undefined : value);
+    const isDisabled = `${enabled}` === "false";
+    const toLimit = (value: number) => (isDisabled || value < 0 ? undefined : value);
     return { bytesMax: toLimit(1_024 * Number(kibibytes)), objectsMax: toLimit(Number(objects)) };
   } catch (cause) {
     const fields = "the boolean enabled and the integers max_size_kb and max_objects";

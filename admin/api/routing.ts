@@ -161,18 +161,10 @@ export function describeOperation<F extends Fields, Declared>(
 /** `name` is a key of the route table. */
 export function addRoute(routes: RouteContext, name: string, route: Route): void {
   const [method = "", path = ""] = name.split(" ");
-  const { summary, operation, output, status = 200 } = route;
-  const { body, ...fields } = route.input;
-  const hasQuery = method === "GET" || body !== undefined;
-  const schemaOf = (part: "params" | "body" | "querystring") => {
-    const selected = Object.entries(fields).filter(
-      ([field]) => path.split("/").includes(`:${field}`) === (part === "params"),
-    );
-    const more = part === "body" ? noExtraProperties : {};
-    return selected.length > 0 && { [part]: json.object(Object.fromEntries(selected), more) };
-  };
-  const openApi = { summary, ...route.openApi };
-  const isForUsers = operation?.allow.includes("apiUser");
+  const { status = 200 } = route;
+  const { body } = route.input;
+  const hasBodyField = body !== undefined;
+  const hasQuery = method === "GET" || hasBodyField;
   routes.app.route({
     // A request without a body stays valid when its route gains an optional field.
     preValidation: async (request) => {
@@ -183,23 +175,18 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
     ...route.options,
     method,
     url: `/v1${path}`,
-    config: route.config ?? {
-      audience: isForUsers ? "user" : "admin",
-      allowsProvisioner: operation?.allow.includes("apiProvisioner") === true,
-      ...(isForUsers && method !== "GET" && { rateLimit: limitChanges(routes.access) }),
-    },
+    config: route.config ?? defaultConfig(routes.access, method, route),
     schema: {
-      ...openApi,
-      ...(operation && { "x-operation": operation.name }),
-      ...schemaOf("params"),
-      ...(body && { body }),
-      ...(method !== "DELETE" && schemaOf(hasQuery ? "querystring" : "body")),
-      response: { [status]: output },
+      summary: route.summary,
+      ...route.openApi,
+      ...(route.operation && { "x-operation": route.operation.name }),
+      ...describeInput(method, path, route.input, hasQuery),
+      response: { [status]: route.output },
     },
     async handler(request, reply) {
       const input = {
         ...Object(hasQuery ? request.query : request.body),
-        ...(body && { body: request.body }),
+        ...(hasBodyField && { body: request.body }),
         ...Object(request.params),
       };
       const result = await route.handle(input, { request, reply, ...routes });
@@ -207,6 +194,30 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
       return reply.sent ? reply : reply.status(status).send(result);
     },
   });
+}
+
+/** Derives who may call a route from its operation. A route without one requires an admin. */
+function defaultConfig(access: Access, method: string, { operation }: Route) {
+  const allow = operation?.allow ?? [];
+  const allowsProvisioner = allow.includes("apiProvisioner");
+  if (!allow.includes("apiUser")) return { audience: "admin", allowsProvisioner } as const;
+  if (method === "GET") return { audience: "user", allowsProvisioner } as const;
+  return { audience: "user", allowsProvisioner, rateLimit: limitChanges(access) } as const;
+}
+
+/** Distributes the input's fields over the parts of the request, as `Route.input` describes. */
+function describeInput(method: string, path: string, input: Fields, hasQuery: boolean) {
+  const { body, ...fields } = input;
+  const isInPath = (field: string) => path.split("/").includes(`:${field}`);
+  const pathFields = Object.entries(fields).filter(([field]) => isInPath(field));
+  const otherFields = Object.entries(fields).filter(([field]) => !isInPath(field));
+  const parts: { params?: unknown; querystring?: unknown; body?: unknown } = {};
+  if (pathFields.length > 0) parts.params = json.object(Object.fromEntries(pathFields));
+  if (body !== undefined) parts.body = body;
+  if (method === "DELETE" || otherFields.length === 0) return parts;
+  if (hasQuery) parts.querystring = json.object(Object.fromEntries(otherFields));
+  else parts.body = json.object(Object.fromEntries(otherFields), noExtraProperties);
+  return parts;
 }
 
 /** Fastify's `request.signal` follows the request stream, which closes once the body is read. */

@@ -53,7 +53,8 @@ export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) =
       if (session === undefined) throw accessDenied("Only the dashboard can use this URL.");
       // Node would forward such a GET body without framing, and so as another request.
       if (body.headers["transfer-encoding"]) throw usageError("The body needs a Content-Length.");
-      if ([...usersBySocket.values()].filter((id) => id === user.id).length >= MAX_RELAYS_PER_USER)
+      const ownRelays = [...usersBySocket.values()].filter((id) => id === user.id);
+      if (ownRelays.length >= MAX_RELAYS_PER_USER)
         throw new OperationError("OVERLOADED", "Too many transfers are in progress. Try again.");
       const signal = abortOnClose(reply);
       signal.throwIfAborted();

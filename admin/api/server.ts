@@ -137,7 +137,7 @@ function addJson({ app, context, access }: RouteContext): void {
   });
   app.setValidatorCompiler<Schema>(({ schema, httpPart = "request" }) => (value) => {
     const problem = findProblem(schema, value, httpPart);
-    return problem === undefined || { error: usageError(problem) };
+    return problem === undefined ? true : { error: usageError(problem) };
   });
   app.setSerializerCompiler(() => JSON.stringify);
   app.setErrorHandler(async (error: Error, { method, routeOptions }, reply) => {

@@ -70,7 +70,8 @@ export const SESSION_ROUTES = {
         throw accessDenied(
           `User ${caller.user.name} is a provisioner, which cannot use the dashboard.`,
         );
-      const [cookie, secret] = [randomToken(), randomToken()];
+      const cookie = randomToken();
+      const secret = randomToken();
       await context.signIns.create("session", caller, toSessionToken(cookie, secret));
       const maxAge = LIFETIME_MS.session / 1_000;
       reply.setCookie(access.cookieName, cookie, { ...cookieOptions(isSecure), maxAge });
@@ -116,9 +117,16 @@ async function checkCredentials(
   if (oidc !== undefined) return await finishOidcSignIn(context, oidc, access.originOf(request));
   if (token === undefined) return access.checkKeyPair(accessKey, secretKey);
   const signIn = await context.signIns.verify("link", token, context.users);
-  if (signIn !== undefined && (await context.signIns.remove("link", token))) return signIn;
+  if (signIn === undefined) throw invalidLink();
+  // If several requests present the same link, only the one that removes it signs in.
+  const isRemoved = await context.signIns.remove("link", token);
+  if (!isRemoved) throw invalidLink();
+  return signIn;
+}
+
+function invalidLink(): OperationError {
   const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
-  throw new OperationError("DENIED", message, { reason: "InvalidToken" });
+  return new OperationError("DENIED", message, { reason: "InvalidToken" });
 }
 
 async function describeSession(
@@ -140,11 +148,12 @@ async function describeSession(
   const agents = [...context.agents.daemons];
   // The agent of a joined host has the host's name as its UUID.
   const hasJoinedHosts = agents.some(([name, { uuid }]) => name === uuid);
+  const deployment = hasJoinedHosts ? { needsDisk: true } : { isLocal: true };
   return {
     user: { name, id, tenant, displayName, role: caller.role },
     s3Url: gateway && (endpoint ? s3UrlOf(endpoint) : gateway.url),
     dashboards: listUrls(context.dashboards, host),
     canManageOsds: caller.role === "admin" && agents.length > 0,
-    ...(agents.length > 0 && (hasJoinedHosts ? { needsDisk: true } : { isLocal: true })),
+    ...(agents.length > 0 && deployment),
   };
 }

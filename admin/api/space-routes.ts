@@ -31,9 +31,13 @@ export function createSpaceRoutes() {
         const state = { fraction: 0 };
         const context = contextOf(request, abortOnClose(reply)).withProgress(state);
         // The stream starts with its first event, so that an early error has its HTTP status.
-        const send = (topic: string, value: object) =>
-          (reply.sent ? reply.raw : startEventStream(reply)).write(formatEvent(topic, value));
-        const sendProgress = () => reply.raw.writableNeedDrain || send("progress", state);
+        const send = (topic: string, value: object): void => {
+          const response = reply.sent ? reply.raw : startEventStream(reply);
+          response.write(formatEvent(topic, value));
+        };
+        const sendProgress = (): void => {
+          if (!reply.raw.writableNeedDrain) send("progress", state);
+        };
         const timer = setInterval(sendProgress, PROGRESS_INTERVAL_MS);
         try {
           const scan = () => runOperation(context, scanSpace, input);

@@ -49,7 +49,8 @@ export class VolumeService {
 
   /** Concurrent requests for the same revision of a volume share one measurement. */
   async measure(context: OperationContext, name: string): Promise<VolumeUsage> {
-    const volume = await (await this.#open(context)).catalog.require({ name });
+    const { catalog } = await this.#open(context);
+    const volume = await catalog.require({ name });
     const key = `${volume.id} ${volume.revision}`;
     let measurement = this.#measurements.get(key);
     if (measurement === undefined) {
@@ -86,8 +87,12 @@ export class VolumeService {
   }
 
   async resume(context: OperationContext, name: string): Promise<VolumeEntry> {
-    const volume = await (await this.#open(context)).catalog.require({ name });
-    if (hasPendingWork(volume) && !this.#work.add(volume)) throw tooMany(MAX_JOBS, "jobs");
+    const { catalog } = await this.#open(context);
+    const volume = await catalog.require({ name });
+    if (hasPendingWork(volume)) {
+      const isQueued = this.#work.add(volume);
+      if (!isQueued) throw tooMany(MAX_JOBS, "jobs");
+    }
     return this.#toEntry(volume, await this.#readMap());
   }
 

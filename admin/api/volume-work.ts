@@ -36,12 +36,16 @@ export class VolumeWorkQueue {
 
   /** Returns false if the queue is full. */
   add({ name, id }: VolumeRef): boolean {
-    const job = this.#jobs.get(id) ?? { isRequested: true };
-    if (job.done === undefined && this.#jobs.size >= MAX_JOBS) return false;
-    this.#jobs.set(id, job);
+    const existing = this.#jobs.get(id);
+    if (existing === undefined && this.#jobs.size >= MAX_JOBS) return false;
     this.#failures.delete(id);
-    job.isRequested = true;
-    job.done ??= this.#run({ name, id }, job);
+    if (existing !== undefined) {
+      existing.isRequested = true;
+      return true;
+    }
+    const job: Job = { isRequested: true };
+    this.#jobs.set(id, job);
+    job.done = this.#run({ name, id }, job);
     return true;
   }
 
