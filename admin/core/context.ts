@@ -113,12 +113,12 @@ export interface OperationCaller {
 export function perSession<T>(open: (session: Session) => Promise<T>) {
   const opened = new WeakMap<Session, Promise<T>>();
   return ({ session }: { readonly session: Session }): Promise<T> => {
-    const connection =
-      opened.get(session) ??
-      open(session).catch((error: unknown) => {
-        opened.delete(session);
-        throw error;
-      });
+    const existing = opened.get(session);
+    if (existing !== undefined) return existing;
+    const connection = open(session).catch((error: unknown) => {
+      opened.delete(session);
+      throw error;
+    });
     opened.set(session, connection);
     return connection;
   };
@@ -190,7 +190,9 @@ export class OperationContext<
 
   /** Returns a context whose operations store their progress in `state`. */
   withProgress(state: { fraction: number }): OperationContext {
-    const showFraction = (_: string, fraction: number) => Object.assign(state, { fraction });
+    const showFraction = (_title: string, fraction: number): void => {
+      state.fraction = fraction;
+    };
     const progress = { showFraction, printLine: () => {} };
     return new OperationContext(this.session, { ...this.caller, progress });
   }
@@ -251,8 +253,8 @@ export class OperationContext<
     onAudit?.(text);
     try {
       // During a failover, the old controller stays registered until its successor is elected.
-      if ((await withRetries(client, () => currentLeader(client, PATHS.controller))) === undefined)
-        throw new Error("no controller is running");
+      const leader = await withRetries(client, () => currentLeader(client, PATHS.controller));
+      if (leader === undefined) throw new Error("no controller is running");
       await this.request({ type: "audit", author, text }, "ack");
     } catch (error) {
       const [reason] = messageOf(error).split("\n");
@@ -276,18 +278,21 @@ export class OperationContext<
     request: ControllerMessage,
     { code: reason, message }: ControllerMessageOf<"rejected">,
   ): Promise<OperationError> {
-    const [command] =
-      request.type === "command"
-        ? [request.command]
-        : request.type === "preview"
-          ? request.commands
-          : [];
-    const suggestion = reason === "NOT_FOUND" && command && suggestNames(await this.map(), command);
-    const hint = suggestion ? `\n  Did you mean ${suggestion}?` : "";
-    return new OperationError(reason === "UNCONFIRMED" ? reason : "REJECTED", message + hint, {
-      reason,
-    });
+    const command = firstCommandOf(request);
+    let hint = "";
+    if (reason === "NOT_FOUND" && command !== undefined) {
+      const suggestion = suggestNames(await this.map(), command);
+      if (suggestion) hint = `\n  Did you mean ${suggestion}?`;
+    }
+    const code = reason === "UNCONFIRMED" ? "UNCONFIRMED" : "REJECTED";
+    return new OperationError(code, message + hint, { reason });
   }
+}
+
+function firstCommandOf(request: ControllerMessage): Command | undefined {
+  if (request.type === "command") return request.command;
+  if (request.type === "preview") return request.commands[0];
+  return undefined;
 }
 
 export interface WaitOptions extends Pick<OperationCaller, "progress" | "signal"> {

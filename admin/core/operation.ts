@@ -81,7 +81,9 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
     if (change === undefined && audit !== "controller") revocation?.throwIfAborted();
     if (change === undefined) return output;
     const topic = operation.announce?.(input, output);
-    await Promise.all([context.audit(change), topic && context.announce(topic, change)]);
+    const recordings = [context.audit(change)];
+    if (topic) recordings.push(context.announce(topic, change));
+    await Promise.all(recordings);
     return output;
   });
 }
@@ -120,17 +122,24 @@ export async function previewOperation<F extends Fields, Output, Preview>(
   });
 }
 
+type OperationRules = Pick<Operation<Fields, unknown>, "name" | "allow" | "input"> & {
+  readonly audit: unknown;
+};
+
+function mayRun(role: CallerRole, { allow, audit }: OperationRules): boolean {
+  if (role === "admin" || role === "monitor") return true;
+  if (role === "apiReadOnly") return allow.includes("apiAdmin") && audit === "read-only";
+  return allow.includes(role);
+}
+
+/** Throws unless the caller's role may run the operation, and then unless the input is valid. */
 function admit(
   { caller: { role, author }, session: { keyring } }: OperationContext,
-  operation: Pick<Operation<Fields, unknown>, "name" | "allow" | "input"> & { audit: unknown },
+  operation: OperationRules,
   input: unknown,
 ): void {
-  const { name, allow, audit, input: fields } = operation;
-  const isAllowed =
-    role === "apiReadOnly"
-      ? allow.includes("apiAdmin") && audit === "read-only"
-      : allow.includes(role);
-  if (role !== "admin" && role !== "monitor" && !isAllowed) {
+  const { name, input: fields } = operation;
+  if (!mayRun(role, operation)) {
     const who = keyring.credential ? describePrincipal(keyring.credential.principal) : author;
     const problem = `cannot run ${name}: ${who} does not have administrator access`;
     throw errorWithHint("DENIED", problem, "Use the cluster key or an admin credential.");

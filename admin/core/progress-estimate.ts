@@ -21,10 +21,14 @@ export class ProgressEstimate {
     const fraction = Math.min(1, Math.max(this.fraction, done));
     this.fraction = fraction;
     // The window grows, so that it comes to include the turns of other backups.
-    if (nowMs - this.#newer.atMs >= Math.max(MIN_WINDOW_MS, (nowMs - this.#startMs) / 4))
-      [this.#older, this.#newer] = [this.#newer, { atMs: nowMs, fraction }];
+    const windowMs = Math.max(MIN_WINDOW_MS, (nowMs - this.#startMs) / 4);
+    if (nowMs - this.#newer.atMs >= windowMs) {
+      this.#older = this.#newer;
+      this.#newer = { atMs: nowMs, fraction };
+    }
     const older = this.#older ?? { atMs: nowMs, fraction };
     const leftMs = ((1 - fraction) * (nowMs - older.atMs)) / (fraction - older.fraction);
+    // Without progress since the older sample, the division yields NaN or Infinity.
     const isKnown = leftMs >= 1_000 && leftMs < Number.MAX_SAFE_INTEGER;
     this.label = isKnown ? `about ${formatDuration(leftMs)} left` : "";
   }

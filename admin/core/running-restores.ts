@@ -54,7 +54,8 @@ export async function withRunningRestore<T>(
   if (!(await context.map()).features.has("release-0-4")) return await body(context);
   const { session, caller } = context;
   const { client, log } = session;
-  const [path, data] = [pathOf(restore.id), encode(runningRestore, restore)];
+  const path = pathOf(restore.id);
+  const data = encode(runningRestore, restore);
   await withRetries(client, async () => {
     await ensurePath(client, RUNNING_RESTORES_PATH);
     await ignoreError("NODEEXISTS", client.create(path, data, { mode: "EPHEMERAL" }));

@@ -39,8 +39,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/any-role",
     invariant: "A2: an operation runs only for the roles that it lists.",
     file: "admin/core/operation.ts",
-    find: "!isAllowed",
-    replace: "allow.length === 0",
+    find: "!mayRun(role, operation)",
+    replace: "!mayRun(role, operation) && operation.allow.length === 0",
     killedBy: {
       test: "test/admin/core/operation.test.ts",
       title: "authorizes and validates",

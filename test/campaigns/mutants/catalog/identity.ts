@@ -163,7 +163,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     invariant: "A5: the admin API refuses a command that is not listed.",
     file: "admin/core/safeguards.ts",
     find: "allowed === undefined",
-    replace: "allowed === undefined) return false;\n  if (!allowed",
+    replace: "allowed === undefined) return undefined;\n  if (!allowed",
     killedBy: {
       test: "test/admin/core/safeguards.test.ts",
       title: "cannot lower redundancy",
