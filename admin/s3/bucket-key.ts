@@ -50,7 +50,11 @@ export const putBucketKey = defineOperation({
       const hint = "Name that user, or choose another bucket.";
       throw errorWithHint("EXISTS", `bucket ${name} belongs to ${bucket.owner}`, hint);
     }
-    const key = findKey(owner) ?? findKey(await users.update(owner.id, addKey)) ?? wanted;
+    let key = findKey(owner);
+    if (key === undefined) {
+      const updated = await users.update(owner.id, addKey);
+      key = findKey(updated) ?? wanted;
+    }
     return { bucket: name, accessKey, secretKey: key.secretKey.reveal(), isNew: key === wanted };
   },
   audit: ({ user, bucket }, { accessKey, isNew }) =>

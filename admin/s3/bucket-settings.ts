@@ -231,8 +231,10 @@ async function describeConversion(
   };
   if (progress === undefined) return { ...view, state: "running" };
   const { isConverted, isScanning, failures, firstFailure, blockedBy } = progress;
-  if (isConverted)
-    return { ...view, state: equalBytes(rescanToken, progress.rescanToken) ? "done" : "running" };
+  if (isConverted) {
+    const needsRescan = !equalBytes(rescanToken, progress.rescanToken);
+    return { ...view, state: needsRescan ? "running" : "done" };
+  }
   if (blockedBy !== undefined) return { ...view, state: "waiting", failures, problem: blockedBy };
   return { ...view, state: isScanning ? "running" : "incomplete", failures, problem: firstFailure };
 }
@@ -270,8 +272,11 @@ export const convertBucket = defineOperation({
       const target = storageClass ?? defaultClass;
       const current = await describeConversion(context, bucket);
       const isActive = current?.state === "running" || current?.state === "waiting";
-      // Repeating the request joins the conversion in progress.
-      if (isActive && target === defaultClass && (keepsClasses || !current.keepsClasses)) return;
+      if (isActive && target === defaultClass) {
+        // Repeating the request joins the conversion in progress, unless that one does less.
+        const doesLess = current.keepsClasses && !keepsClasses;
+        if (!doesLess) return;
+      }
       await buckets.setStorageClass(bucket, target, { keepsClasses });
     });
     return await describeBucket(context, name);
@@ -313,7 +318,8 @@ export const updateBucket = defineOperation({
   async run(context, { bucket: name, isVersioned, quota, cors, tags, storageClass }) {
     if (quota !== undefined && context.caller.role === "apiUser")
       throw new OperationError("DENIED", "only an admin can change a bucket's quota");
-    if ((isVersioned ?? quota ?? cors ?? tags ?? storageClass) === undefined)
+    const changes = [isVersioned, quota, cors, tags, storageClass];
+    if (changes.every((change) => change === undefined))
       throw usageError(
         "nothing to change; specify versioning, a quota, a class, CORS rules or tags",
       );
@@ -460,10 +466,9 @@ function withoutGrants(
   bucket: Bucket,
   { type, name, prefix }: Shape<typeof grantSelector>,
 ): BucketGrant[] {
-  return readGrants(bucket).filter(
-    (grant) =>
-      grant.type !== type || grant.name !== name || grant.prefix !== (prefix ?? grant.prefix),
-  );
+  const isSelected = (grant: BucketGrant) =>
+    grant.type === type && grant.name === name && (prefix === undefined || grant.prefix === prefix);
+  return readGrants(bucket).filter((grant) => !isSelected(grant));
 }
 
 function describeTarget(bucket: BucketEntry, prefix: string | undefined): string {

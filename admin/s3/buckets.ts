@@ -76,13 +76,16 @@ export const changeBucket = defineOperation({
   },
   audit: ({ user, method, setting, hasObjectLock }, { status, bucket }) => {
     if (status >= 300) return undefined;
-    const verbs = setting
-      ? [`set the ${setting} of`, `removed the ${setting} of`]
-      : ["created", "deleted"];
     const lock = hasObjectLock ? " with object lock" : "";
-    return `${verbs[method === "PUT" ? 0 : 1]} bucket ${bucket}${lock}${user ? ` as user ${user}` : ""}`;
+    const actingUser = user ? ` as user ${user}` : "";
+    return `${describeChange(method, setting)} bucket ${bucket}${lock}${actingUser}`;
   },
 });
+
+function describeChange(method: "PUT" | "DELETE", setting: string | undefined): string {
+  if (setting === undefined) return method === "PUT" ? "created" : "deleted";
+  return method === "PUT" ? `set the ${setting} of` : `removed the ${setting} of`;
+}
 
 const openHttpsAgent = perSession(async ({ keyring }) => {
   const secureContext = createSecureContext({ ca: await readTrustedAuthorities(keyring) });
@@ -96,7 +99,8 @@ export async function sendToGateway(
   target: PresignRequest,
   transfer: { headers: http.OutgoingHttpHeaders; body: Readable; signal: AbortSignal },
 ): Promise<IncomingMessage> {
-  const [{ method }, { origin, host, protocol }] = [target, new URL(endpoint)];
+  const { method } = target;
+  const { origin, host, protocol } = new URL(endpoint);
   const validity = { nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS };
   const url = presignUrl({ ...target, ...validity, endpoint: origin }, credentials);
   const [rawPath, rawQuery] = url.slice(origin.length).split("?");
@@ -108,7 +112,8 @@ export async function sendToGateway(
   outgoing.on("error", () => {}).on("timeout", () => outgoing.destroy());
   // With the `signal` option, a late abort would emit an unhandled error on a pooled socket.
   addAbortListener(transfer.signal, () => outgoing.destroy());
-  transfer.body.pipe(outgoing.setHeader("authorization", RELAY_SCHEME + sealed));
+  outgoing.setHeader("authorization", RELAY_SCHEME + sealed);
+  transfer.body.pipe(outgoing);
   const [response] = await once(outgoing, "response", transfer).catch((cause) => {
     const problem = /CERT|SIGNATURE/.test(cause.code)
       ? `has a certificate that the admin API rejects: ${cause.message}`

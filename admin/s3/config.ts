@@ -58,9 +58,11 @@ export const setSetting = defineOperation({
         `cannot set ${name} directly; use kelp gateway class, which checks the pool`,
       );
     }
-    const pools = name === "snapshot-pool" ? listPools(await context.map()) : [];
-    if (pools.some((pool) => pool.name === text && pool.erasure))
-      throw usageError(`pool ${text} is erasure-coded; snapshots need a replicated pool`);
+    if (name === "snapshot-pool") {
+      const pools = listPools(await context.map());
+      if (pools.some((pool) => pool.name === text && pool.erasure))
+        throw usageError(`pool ${text} is erasure-coded; snapshots need a replicated pool`);
+    }
     await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
       throw toUsageError(error);
     });
@@ -104,12 +106,15 @@ export const setStorageClass = defineOperation({
       const hint = "Create it first with kelp pool create.";
       throw errorWithHint("REJECTED", `pool "${pool}" does not exist`, hint);
     }
+    const refuse = (content: string) =>
+      errorWithHint("REJECTED", `pool "${pool}" holds ${content}`, "Use another pool.");
     const isFree = settings.application === "" || settings.application === GATEWAY_APPLICATION;
-    if (!isFree || id === (await readRecordedPools(client))?.index) {
-      const problem = `pool "${pool}" holds ${isFree ? "the bucket index" : `${settings.application} data`}`;
-      throw errorWithHint("REJECTED", problem, "Use another pool.");
-    }
-    const classes = (await readClasses(client)).set(name, pool);
+    if (!isFree) throw refuse(`${settings.application} data`);
+    const recorded = await readRecordedPools(client);
+    if (id === recorded?.index) throw refuse("the bucket index");
+    const classes = await readClasses(client);
+    classes.set(name, pool);
+    // A class is valid if the setting can be parsed back.
     if (CLASSES.parse(CLASSES.format(classes))?.get(name) !== pool) {
       throw usageError(`cannot define storage class "${name}": expected ${CLASSES.expects}`);
     }
@@ -138,8 +143,9 @@ export const removeStorageClass = defineOperation({
     const { client } = context.session;
     const classes = await readClasses(client);
     const noun = { kind: "class", plural: "classes" };
-    if (!classes.delete(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
+    if (!classes.has(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
     await checkNotDefault(context, name);
+    classes.delete(name);
     await writeClasses(client, classes);
     return { name };
   },
@@ -148,7 +154,9 @@ export const removeStorageClass = defineOperation({
 
 /** Uploads to a bucket fail if its default class does not exist. */
 async function checkNotDefault(context: OperationContext, name: string): Promise<void> {
-  if (BUILT_IN_CLASSES.includes(name) || !(await readRecordedPools(context.session.client))) return;
+  if (BUILT_IN_CLASSES.includes(name)) return;
+  const gatewayPools = await readRecordedPools(context.session.client);
+  if (gatewayPools === undefined) return;
   const { openIndex } = await import("./gateway.ts");
   for await (const bucket of (await openIndex(context)).buckets.listAll()) {
     if (readSetting(bucket, "storageClass", storedClass)?.name !== name) continue;

@@ -119,7 +119,8 @@ async function listBucketNames(client: S3Client): Promise<string[]> {
   for await (const page of listBuckets(client)) {
     // A longer name is rejected later in any case.
     for (const { name } of page) names.push(structuredClone(truncate(name, 256)));
-    if (Math.max(names.length, ++pageCount) > MAX_IMPORTED_BUCKETS)
+    pageCount += 1;
+    if (Math.max(names.length, pageCount) > MAX_IMPORTED_BUCKETS)
       throw usageError(`the remote has over ${MAX_IMPORTED_BUCKETS} buckets; import each by name`);
   }
   return names;
@@ -185,11 +186,11 @@ async function runJob(
       },
     });
   } catch (error) {
-    const isOfBucket =
+    const concernsOnlyBucket =
       error instanceof S3Error ||
       (error instanceof OperationError && error.code !== "TIMEOUT") ||
       (error instanceof ServiceError && error.isClientError);
-    if (!isOfBucket) throw error;
+    if (!concernsOnlyBucket) throw error;
     omit({ reason: error.message });
   }
   return summary;

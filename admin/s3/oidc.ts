@@ -172,12 +172,7 @@ async function toView(
   { session }: OperationContext,
   { sealedSecret, ca, jwks, ...shown }: Provider,
 ): Promise<ProviderView> {
-  const dashboards =
-    shown.clientId === undefined
-      ? []
-      : (await readRegistrations(session.client, "dashboard")).values();
-  const named = shown.clientId && (await tryReadEndpoint(session.client))?.dashboardUrl;
-  const origins = [...dashboards].map((each) => httpUrlOf(each)).concat(named || []);
+  const origins = shown.clientId === undefined ? [] : await listDashboardOrigins(session);
   const uris = origins.map((origin) => `${origin}${CALLBACK_PATH}/${shown.name}`);
   return {
     ...shown,
@@ -186,4 +181,12 @@ async function toView(
     hasStaticKeys: jwks !== undefined,
     redirectUris: [...new Set(uris)].toSorted(),
   };
+}
+
+async function listDashboardOrigins({ client }: Session): Promise<string[]> {
+  const dashboards = await readRegistrations(client, "dashboard");
+  const origins = [...dashboards.values()].map((each) => httpUrlOf(each));
+  const endpoint = await tryReadEndpoint(client);
+  if (endpoint?.dashboardUrl) origins.push(endpoint.dashboardUrl);
+  return origins;
 }

@@ -67,6 +67,8 @@ const HANDOVER_BACKLOG = { versions: 1_000, bytes: 64 << 20 };
 const EXPIRY = { id: "expire-old-versions", noncurrentDays: 30, removesDeleteMarkers: true };
 const ALL_OBJECTS = { isEnabled: true, filter: { prefix: "", tags: [] }, hasLegacyPrefix: false };
 
+type Backlog = Pick<ReplicationView, "pendingVersions" | "pendingBytes" | "failedVersions">;
+
 const target = json.string({ maxLength: 400, description: "REMOTE/BUCKET" });
 const common = {
   allow: ["apiAdmin"],
@@ -149,9 +151,11 @@ export const failOver = defineOperation({
   summary: "Make a replica writable, and refuse further changes from its source",
   async run(context, { bucket: name }) {
     await editSite(context, name, (options, bucket) => startTerm(options, bucket, "source"));
-    for (const grant of readGrants((await openManagedBucket(context, name)).bucket)) {
+    const { bucket } = await openManagedBucket(context, name);
+    for (const grant of readGrants(bucket)) {
+      if (grant.access !== "replicate") continue;
       const warning = `The ${grant.type} ${grant.name} can still read ${name}. After a break-in, run kelp bucket revoke.`;
-      if (grant.access === "replicate") context.caller.progress?.printLine(warning);
+      context.caller.progress?.printLine(warning);
     }
     // Gateways refuse writes until their cached record expires.
     await sleep(context.clock, CACHE_TTL_MS);
@@ -202,37 +206,56 @@ export const failBack = defineOperation({
 
 /** Also waits for an attempt at each queued version, so that failures show before writes stop. */
 async function waitForHandover(context: OperationContext, name: string): Promise<void> {
-  for (let untried: Set<string> | undefined; ; ) {
+  await waitForBacklog(context, name, HANDOVER_BACKLOG);
+  // Versions that are queued after this listing are not waited for.
+  let untried = await listUntried(context, name);
+  while (untried.size > 0) {
+    await sleep(context.clock, POLL_INTERVAL_MS);
     await waitForBacklog(context, name, HANDOVER_BACKLOG);
-    if (untried?.size === 0) return;
-    const left = new Set<string>();
-    for await (const { key, sequence, error } of iteratePending(context, name)) {
-      const id = `${sequence} ${key}`;
-      if (error === undefined && (untried?.has(id) ?? true)) left.add(id);
-    }
-    untried = left;
-    if (left.size > 0) await sleep(context.clock, POLL_INTERVAL_MS);
+    untried = await listUntried(context, name, untried);
   }
+  await waitForBacklog(context, name, HANDOVER_BACKLOG);
 }
 
+/** Returns the IDs of the queued versions that have not failed, optionally only those in `among`. */
+async function listUntried(context: OperationContext, name: string, among?: ReadonlySet<string>) {
+  const untried = new Set<string>();
+  for await (const { key, sequence, error } of iteratePending(context, name)) {
+    if (error !== undefined) continue;
+    const id = `${sequence} ${key}`;
+    if (among === undefined || among.has(id)) untried.add(id);
+  }
+  return untried;
+}
+
+/** Waits until the backlog is within `max`, and none of its versions is failing. */
 async function waitForBacklog(
   context: OperationContext,
   name: string,
   max: typeof HANDOVER_BACKLOG,
 ) {
   const { progress, signal } = context.caller;
-  let [total, lastProblem, progressAtMs] = [1, "", context.clock.nowMs()];
+  let maxPendingBytes = 1;
+  let lastProblem = "";
+  let progressAtMs = context.clock.nowMs();
   for (;;) {
     signal?.throwIfAborted();
     const startedAtMs = context.clock.nowMs();
     const view = await describeReplication(context, name);
+    const isReplicating = view.target !== undefined;
     // The successor has already taken over.
-    if (view.target === undefined && ["retiring", "replica"].includes(view.role)) return;
+    if (!isReplicating && (view.role === "retiring" || view.role === "replica")) return;
     const isNearlyDone = view.pendingVersions - view.failedVersions <= max.versions;
-    const rest = isNearlyDone && view.failedVersions > 0 && (await countCopyable(context, name));
-    const { pendingVersions, pendingBytes, failedVersions, problem = "" } = { ...view, ...rest };
-    if (failedVersions === 0 || !isNearlyDone) progressAtMs = startedAtMs;
-    if (view.target === undefined || startedAtMs - progressAtMs > FAILURE_TIMEOUT_MS) {
+    let backlog: Backlog = view;
+    if (isNearlyDone && view.failedVersions > 0) {
+      const copyable = await countCopyable(context, name);
+      if (copyable !== undefined) backlog = copyable;
+    }
+    const { pendingVersions, pendingBytes, failedVersions } = backlog;
+    const { problem = "" } = view;
+    const areOnlyFailuresLeft = isNearlyDone && failedVersions > 0;
+    if (!areOnlyFailuresLeft) progressAtMs = startedAtMs;
+    if (!isReplicating || startedAtMs - progressAtMs > FAILURE_TIMEOUT_MS) {
       const hint = `See kelp bucket replicate ${name}, and then repeat this command.`;
       throw errorWithHint("FAILED", `some versions of bucket ${name} were not copied`, hint);
     }
@@ -240,9 +263,10 @@ async function waitForBacklog(
     const isFlowing = failedVersions === 0 && (problem === "" || pendingVersions === 0);
     if (isSmall && isFlowing && !view.isCounting) return;
     if (problem !== "" && problem !== lastProblem) progress?.printLine(`Waiting: ${problem}`);
-    [total, lastProblem] = [Math.max(total, pendingBytes), problem];
+    lastProblem = problem;
+    maxPendingBytes = Math.max(maxPendingBytes, pendingBytes);
     const label = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)} left`;
-    progress?.showFraction("Copying", 1 - pendingBytes / total, label);
+    progress?.showFraction("Copying", 1 - pendingBytes / maxPendingBytes, label);
     // Each poll reads every shard, so a large bucket is polled less often.
     await sleep(context.clock, POLL_INTERVAL_MS + 4 * (context.clock.nowMs() - startedAtMs));
   }
@@ -257,8 +281,14 @@ async function* iteratePending(context: OperationContext, name: string) {
   }
 }
 
-/** Counts the backlog without its SSE-C versions, which the operator must agree to leave behind. */
-async function countCopyable(context: OperationContext, name: string) {
+/**
+ * Counts the backlog without its SSE-C versions, which the operator must agree to leave behind.
+ * Returns undefined if any other version has failed.
+ */
+async function countCopyable(
+  context: OperationContext,
+  name: string,
+): Promise<Backlog | undefined> {
   const counts = { pendingVersions: 0, pendingBytes: 0, failedVersions: 0 };
   for await (const { key, size, error } of iteratePending(context, name)) {
     if (error === CUSTOMER_KEY_ERROR) {
@@ -305,7 +335,8 @@ async function replicateTo(
   let targetId: string | undefined;
   await editSite(context, name, async (options, bucket) => {
     checkWritable(bucket);
-    if (!(await prepareTarget(target, bucket))) return;
+    const { isKelp } = await prepareTarget(target, bucket);
+    if (!isKelp) return;
     const site = await ensureSource(options, bucket);
     const response = await sendHandshake(client, targetName, { senderId: bucket.id, site });
     targetId = response.targetId;
@@ -358,8 +389,8 @@ function checkPlainTarget({ remote, bucket, isFailback }: Target, { owner }: Buc
   throw errorWithHint("REJECTED", problem, hint);
 }
 
-/** Creates the target and enables its versioning if necessary. Returns whether Kelp serves it. */
-async function prepareTarget(target: Target, source: Bucket): Promise<boolean> {
+/** Creates the target and enables its versioning if necessary. Reports whether Kelp serves it. */
+async function prepareTarget(target: Target, source: Bucket): Promise<{ isKelp: boolean }> {
   const needsLock = hasObjectLock(source);
   const { remote, client, bucket } = target;
   const refuse = (problem: string, hint: string) =>
@@ -367,27 +398,41 @@ async function prepareTarget(target: Target, source: Bucket): Promise<boolean> {
   const get = (setting: string) => ({ method: "GET", bucket, query: { [setting]: "" } }) as const;
   const versioning = get("versioning");
   const existing = await ignoreStatus(client.send(versioning), 404);
-  const probe = existing ?? (await ignoreStatus(client.send({ method: "GET" }), 403));
-  if (!(probe && REPLICA_HEADER in probe.headers)) checkPlainTarget(target, source);
+  // If the bucket does not exist, a listing of buckets shows whether the server is Kelp.
+  let probe = existing;
+  if (probe === undefined) probe = await ignoreStatus(client.send({ method: "GET" }), 403);
+  const isKnownAsKelp = probe !== undefined && REPLICA_HEADER in probe.headers;
+  if (!isKnownAsKelp) checkPlainTarget(target, source);
   if (existing === undefined)
     await createBucket(client, bucket, { hasObjectLock: needsLock, declinesHistory: true });
-  const isKelp = REPLICA_HEADER in (await client.send(versioning)).headers;
-  if (needsLock && (await ignoreStatus(client.send(get("object-lock")), 404)) === undefined)
-    throw refuse("cannot store locked objects", "Enable its object lock, or choose a new bucket.");
+  const { headers } = await client.send(versioning);
+  const isKelp = REPLICA_HEADER in headers;
+  if (needsLock) {
+    const lock = await ignoreStatus(client.send(get("object-lock")), 404);
+    if (lock === undefined)
+      throw refuse(
+        "cannot store locked objects",
+        "Enable its object lock, or choose a new bucket.",
+      );
+  }
   const status = await client.sendForXml(versioning, "VersioningConfiguration", (root) =>
     textOf(root, "Status"),
   );
-  if (status === "Enabled") return isKelp;
-  // The handshake would refuse this bucket, but versioning could not be turned off again.
-  if (isKelp && status === "" && (await listEntries(client, { bucket, key: "" }).next()).value?.[0])
-    throw refuse("is not empty", "Choose a new bucket.");
+  if (status === "Enabled") return { isKelp };
+  if (isKelp && status === "") {
+    // The handshake would refuse a bucket with objects, but versioning could not be turned off again.
+    const firstPage = await listEntries(client, { bucket, key: "" }).next();
+    if (firstPage.value?.[0]) throw refuse("is not empty", "Choose a new bucket.");
+  }
   const request = {
     ...versioning,
     method: "PUT",
     body: [encodeXml(versioningXml("Enabled"))],
   } as const;
-  if (await ignoreStatus(client.send(request), 403)) return isKelp;
-  throw refuse("needs versioning", "Enable it there; the remote's credential may not.");
+  const enabled = await ignoreStatus(client.send(request), 403);
+  if (enabled === undefined)
+    throw refuse("needs versioning", "Enable it there; the remote's credential may not.");
+  return { isKelp };
 }
 
 async function editSite(

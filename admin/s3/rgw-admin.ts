@@ -44,9 +44,8 @@ async function findManagedUser(context: OperationContext, id: string): Promise<U
 
 async function listManagedIds(context: OperationContext): Promise<Set<string>> {
   const users = await openUsers(context).list(({ message }) => context.session.log.error(message));
-  return new Set(
-    users.flatMap(({ id, managedBy }) => (managedBy === managerOf(context) ? id : [])),
-  );
+  const managed = users.filter(({ managedBy }) => managedBy === managerOf(context));
+  return new Set(managed.map(({ id }) => id));
 }
 
 /** A key that an operator has given other rights, such as reading all buckets, is not revealed. */
@@ -102,7 +101,8 @@ export const listManagedBuckets = defineOperation({
   input: {},
   output: "internal",
   async run(context) {
-    const [owners, { buckets }] = [await listManagedIds(context), await openIndex(context)];
+    const owners = await listManagedIds(context);
+    const { buckets } = await openIndex(context);
     const rows: object[] = [];
     await forEachConcurrently(buckets.listAll(), new Semaphore(CONCURRENT_READS), async (each) => {
       if (each.tenant !== "" || !owners.has(each.owner)) return;
@@ -120,8 +120,10 @@ export const listManagedBuckets = defineOperation({
 async function openManagedBucket(context: OperationContext, name: string) {
   const { buckets } = await openIndex(context);
   const read = () => buckets.get({ tenant: "", name });
+  const cached = await read();
   // The cached record may lack a new object lock, or belong to an earlier bucket with this name.
-  const found = (await buckets.reload(await read()).catch(ignoreMissingBucket)) ?? (await read());
+  let found = await buckets.reload(cached).catch(ignoreMissingBucket);
+  if (found === undefined) found = await read();
   const owner = await findManagedUser(context, found.owner);
   if (owner === undefined) throw new OperationError("DENIED", `bucket ${name} is not managed`);
   return { buckets, bucket: found, owner };

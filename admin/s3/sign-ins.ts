@@ -154,9 +154,11 @@ export class SignIns {
     const found = node && tryDecode(signInRecord, node.data);
     if (found === undefined || found.expiresAtMs <= client.clock.wallMs()) return undefined;
     const user = users.byId(found.userId);
-    const signIn = user && { user, method: found.method, source: found.source };
-    if (signIn === undefined || findRefusal(signIn) !== undefined) return undefined;
-    return digestCredential(token, signIn) === found.digest ? signIn : undefined;
+    if (user === undefined) return undefined;
+    const signIn = { user, method: found.method, source: found.source };
+    if (findRefusal(signIn) !== undefined) return undefined;
+    if (digestCredential(token, signIn) !== found.digest) return undefined;
+    return signIn;
   }
 
   /** Ends a session or consumes a link. If calls race, only one returns true. */
@@ -172,12 +174,14 @@ export class SignIns {
 
   /** Sign-ins with an S3 key must not displace an admin's session, even that of the same user. */
   #makeRoom({ userId, method, isPrivileged }: SignInRecord): Promise<void> {
-    return this.#prune((all) => [
-      ...all
-        .filter((each) => each.userId === userId && each.method === method)
-        .slice(0, 1 - MAX_SIGN_INS_PER_USER),
-      ...all.filter((each) => each.isPrivileged === isPrivileged).slice(0, 1 - MAX_SIGN_INS),
-    ]);
+    return this.#prune((byExpiry) => {
+      const sameUser = byExpiry.filter((each) => each.userId === userId && each.method === method);
+      const samePrivilege = byExpiry.filter((each) => each.isPrivileged === isPrivileged);
+      return [
+        ...allButLast(sameUser, MAX_SIGN_INS_PER_USER - 1),
+        ...allButLast(samePrivilege, MAX_SIGN_INS - 1),
+      ];
+    });
   }
 
   /** Deletes expired and unreadable records, and those that `select` picks from the others. */
@@ -206,6 +210,10 @@ export class SignIns {
   }
 }
 
+function allButLast<T>(items: readonly T[], count: number): T[] {
+  return items.slice(0, Math.max(0, items.length - count));
+}
+
 /** The digest changes when the user, or the key or identity that signed in, is replaced. */
 function digestCredential(token: string, signIn: SignIn): string {
   const text = JSON.stringify([signIn.user.createdMs, credentialOf(signIn)]);
@@ -215,10 +223,14 @@ function digestCredential(token: string, signIn: SignIn): string {
 /** Returns undefined if the user lacks the key or the identity. */
 function credentialOf({ user, method, source }: SignIn): string | undefined {
   const isSource = ({ accessKey }: { accessKey: string }) => accessKey === source;
-  return {
-    link: "",
-    oidc: user.oidc && formatIdentity(user.oidc),
-    apiKey: user.apiKeys.find(isSource)?.secretHash,
-    s3Key: user.keys.find(isSource)?.secretKey.reveal(),
-  }[method];
+  switch (method) {
+    case "link":
+      return "";
+    case "oidc":
+      return user.oidc && formatIdentity(user.oidc);
+    case "apiKey":
+      return user.apiKeys.find(isSource)?.secretHash;
+    case "s3Key":
+      return user.keys.find(isSource)?.secretKey.reveal();
+  }
 }
