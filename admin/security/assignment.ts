@@ -4,6 +4,7 @@ import { checkComplete } from "../../block/volume/record.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { LEASE_WAIT_MS } from "../../fs/catalog/record.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { openFileSystems } from "../files/file-systems.ts";
 import { openUsers } from "../s3/users.ts";
@@ -19,36 +20,45 @@ export const assignToProvisioner = defineOperation({
   async run(context, { user, kind, name }) {
     const { id: owner, role } = await openUsers(context).get(user);
     if (role !== "provisioner") throw usageError(`user ${user} is not a provisioner`);
-    if (kind === "fs") {
-      const { catalog } = (await openFileSystems(context)).fileSystems;
-      const seen = await catalog.require({ name });
-      if (seen.provisioner === owner) return { name, owner };
-      if (seen.provisioner && seen.grants?.size) throw attachedError(kind, name);
-      // A revocation takes effect within one lease.
-      if (seen.provisioner && seen.grants) await sleep(context.clock, LEASE_WAIT_MS);
-      await catalog.update(seen, (record) => {
-        if (record.provisioner && record.revision !== seen.revision)
-          throw new OperationError("BUSY", `file system ${name} changed meanwhile; try again`);
-        return { ...record, provisioner: owner };
-      });
-      return { name, owner };
-    }
-    await (await openVolumes(context)).volumes.catalog.update({ name }, (volume) => {
-      if (volume.owner === owner) return volume;
-      checkComplete(volume);
-      if (volume.owner && volume.initiators?.size) throw attachedError(kind, name);
-      // A provisioner must be able to read the records of all ancestors of its volumes.
-      if (volume.parent !== undefined || volume.snapshots.some(({ cloneCount }) => cloneCount > 0))
-        throw new OperationError(
-          "BUSY",
-          `volume ${name} is a clone or has clones; flatten them first`,
-        );
-      return { ...volume, owner };
-    });
+    if (kind === "fs") await assignFileSystem(context, name, owner);
+    else await assignVolume(context, name, owner);
     return { name, owner };
   },
   audit: ({ kind, name }, { owner }) => `assigned ${kind} ${name} to provisioner ${owner}`,
 });
+
+async function assignFileSystem(context: OperationContext, name: string, owner: string) {
+  const { catalog } = (await openFileSystems(context)).fileSystems;
+  const seen = await catalog.require({ name });
+  if (seen.provisioner === owner) return;
+  if (seen.provisioner && seen.grants) {
+    if (seen.grants.size > 0) throw attachedError("fs", name);
+    // A revocation takes effect within one lease.
+    await sleep(context.clock, LEASE_WAIT_MS);
+  }
+  await catalog.update(seen, (record) => {
+    if (record.provisioner && record.revision !== seen.revision)
+      throw new OperationError("BUSY", `file system ${name} changed meanwhile; try again`);
+    return { ...record, provisioner: owner };
+  });
+}
+
+async function assignVolume(context: OperationContext, name: string, owner: string) {
+  const { catalog } = (await openVolumes(context)).volumes;
+  await catalog.update({ name }, (volume) => {
+    if (volume.owner === owner) return volume;
+    checkComplete(volume);
+    if (volume.owner && volume.initiators?.size) throw attachedError("volume", name);
+    // A provisioner must be able to read the records of all ancestors of its volumes.
+    const isClone = volume.parent !== undefined;
+    const hasClones = volume.snapshots.some(({ cloneCount }) => cloneCount > 0);
+    if (isClone || hasClones) {
+      const problem = `volume ${name} is a clone or has clones; flatten them first`;
+      throw new OperationError("BUSY", problem);
+    }
+    return { ...volume, owner };
+  });
+}
 
 /** The old provisioner's detach would find nothing to revoke, and report success (invariant K2). */
 function attachedError(kind: string, name: string): OperationError {

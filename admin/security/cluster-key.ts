@@ -114,9 +114,10 @@ export const rotateClusterKey = defineOperation({
     caller.progress?.printLine("encrypting the stored secrets");
     await resealSecrets({ ...session, keyring: bothKeys ?? keyring });
     const store = new CredentialStore(session);
-    const oldCredentials = [...(await store.list())].flatMap(([name, { generation }]) =>
-      generation === generationIdOf(keyring) ? [] : [name],
-    );
+    const credentials = await store.list();
+    const oldCredentials = [...credentials]
+      .filter(([, { generation }]) => generation !== generationIdOf(keyring))
+      .map(([name]) => name);
     if (stage === "retire") {
       for (const name of oldCredentials) await store.revoke(name);
       await withRetries(client, () => ignoreError("NONODE", client.delete(KEY_ROTATION_PATH)));
@@ -174,7 +175,8 @@ async function recordRotation({ client, keyring }: Session): Promise<void> {
 
 /** A backup of the old key looks like the file of the last stage, and would retire the new key. */
 async function requireLatestKey({ client, keyring }: Session): Promise<void> {
-  if ([undefined, generationIdOf(keyring)].includes(await readRotation(client))) return;
+  const rotatingTo = await readRotation(client);
+  if (rotatingTo === undefined || rotatingTo === generationIdOf(keyring)) return;
   throw refusalError("a rotation to another key is unfinished", "Name the file of that rotation.");
 }
 
@@ -208,7 +210,8 @@ async function distributeKeys(
   const outdated = new Set<string>();
   for (const host of hosts) {
     caller.progress?.printLine(`updating the key files at ${host.request.address}`);
-    for (const name of await updateHostKeys(context, host)) outdated.add(name);
+    const daemons = await updateHostKeys(context, host);
+    for (const name of daemons) outdated.add(name);
   }
   const agents = hosts.map(({ agent }) => agent);
   if (outdated.size > 0) await restartSelected(context, input, agents, outdated);
@@ -277,7 +280,8 @@ async function findStaleBackup(context: OperationContext): Promise<string | unde
     const copies = (decodeBackup(backup)?.entries ?? []).values();
     for await (const entry of new RootObject(index, object).listOmapEntries()) {
       if (object === KEY_STORE_OBJECT && parseKeyEntry(entry) === undefined) continue;
-      if (!equalBytes(entry.value, copies.next().value?.value ?? EMPTY_BYTES))
+      const copy = copies.next().value;
+      if (!equalBytes(entry.value, copy?.value ?? EMPTY_BYTES))
         return `the backup of ${ROOT_TITLES[object]} is not up to date`;
     }
     // A repair would restore these entries as the old key encrypted them.

@@ -107,7 +107,8 @@ export const createCredential = defineOperation({
       );
     if (role === "admin") await requireRoomForAdmin(store);
     const prepared = await store.prepare(name, { role, pools, hosts, lifetimeMs });
-    return toEntry(name, await commit(store, prepared, save), map);
+    const record = await commit(store, prepared, save);
+    return toEntry(name, record, map);
   },
   announce: ({ role }) => ADMIN_ROLES.includes(role) && "access",
   audit: (input) => `created ${describePrincipal(input)}`,
@@ -144,7 +145,8 @@ export const rotateCredential = defineOperation({
     const isTrusted = hasTrustedRights(context.session.keyring, name, record);
     if (role || pools.length > 0 || !isTrusted) {
       const confirmed = pools.map((pool) => findPool(map, pool));
-      if (role !== record.role || record.pools.some((id) => !confirmed.includes(id))) {
+      const hasUnconfirmedPool = record.pools.some((id) => !confirmed.includes(id));
+      if (role !== record.role || hasUnconfirmedPool) {
         throw refusalError(
           `the recorded role and pools of "${name}" are not confirmed`,
           "An old cluster key may have altered them. Name the expected ones with --role and " +
@@ -153,17 +155,17 @@ export const rotateCredential = defineOperation({
       }
     }
     const { hosts = record.hosts, lifetimeMs = record.lifetimeMs } = given;
-    const usesRecord =
-      (!given.hosts && hosts.length > 0) ||
-      (!given.lifetimeMs && lifetimeMs !== DEFAULT_LIFETIME_MS);
-    if (usesRecord && !isTrusted) {
+    const keepsRecordedHosts = !given.hosts && hosts.length > 0;
+    const keepsRecordedLifetime = !given.lifetimeMs && lifetimeMs !== DEFAULT_LIFETIME_MS;
+    if (!isTrusted && (keepsRecordedHosts || keepsRecordedLifetime)) {
       throw refusalError(
         `an old cluster key may have altered the host names or lifetime of "${name}"`,
         "Set them with --host and --lifetime, or revoke the credential and create it again.",
       );
     }
     const prepared = await store.prepare(name, { ...record, hosts, lifetimeMs }, previous);
-    const entry = toEntry(name, await commit(store, prepared, save, graceMs), map);
+    const rotated = await commit(store, prepared, save, graceMs);
+    const entry = toEntry(name, rotated, map);
     return { entry, hasWrappedKey: record.wrappedKey !== undefined };
   },
   announce: (_, { entry }) => ADMIN_ROLES.includes(entry.role) && "access",
@@ -180,11 +182,8 @@ export const issueNbdCredential = defineOperation({
   async run({ session }, { name, lifetimeMs = MAX_LIFETIME_MS, rotate, graceMs }, save: SaveKey) {
     const spec = { role: "client", pools: [], hosts: [], lifetimeMs } as const;
     const store = new CredentialStore(session);
-    const prepared = await store.prepare(
-      name,
-      spec,
-      await readNbdCredential(session, name, rotate),
-    );
+    const previous = await readNbdCredential(session, name, rotate);
+    const prepared = await store.prepare(name, spec, previous);
     const { keyId, expiresAtMs } = await commit(store, prepared, save, graceMs);
     return { name, keyId, expiresAtMs };
   },
@@ -223,10 +222,11 @@ export const createJoinToken = defineOperation({
     rack: json.optional(text),
   },
   output: "internal",
-  run: (
-    { session },
-    { roles, lifetimeMs, host, rack, uses = roles?.includes("monitor") ? 1 : undefined },
-  ) => createToken(session, roles, lifetimeMs, uses, host, rack),
+  run({ session }, { roles, lifetimeMs, host, rack, uses }) {
+    // The monitor role yields the cluster key, so by default its token works only once.
+    const defaultUses = roles?.includes("monitor") ? 1 : undefined;
+    return createToken(session, roles, lifetimeMs, uses ?? defaultUses, host, rack);
+  },
   audit: ({ host }, { id, roles }) =>
     `created join token ${id} for ${host ? `host ${host} with ` : ""}the roles ${roles.join(", ")}`,
 });
@@ -285,9 +285,12 @@ export async function createToken(
     const hint = `If its roles are ${host.roles.join()}, pass them with --roles.`;
     throw refusalError(`the record of ${host.name} is not trusted during a key rotation`, hint);
   }
-  const [roles, usesLeft] = host ? [host.roles, 1] : [wanted ?? DEFAULT_TOKEN_ROLES, uses];
-  const problem = !host && checkRack(await readLatestMap(client), rack, roles.includes("osd"));
-  if (problem) throw refusalError(problem, "List the racks with kelp osd tree.");
+  const roles = host?.roles ?? wanted ?? DEFAULT_TOKEN_ROLES;
+  const usesLeft = host === undefined ? uses : 1;
+  if (host === undefined) {
+    const problem = checkRack(await readLatestMap(client), rack, roles.includes("osd"));
+    if (problem) throw refusalError(problem, "List the racks with kelp osd tree.");
+  }
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
   const grant = { roles, expiresAtMs, usesLeft, hostId: host?.id, rack };
@@ -317,20 +320,24 @@ async function commit(
   const isCommitted = await store.commit(prepared, graceMs).catch((error: Error) => {
     throw errorWithHint("FAILED", error.message, saved.hint, error);
   });
-  await (isCommitted ? saved.commit?.() : saved.discard());
-  if (isCommitted) return prepared.record;
-  throw refusalError(`another command changed credential "${prepared.name}"`, "Try again.");
+  if (!isCommitted) {
+    await saved.discard();
+    throw refusalError(`another command changed credential "${prepared.name}"`, "Try again.");
+  }
+  await saved.commit?.();
+  return prepared.record;
 }
 
 async function readNbdCredential({ client }: Session, name: string, rotate = false) {
   const previous = await readCredential(client, name);
   if (previous === undefined) {
     if (rotate) throw refusalError(`credential "${name}" does not exist`, "Omit --rotate.");
-  } else if (previous.record.role !== "client" || previous.record.pools.length > 0) {
-    throw refusalError(`credential "${name}" exists and is not for NBD`, "Choose another name.");
-  } else if (!rotate) {
-    throw refusalError(`credential "${name}" already exists`, "Replace its key with --rotate.");
+    return undefined;
   }
+  if (previous.record.role !== "client" || previous.record.pools.length > 0)
+    throw refusalError(`credential "${name}" exists and is not for NBD`, "Choose another name.");
+  if (!rotate)
+    throw refusalError(`credential "${name}" already exists`, "Replace its key with --rotate.");
   return previous;
 }
 

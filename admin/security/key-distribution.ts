@@ -1,5 +1,6 @@
 /** Brings the hosts and daemons to the stage of a key rotation that the session's keyring is at. */
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, refusalError } from "../../cluster/base/operation-error.ts";
 import {
@@ -10,7 +11,7 @@ import {
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
-import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { type HostRole, readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork, digestOf } from "../../cluster/coordination/identity.ts";
 import {
   fingerprintOf,
@@ -65,11 +66,12 @@ async function queryHost(context: OperationContext, agent: AgentEndpoint, stageI
     if (response?.type === "agentError") return `${subject} failed: ${response.message}`;
     if (response?.type !== "keyStatus") return `no response from ${subject}`;
     host = { ...response, agent };
-    return (stageId ?? host.stageId) === host.stageId ? undefined : `${subject} has other keys`;
+    if (stageId !== undefined && host.stageId !== stageId) return `${subject} has other keys`;
+    return undefined;
   };
   const hint = `Start it, or continue without it by adding --skip ${agent.uuid}.`;
   await context.waitUntil(whyNot, { timeoutMs: AGENT_WAIT_MS, hint });
-  return host as HostKeys;
+  return assertDefined<HostKeys>(host, `the key status of ${agent.uuid}`);
 }
 
 /**
@@ -87,21 +89,34 @@ export async function requireEntitledHosts(
   for (const [host, request] of requests) {
     const record = records.get(host);
     if (record === undefined || record.roles.includes("monitor")) continue;
-    const foreign = request.credentials.find(({ name, role }) => {
-      if (role === "client") return name !== `agent.${host}`;
-      if (role !== "osd") return name !== `${role}.${host}` || !record.roles.includes(role);
-      // Any other name would work for all OSDs, or be another spelling of a foreign OSD's ID.
-      if (!/^osd\.(?:0|[1-9]\d*)$/.test(name)) return true;
-      // An OSD that was purged, or has never booted, has no host.
-      return osdHosts.get(name) ? osdHosts.get(name) !== host : !record.roles.includes(role);
-    });
-    const file = request.hasClusterKey ? CLUSTER_KEY_FILE : foreign?.name;
-    if (file === undefined && request.address === record.address) continue;
-    throw refusalError(
-      sanitize(`${host} is not entitled to ${file ?? `the address ${request.address}`}`),
-      `The host may be compromised. ${advise(host)}`,
-    );
+    const refuse = (subject: string) =>
+      refusalError(
+        sanitize(`${host} is not entitled to ${subject}`),
+        `The host may be compromised. ${advise(host)}`,
+      );
+    if (request.hasClusterKey) throw refuse(CLUSTER_KEY_FILE);
+    for (const credential of request.credentials) {
+      if (!isEntitled(host, record.roles, credential, osdHosts)) throw refuse(credential.name);
+    }
+    if (request.address !== record.address) throw refuse(`the address ${request.address}`);
   }
+}
+
+/** Whether a host may hold a credential. `osdHosts` maps names such as "osd.3" to their hosts. */
+function isEntitled(
+  host: string,
+  hostRoles: readonly HostRole[],
+  { name, role }: KeyNeeds["credentials"][number],
+  osdHosts: ReadonlyMap<string, string>,
+): boolean {
+  if (role === "client") return name === `agent.${host}`;
+  if (role !== "osd") return name === `${role}.${host}` && hostRoles.includes(role);
+  // Any other name would work for all OSDs, or be another spelling of a foreign OSD's ID.
+  if (!/^osd\.(?:0|[1-9]\d*)$/.test(name)) return false;
+  const osdHost = osdHosts.get(name);
+  // An OSD that was purged, or has never booted, has no host.
+  if (!osdHost) return hostRoles.includes("osd");
+  return osdHost === host;
 }
 
 /** Host records and certificates prove nothing, because the old key can forge them (invariant S9). */
@@ -141,7 +156,9 @@ export async function issueHostFiles(
   const files = new Map<string, string>();
   for (const { name, role } of needs.credentials) {
     // The operator confirms only names, so a name must imply its role.
-    if (role === "client" ? name !== `agent.${needs.host}` : !name.startsWith(`${role}.`)) {
+    const impliesRole =
+      role === "client" ? name === `agent.${needs.host}` : name.startsWith(`${role}.`);
+    if (!impliesRole) {
       throw errorWithHint(
         "DENIED",
         `${needs.host} asks for "${name}" with the role ${role}`,
@@ -171,13 +188,13 @@ export async function updateHostKeys(
   const stageId = stageIdOf(session.keyring);
   if (host.stageId === stageId) return host.outdated;
   // Only the first stage sends secrets. In the others, the agent rearranges the files that it has.
-  const message: AgentMessage = session.keyring.next
-    ? {
-        type: "installKeys",
-        stageId,
-        sealed: await sealKeyFiles(request, await issueHostFiles(session, request)),
-      }
-    : { type: "advanceKeys", stageId, keepsPrevious: session.keyring.isRotating };
+  let message: AgentMessage;
+  if (session.keyring.next) {
+    const files = await issueHostFiles(session, request);
+    message = { type: "installKeys", stageId, sealed: await sealKeyFiles(request, files) };
+  } else {
+    message = { type: "advanceKeys", stageId, keepsPrevious: session.keyring.isRotating };
+  }
   const response = await requestAgent(agent, message);
   // The agent restarts itself, so the response may be lost.
   if (response !== undefined) requireDone(response, agent);

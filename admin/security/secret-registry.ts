@@ -97,7 +97,8 @@ export async function resealSecrets(session: Session): Promise<void> {
 }
 
 async function resealUsers(session: Session): Promise<void> {
-  const [users, seal] = [openUsers({ session }), createRgwSeal(session.keyring)];
+  const users = openUsers({ session });
+  const seal = createRgwSeal(session.keyring);
   for (const { name } of await users.list(({ message }) => session.log.warn(message))) {
     await users
       .update(name, (user) => mapRgwSecrets(user, (secret) => seal.reseal(secret)))
@@ -125,7 +126,8 @@ async function rewrapMasterKeys(session: Session): Promise<void> {
       session.log.warn(`master key ${name} is damaged and was skipped; run kelp check`);
       continue;
     }
-    if ((await keys.rewrap(name)).versionCount < MAX_KEY_VERSIONS) continue;
+    const rewrapped = await keys.rewrap(name);
+    if (rewrapped.versionCount < MAX_KEY_VERSIONS) continue;
     session.log.warn(
       `master key ${name} has no room for new versions; use another key for new data`,
     );
