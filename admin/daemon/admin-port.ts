@@ -97,7 +97,8 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   let https = chooseCertificate(options);
   // The child starts later, so check the files now. They may be unusable by the time it does.
   if (typeof https === "object") {
-    https = { ...https, fallback: await (await CertificateFiles.open(https)).current() };
+    const files = await CertificateFiles.open(https);
+    https = { ...https, fallback: await files.current() };
   }
   let child: AdminChild | undefined;
   const timeout = new AdaptiveTimeout(MIN_CHILD_TIMEOUT_MS, MAX_CHILD_TIMEOUT_MS);
@@ -108,8 +109,11 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   const server = createServer(socketOptions, (socket) => {
     socket.on("error", () => {});
     const floating = [floatingIp, ...(floatingIp?.extras ?? [])].map((each) => each?.current);
-    if (KELP_DASHBOARD_FD && ![host, ...floating].includes(socket.localAddress ?? ""))
-      return void socket.destroy();
+    const isServedAddress = [host, ...floating].includes(socket.localAddress ?? "");
+    if (KELP_DASHBOARD_FD && !isServedAddress) {
+      socket.destroy();
+      return;
+    }
     if (child === undefined || child.hasExited)
       child = new AdminChild({ ...options, https }, timeout);
     child.pass(socket);
@@ -129,7 +133,8 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   };
   shutdown.register({ name: "admin port", phase: "stop accepting", close });
   const { address, port } = server.address() as AddressInfo;
-  return `${https === undefined ? "http" : "https"}://${formatAddress(KELP_DASHBOARD_FD ? host : address, port)}`;
+  const scheme = https === undefined ? "http" : "https";
+  return `${scheme}://${formatAddress(KELP_DASHBOARD_FD ? host : address, port)}`;
 }
 
 /** Lists the port in the coordinator, where gateways and `kelp dashboard` look for it. */
@@ -157,7 +162,7 @@ class AdminChild {
   readonly #sockets = new Set<Socket>();
   readonly #waiting = new ConnectionTable<Socket>({
     capacity: MAX_WAITING_CONNECTIONS,
-    close: (socket) => this.#sockets.delete(socket.destroy()),
+    close: (socket) => this.#closeSocket(socket),
   });
   readonly #log: Log;
   /** Sockets are sent one at a time, because one in Node's own queue could not be evicted. */
@@ -180,22 +185,7 @@ class AdminChild {
     });
     this.#process.on("error", (error) => this.#fail(error));
     this.#process.on("exit", (code, signal) => this.#fail(signal ?? code));
-    this.#process.on("message", (message: FromChild) => {
-      if (message.type === "accepted") {
-        if (this.#sending !== undefined) this.#sockets.delete(this.#sending.destroy());
-        this.#sending = undefined;
-        this.#sendNext();
-        this.#restartWatchdog();
-      } else if (message.type === "ready") {
-        this.#isReady = true;
-        this.#sendNext();
-        this.#restartWatchdog();
-      } else {
-        const send = (page?: Awaited<ReturnType<Metrics["expose"]>>) =>
-          this.#send({ type: "metrics", page });
-        Promise.resolve(metrics?.expose()).then(send, () => send());
-      }
-    });
+    this.#process.on("message", (message: FromChild) => this.#onMessage(message, metrics));
     const { credential } = keyring;
     const clusterKeys = keyring.exportClusterKeys();
     const ownHosts = [parseAddress(listen).host, publicUrl && new URL(publicUrl).hostname];
@@ -214,6 +204,34 @@ class AdminChild {
     this.#waiting.add(socket, socket.remoteAddress);
     if (this.#sockets.size === 1) this.#restartWatchdog();
     this.#sendNext();
+  }
+
+  #onMessage(message: FromChild, metrics: AdminPortOptions["metrics"]): void {
+    switch (message.type) {
+      case "accepted":
+        // The child has its own descriptor for the socket, so the connection stays open.
+        if (this.#sending !== undefined) this.#closeSocket(this.#sending);
+        this.#sending = undefined;
+        this.#sendNext();
+        this.#restartWatchdog();
+        return;
+      case "ready":
+        this.#isReady = true;
+        this.#sendNext();
+        this.#restartWatchdog();
+        return;
+      case "readMetrics":
+        Promise.resolve(metrics?.expose()).then(
+          (page) => this.#send({ type: "metrics", page }),
+          () => this.#send({ type: "metrics", page: undefined }),
+        );
+        return;
+    }
+  }
+
+  #closeSocket(socket: Socket): void {
+    socket.destroy();
+    this.#sockets.delete(socket);
   }
 
   #sendNext(): void {

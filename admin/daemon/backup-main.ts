@@ -57,5 +57,8 @@ for (const event of ["disconnect", "SIGTERM", "SIGINT"]) {
     stop.abort(new OperationError("INTERRUPTED", "the controller has stopped the backup"));
   });
 }
-if (process.connected) await run((await once(process, "message"))[0], stop.signal);
+if (process.connected) {
+  const [settings] = await once(process, "message");
+  await run(settings, stop.signal);
+}
 process.exit();

@@ -38,7 +38,8 @@ export function createBudgetJob(
     const name = { namespace: release.namespace, name: `${release.name}-${suffix}` };
     return skipRepeatedWrites(clock, (budget) => setDisruptionBudget(name, budget));
   };
-  const [writeData, writeQuorum] = [createWriter("data"), createWriter("quorum")];
+  const writeData = createWriter("data");
+  const writeQuorum = createWriter("quorum");
   return {
     name: "update of the Kubernetes disruption budgets",
     deletesData: false,
@@ -82,12 +83,18 @@ export function planOsdBudget(
   stats: PgReports,
   podOf: (osd: OsdId) => string | undefined,
 ): DisruptionBudget {
+  /** The OSDs that are up, by host. */
   const running = new Map<string, OsdId[]>();
+  /** The hosts that have an OSD that is down but still in. */
   const disrupted = new Set<string>();
   for (const [osd, { up, host }] of map.osds) {
-    if (up && podOf(osd) === undefined) return forbidEvictions(release, "osd");
-    if (up) running.set(host, [...(running.get(host) ?? []), osd]);
-    else if (map.reweights.get(osd)?.weight) disrupted.add(host);
+    if (!up) {
+      const isIn = Boolean(map.reweights.get(osd)?.weight);
+      if (isIn) disrupted.add(host);
+      continue;
+    }
+    if (podOf(osd) === undefined) return forbidEvictions(release, "osd");
+    running.set(host, [...(running.get(host) ?? []), osd]);
   }
   const spare = findSpareHosts(map, running, stats);
   const draining = [...disrupted].find((host) => spare.has(host));
@@ -106,14 +113,20 @@ function findSpareHosts(
 ): Set<string> {
   const spare = new Set<string>();
   const reports = collectCurrentReports(map, [...running.values()].flat(), stats);
+  // Both checks return a string, the reason, if the OSDs must not stop.
   if (typeof reports === "string") return spare;
   const byHost = new Map(Array.from(running.keys(), (host) => [host, [] as PgReport[]]));
-  for (const report of reports)
-    for (const osd of report.acting) byHost.get(map.osds.get(osd)?.host ?? "")?.push(report);
-  // Unlike maintenance, a drain cannot warn that erasure-coded pools would refuse writes.
-  for (const [host, osds] of running)
-    if (typeof assessReports(map, osds, byHost.get(host) ?? [], false) !== "string")
-      spare.add(host);
+  for (const report of reports) {
+    for (const osd of report.acting) {
+      const host = map.osds.get(osd)?.host ?? "";
+      byHost.get(host)?.push(report);
+    }
+  }
+  for (const [host, osds] of running) {
+    // Unlike maintenance, a drain cannot warn that erasure-coded pools would refuse writes.
+    const assessment = assessReports(map, osds, byHost.get(host) ?? [], false);
+    if (typeof assessment !== "string") spare.add(host);
+  }
   return spare;
 }
 
@@ -132,7 +145,8 @@ export function planMonitorBudget(
     name.startsWith("127.0.0.1:") ? ownPod : name.split(".")[0],
   );
   const pods = selectPods(`${release.name}-monitor-`, names);
-  return { pods, minAvailable: Math.max(pods.length - 1, Math.min(pods.length, majority)) };
+  const neededForQuorum = Math.min(pods.length, majority);
+  return { pods, minAvailable: Math.max(pods.length - 1, neededForQuorum) };
 }
 
 /** Selects by label, for when the names of the needed pods are unknown. */

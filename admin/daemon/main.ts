@@ -11,8 +11,11 @@ import { createAdminApp } from "../api/server.ts";
 import { type AdminSettings, CHILD_DRAIN_MS, type FromChild, type ToChild } from "./admin-port.ts";
 
 const messages = new EventEmitter().setMaxListeners(0);
-const send = (message: FromChild) => process.connected && process.send?.(message);
 let context: AdminContext | undefined;
+
+function send(message: FromChild): void {
+  if (process.connected) process.send?.(message);
+}
 
 async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
