@@ -16,6 +16,9 @@ import { portOf } from "../layout/daemons.ts";
 import type { HostMembership, JoinedLayout, PendingMove } from "../layout/layout.ts";
 import { isLocalAddress } from "../layout/preflight.ts";
 
+/** Matches an IPv6 address in brackets, or a run of digits and dots that may be an IPv4 address. */
+const IP_IN_TEXT = /(?<=\[)[\da-f:.]+|[\d.]+/g;
+
 /** IP addresses by host name. */
 export type Addresses = ReadonlyMap<string, string>;
 
@@ -44,8 +47,9 @@ export function planMoves(recorded: Addresses, wanted: Addresses, floating: read
       throw usageError(
         `unknown host "${name}"; this host knows ${[...recorded.keys()].join(", ")}`,
       );
-    if (isIP(from) === isIP(to)) return { name, from, to };
-    throw usageError(`cannot move ${name} from ${from} to ${to}: the IP version must not change`);
+    if (isIP(from) !== isIP(to))
+      throw usageError(`cannot move ${name} from ${from} to ${to}: the IP version must not change`);
+    return { name, from, to };
   });
   requireDistinctAddresses(recorded, moves, floating);
   return moves;
@@ -54,8 +58,11 @@ export function planMoves(recorded: Addresses, wanted: Addresses, floating: read
 /** Throws if the record is another machine's. A replacement at the same address keeps the ID (invariant S14). */
 export function requireOwnRecord(hosts: Hosts, { name, id, secretHash }: HostMembership) {
   const record = hosts.get(name);
-  if (record?.id === id && (secretHash ?? record.secretHash) === record.secretHash) return record;
-  throw replacedError(name);
+  if (record?.id !== id) throw replacedError(name);
+  // A layout of release 0.2 has no secret hash.
+  const isSameMachine = (secretHash ?? record.secretHash) === record.secretHash;
+  if (!isSameMachine) throw replacedError(name);
+  return record;
 }
 
 export function replacedError(name: string): Error {
@@ -73,10 +80,9 @@ export function isReplaced(record: HostRecord | undefined, { address, member }: 
 /** Returns the moves whose agent still authenticates at the old address on another machine (invariant S27). */
 export async function selectOccupied(keyring: Keyring, moves: readonly HostMove[]) {
   const checks = moves.map(async (move) => {
+    if (await isLocalAddress(move.from)) return [];
     const agent = { uuid: move.name, address: formatAddress(move.from, AGENT_PORT) };
-    const isThere =
-      !(await isLocalAddress(move.from)) &&
-      (await isAgentAt({ ...agent, keyring, machine: DEFAULT_MACHINE }));
+    const isThere = await isAgentAt({ ...agent, keyring, machine: DEFAULT_MACHINE });
     return isThere ? [move] : [];
   });
   return (await Promise.all(checks)).flat();
@@ -104,12 +110,13 @@ export function withAddresses(
   const replacements = new Map([...wanted].map(([name, to]) => [inUse.get(name), to]));
   const replace = (ip: string) => replacements.get(ip) ?? ip;
   // All addresses are replaced in one pass, because two hosts may have swapped theirs.
-  const replaceAll = (text: string) => text.replaceAll(/(?<=\[)[\da-f:.]+|[\d.]+/g, replace);
+  const replaceAll = (text: string) => text.replaceAll(IP_IN_TEXT, replace);
   const servers = new Set([...replaceAll(member.coordinator).split(","), ...seeds]);
   const coordinator = member.externalTls ? member.coordinator : [...servers].join();
-  const unnamed = layout.move?.hosts.filter(({ name }) => !wanted.has(name)) ?? [];
+  const stillPending = layout.move?.hosts.filter(({ name }) => !wanted.has(name)) ?? [];
+  const hosts = [...stillPending, ...move.hosts];
   // A later command could not tell two monitors at one address apart.
-  requireDistinctAddresses(new Map(), [...unnamed, ...move.hosts], []);
+  requireDistinctAddresses(new Map(), hosts, []);
   return {
     ...layout,
     address: replace(layout.address),
@@ -117,7 +124,7 @@ export function withAddresses(
       entry.address ? { ...entry, address: replace(entry.address) } : entry,
     ),
     member: { ...member, coordinator, serverLines: member.serverLines?.map(replaceAll) },
-    move: { ...move, hosts: [...unnamed, ...move.hosts] },
+    move: { ...move, hosts },
   };
 }
 

@@ -42,7 +42,9 @@ export async function findAddressIncident(
     const headline = `${member.name} waits for the cluster to record the new addresses`;
     return { ...COMMON, headline, nextStep: advice, command };
   }
-  const found = listLocalAddresses().flatMap(({ ip }) => (ip.startsWith("fe80:") ? [] : ip));
+  const isLinkLocal = (ip: string) => ip.startsWith("fe80:");
+  const localIps = listLocalAddresses().map(({ ip }) => ip);
+  const found = localIps.filter((ip) => !isLinkLocal(ip));
   const floating = "If the floating address needs a new subnet, add --floating IP/PREFIX.";
   return {
     ...COMMON,

@@ -41,8 +41,8 @@ import { kelpProgram } from "./service.ts";
 const RETRY_MS = 1_000;
 const STATUS_INTERVAL_MS = 5_000;
 
-/** "copy" means that the original of this machine still runs. Undefined means that the move must wait. */
-type MoveOutcome = "recorded" | "copy" | undefined;
+/** "copy" means that the original of this machine still runs. */
+type MoveOutcome = "recorded" | "waiting" | "copy";
 
 type StartupOptions = { readonly log: Log } & Pick<
   DaemonAgentOptions<JoinedLayout>,
@@ -51,13 +51,17 @@ type StartupOptions = { readonly log: Log } & Pick<
 
 /** Keeps the status line of `systemctl status kelp` current. Never resolves. */
 export async function reportAddress(directory: string, getLayout: () => JoinedLayout, log: Log) {
-  for (let shown: string | undefined; ; await delay(STATUS_INTERVAL_MS, 0, { ref: false })) {
+  let shown: string | undefined;
+  for (;;) {
     const incident = await findAddressIncident(directory, getLayout());
     const status = incident ? `${incident.headline}; run ${incident.command}` : "";
-    if (status === shown) continue;
-    shown = status;
-    if (incident) log.warn(status);
-    if ("NOTIFY_SOCKET" in process.env) execFile("systemd-notify", [`STATUS=${status}`], () => {});
+    if (status !== shown) {
+      shown = status;
+      if (incident) log.warn(status);
+      if ("NOTIFY_SOCKET" in process.env)
+        execFile("systemd-notify", [`STATUS=${status}`], () => {});
+    }
+    await delay(STATUS_INTERVAL_MS, 0, { ref: false });
   }
 }
 
@@ -69,25 +73,23 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   if (move === undefined) return layout;
   const { revocations } = await readSavedAddresses(directory, layout);
   keyring.revocations = () => revocations;
-  const own = move.hosts.filter(({ name }) => name === layout.member.name);
-  if (move.isOffline && (await selectOccupied(keyring, own)).length > 0)
-    return await cancelMove(options, move);
+  if (move.isOffline) {
+    const ownMoves = move.hosts.filter(({ name }) => name === layout.member.name);
+    const occupied = await selectOccupied(keyring, ownMoves);
+    if (occupied.length > 0) return await cancelMove(options, move);
+  }
   await writeConfigFiles(directory, layout);
   const daemons = listDaemons(layout, directory);
   for (const daemon of daemons) if (daemon.layer === LAYER.monitor) supervisor.run(daemon);
   const { coordinator, externalTls } = layout.member;
   const client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
   const access = { client, keyring };
-  let lastProblem = "";
-  const warn = (error: unknown): undefined => {
-    if (!isExpected(error)) throw error;
-    if (error.message !== lastProblem) log.warn("the change of address is incomplete", { error });
-    lastProblem = error.message;
-  };
-  for (; ; await delay(RETRY_MS)) {
+  const warn = createWarner(log);
+  for (;;) {
     const outcome = await recordMove(access, layout, move).catch(warn);
     if (outcome === "recorded") break;
     if (outcome === "copy") return await cancelMove(options, move);
+    await delay(RETRY_MS);
   }
   // Neither failure may keep the data offline. Health reports both, and the agent retries renewals.
   await moveFloatingAddresses(access, options, move.floating).catch(warn);
@@ -104,6 +106,16 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   await writeLayout(directory, settled);
   await client.close();
   return settled;
+}
+
+/** Returns an error handler that logs an expected error unless it repeats the previous one. */
+function createWarner(log: Log): (error: unknown) => void {
+  let lastProblem = "";
+  return (error) => {
+    if (!isExpected(error)) throw error;
+    if (error.message !== lastProblem) log.warn("the change of address is incomplete", { error });
+    lastProblem = error.message;
+  };
 }
 
 /** Stops the host. A copy that kept its pending move would take over as soon as the original restarts. */
@@ -125,23 +137,25 @@ export async function recordMove(
   if (!keyring.hasClusterKey) {
     const hasMoved = move.hosts.some(({ from, to }) => from !== to);
     const isRecorded = (await readMoves(client)).get(member.name)?.to === address;
-    return isRecorded || !hasMoved ? "recorded" : undefined;
+    return isRecorded || !hasMoved ? "recorded" : "waiting";
   }
   const hosts = await readJoinedHosts(client);
   // This host knows its own address best, even if another host has recorded a mistyped one.
   const own = { name: member.name, from: requireOwnRecord(hosts, member).address, to: address };
-  const due = [own, ...move.hosts.filter(({ name }) => name !== own.name)].filter(
+  const others = move.hosts.filter(({ name }) => name !== own.name);
+  const due = [own, ...others].filter(
     ({ name, from, to }) => from !== to && hosts.get(name)?.address === from,
   );
   // The command may have run long ago, or while the network was down.
   const occupied = await selectOccupied(keyring, due);
   if (occupied.includes(own)) return "copy";
   const vacated = due.filter((each) => !occupied.includes(each));
-  const text = describeMoves(await commitMoves(access, vacated, move));
+  const committed = await commitMoves(access, vacated, move);
+  const text = describeMoves(committed);
   const entry = { type: "audit", author: `agent.${member.name}`, text } as const;
   if (text) await withControllerClient(access, (controller) => controller.request(entry));
   const record = requireOwnRecord(await readJoinedHosts(client), member);
-  return record.address === address ? "recorded" : undefined;
+  return record.address === address ? "recorded" : "waiting";
 }
 
 /** Replaces only addresses of a subnet that this host has left, so a late host undoes no change. */

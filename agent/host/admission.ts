@@ -43,8 +43,11 @@ import {
   type Applicant,
   deriveStores,
   type Grant,
+  isRefusal,
   type JoinRequest,
   type JoinResult,
+  type Refusal,
+  refusal,
 } from "./join-protocol.ts";
 import { type AdmittedHost, checkReadmission, readmitHost } from "./readmission.ts";
 
@@ -61,15 +64,16 @@ export async function handleJoin(
 ): Promise<JoinResult> {
   try {
     const token = await checkToken(context, request, source);
-    if (typeof token === "string") return { type: "refused", message: token };
+    if (isRefusal(token)) return token;
     if (request.replacement?.isCheck) {
       const permit = { hostId: token.hostId, token: request.token };
       const problem = await checkReadmission(context, request, permit);
-      return { type: problem ? "refused" : "checked", message: problem ?? "the host may rejoin" };
+      return problem ?? { type: "checked", message: "the host may rejoin" };
     }
     const result = await admitHost(context, request, request.token, token.hostId);
-    if (result.type === "granted" && token.rack) await placeHost(context, request.name, token.rack);
-    if (result.type === "granted") await auditJoin(context, request);
+    if (result.type !== "granted") return result;
+    if (token.rack) await placeHost(context, request.name, token.rack);
+    await auditJoin(context, request);
     return result;
   } catch (error) {
     if (!isExpected(error)) throw error;
@@ -93,7 +97,7 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
   );
 }
 
-/** Returns the token's record, or the reason that it is not valid now. */
+/** Returns the token's record, or a refusal if the token is not valid now. */
 export async function findValidToken(
   { client, keyring }: ControllerAccess,
   secret: Uint8Array,
@@ -101,17 +105,17 @@ export async function findValidToken(
 ) {
   const token = await findToken({ client, keyring }, secret);
   const advice = `get a new one with kelp host ${verb}`;
-  if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
+  if (token === undefined) return refusal(`the token is unknown, revoked or expired; ${advice}`);
   if (token.expiresAtMs <= client.clock.wallMs()) {
-    return `the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`;
+    return refusal(`the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`);
   }
   // A thief of the old key can forge tokens until the new key is the current one (invariant S9).
   if (keyring.next || (keyring.previous && token.hostId === undefined))
-    return "the cluster key is being rotated; join afterwards";
+    return refusal("the cluster key is being rotated; join afterwards");
   return token;
 }
 
-/** Returns the token's record, or the reason that it does not permit the request (invariant S5). */
+/** Returns the token's record, or a refusal if it does not permit the request (invariant S5). */
 async function checkToken(
   { client, keyring }: ControllerAccess,
   request: JoinRequest,
@@ -119,17 +123,22 @@ async function checkToken(
 ) {
   const verb = request.stores ? `replace ${request.name}` : "add";
   const token = await findValidToken({ client, keyring }, request.token, verb);
-  if (typeof token === "string") return token;
-  const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
+  if (isRefusal(token)) return token;
+  const needed: HostRole[] = [...request.roles];
+  if (request.disks > 0) needed.push("osd");
   const denied = needed.find((role) => !token.roles.includes(role));
-  if (denied !== undefined) return `the token does not grant the ${denied} role`;
-  if (request.name === token.rack) return `${token.rack} is the rack's name; choose another --name`;
+  if (denied !== undefined) return refusal(`the token does not grant the ${denied} role`);
+  if (request.name === token.rack)
+    return refusal(`${token.rack} is the rack's name; choose another --name`);
   const addsOsds = request.disks > 0 && token.hostId === undefined;
   const problem = checkRack(await readLatestMap(client), token.rack, addsOsds);
-  if (problem !== undefined) return problem;
+  if (problem !== undefined) return refusal(problem);
   // The address goes into the servers' certificates, so it must be the source of the request.
-  if (request.address === source) return token;
-  return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;
+  if (request.address !== source) {
+    const mismatch = `the request came from ${source}, not from ${request.address}`;
+    return refusal(`${mismatch}; hosts must not be behind NAT`);
+  }
+  return token;
 }
 
 /** Only the first host has no token. `hostId` names the existing host that the token is for. */
@@ -139,16 +148,16 @@ export async function admitHost(
   token?: Uint8Array,
   hostId?: number,
 ): Promise<JoinResult> {
-  const admitted = await (hostId === undefined
-    ? enrollHost(context, applicant, token)
-    : readmitHost(context, applicant, { hostId, token }));
-  if (typeof admitted === "string") return { type: "refused", message: admitted };
+  let admitted: AdmittedHost | Refusal;
+  if (hostId === undefined) admitted = await enrollHost(context, applicant, token);
+  else admitted = await readmitHost(context, applicant, { hostId, token });
+  if (isRefusal(admitted)) return admitted;
   return { type: "granted", ...(await grantHost(context, applicant.name, admitted)) };
 }
 
 async function enrollHost(access: ControllerAccess, applicant: Applicant, token?: Uint8Array) {
   const host = await withRetries(access.client, () => recordHost(access, applicant, token));
-  if (typeof host === "string") return host;
+  if (isRefusal(host)) return host;
   const osds = [];
   for (const uuid of host.stores) osds.push(await enrollOsd(access, applicant.name, uuid));
   return { host, osds };
@@ -187,8 +196,12 @@ export async function grantHost(
   };
 }
 
-/** Returns the new or existing record of the applicant, or the reason for refusing it. */
-async function recordHost(access: ControllerAccess, applicant: Applicant, token?: Uint8Array) {
+/** Returns the new or existing record of the applicant. */
+async function recordHost(
+  access: ControllerAccess,
+  applicant: Applicant,
+  token?: Uint8Array,
+): Promise<HostRecord | Refusal> {
   const { client } = access;
   const { name, address, roles } = applicant;
   const secretHash = toHex(hashSecret(applicant.hostSecret));
@@ -200,25 +213,30 @@ async function recordHost(access: ControllerAccess, applicant: Applicant, token?
     const earlier = [...hosts].find(([, host]) => host.secretHash === secretHash);
     if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
     const transaction = token ? await spendToken(access, token) : client.transaction();
-    if (transaction === undefined)
-      return `the token is used up; get a new one with kelp host add --roles ${roles.join()}`;
-    const result =
-      (await findConflict(access, applicant, hosts)) ??
-      (await createHost(client, name, fields, totals, transaction));
-    if (result !== undefined) return result;
+    if (transaction === undefined) {
+      const advice = `get a new one with kelp host add --roles ${roles.join()}`;
+      return refusal(`the token is used up; ${advice}`);
+    }
+    const conflict = await findConflict(access, applicant, hosts);
+    if (conflict !== undefined) return refusal(conflict);
+    const host = await createHost(client, name, fields, totals, transaction);
+    if (host !== undefined) return host;
+    // A concurrent change has invalidated the checks, so repeat them.
   }
 }
 
-function checkRepeat(applicant: Applicant, name: string, host: HostRecord): HostRecord | string {
+function checkRepeat(applicant: Applicant, name: string, host: HostRecord): HostRecord | Refusal {
   const isSame =
     name === applicant.name &&
     host.address === applicant.address &&
     host.roles.join() === applicant.roles.join() &&
     host.stores.length === applicant.disks;
   if (isSame && !host.isLeaving) return host;
-  return `this host has already started to join as ${name} at ${host.address} with other options; repeat that command, or run kelp host rm ${name}`;
+  const problem = `this host has already started to join as ${name} at ${host.address} with other options`;
+  return refusal(`${problem}; repeat that command, or run kelp host rm ${name}`);
 }
 
+/** Returns the reason that the applicant's name, address or disks cannot be added, if any. */
 async function findConflict({ client }: ControllerAccess, applicant: Applicant, hosts: Hosts) {
   const { name, address } = applicant;
   const advice = "choose another name with --name";

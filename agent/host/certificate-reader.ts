@@ -25,7 +25,8 @@ export async function updateCertificateReader(directory: string, paths?: Certifi
     for (const name of [SOCKET_UNIT, SERVICE_UNIT])
       rmSync(join(UNIT_DIRECTORY, name), { force: true });
   }
-  if (!paths || [paths.certFile, paths.keyFile].some((path) => canRedirect(uid, path))) return;
+  if (paths === undefined) return;
+  if (canRedirect(uid, paths.certFile) || canRedirect(uid, paths.keyFile)) return;
   for (const [name, text] of Object.entries(formatReaderUnits(paths)))
     await writeDurableFile(join(UNIT_DIRECTORY, name), text, { mode: WORLD_READABLE });
   runTool(["systemctl", "enable", "--now", SOCKET_UNIT]);

@@ -42,8 +42,10 @@ export function createCertificateJob(context: RenewalContext): Job {
       await publishRenewal(context);
       failures = 0;
     } catch (error) {
+      if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+      failures += 1;
       // A single failure may be a renewal that has replaced only one of the two files so far.
-      if (!isClusterError(error, "CONFIG_INVALID") || ++failures === 1) throw error;
+      if (failures === 1) throw error;
       const detail = `${context.host} cannot renew the certificate: ${error.message}`;
       alerts.raise("ENDPOINT_CERTIFICATE", detail);
     }

@@ -30,11 +30,16 @@ async function renew(client: ZooKeeperClient, name: string, options: RenewalOpti
   const { directory, layout, keyring: own, notify, restartDaemon } = options;
   const keyring = await openKeyring(credentialPath(directory, name));
   keyring.revocations = own.revocations;
-  if (own.hasClusterKey && (await renewIfExpired({ client, keyring: own }, keyring))) {
-    notify(`renewed the expired certificate of ${name}`);
-    await restartDaemon(name);
-  } else if (definitionOf(name).layer === LAYER.server) {
-    if (await renewForAddress({ client, keyring }, layout.address)) await restartDaemon(name);
-    else await renewIfDue({ client, keyring });
+  if (own.hasClusterKey) {
+    const wasExpired = await renewIfExpired({ client, keyring: own }, keyring);
+    if (wasExpired) {
+      notify(`renewed the expired certificate of ${name}`);
+      await restartDaemon(name);
+      return;
+    }
   }
+  if (definitionOf(name).layer !== LAYER.server) return;
+  const hasNewAddress = await renewForAddress({ client, keyring }, layout.address);
+  if (hasNewAddress) await restartDaemon(name);
+  else await renewIfDue({ client, keyring });
 }

@@ -15,7 +15,7 @@ import {
 } from "../../osd/daemon/data-directory.ts";
 import { metadataPathOf, searchMetadata } from "../../osd/store/metadata-device.ts";
 import type { Layout } from "../layout/layout.ts";
-import { checkOsdDisks, type OsdDisks } from "./disk-replacement.ts";
+import { checkOsdDisks, listPaths, type OsdDisks } from "./disk-replacement.ts";
 import { hasUnit, USER } from "./systemd.ts";
 
 /** Returns the mount point of the store's metadata disk, if it has one. Throws if that is absent. */
@@ -39,11 +39,7 @@ export async function identifyDisk(
   layout: Layout,
   disks: OsdDisks,
 ): Promise<FoundOsd | undefined> {
-  const text = await readFile(join(disks.disk, IDENTITY_FILE), "utf8").catch(async ({ code }) => {
-    if (code === "EACCES" && (await stat(disks.disk)).uid !== 0)
-      await requireOwnership(directory, disks);
-    return "";
-  });
+  const text = await readIdentityText(directory, disks);
   const { cluster, uuid, osd } = parseObject(text);
   if (typeof cluster !== "string" || typeof uuid !== "string" || typeof osd !== "number")
     return undefined;
@@ -54,7 +50,22 @@ export async function identifyDisk(
   return { cluster, uuid, path: await realpath(disks.disk), problem };
 }
 
-/** `displaced` has the OSD's earlier entry, and that of an OSD which used to be at its mount point. */
+/** Returns "" if the file is unreadable, but throws if a change of its owner would help. */
+async function readIdentityText(directory: string, disks: OsdDisks): Promise<string> {
+  try {
+    return await readFile(join(disks.disk, IDENTITY_FILE), "utf8");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "EACCES") return "";
+    const { uid } = await stat(disks.disk);
+    if (uid !== 0) await requireOwnership(directory, disks);
+    return "";
+  }
+}
+
+/**
+ * Throws unless this host can run the OSD. `displaced` has the OSD's earlier entry, and the entry of
+ * any OSD that used to be at its mount point.
+ */
 export async function checkAdoption(
   directory: string,
   layout: Layout,
@@ -85,8 +96,9 @@ async function requireOwnership(directory: string, { disk, metadataDisk }: OsdDi
   const uid = process.getuid?.();
   const owner = await stat(storeDirectory(disk)).catch(() => stat(disk));
   if (!uid || owner.uid === uid) return;
-  const paths = [disk, metadataDisk ?? []].flat().map((path) => shellQuote(join(path, "/")));
-  const command = `chown -R ${hasUnit(directory) ? `${USER}:` : uid} ${paths.join(" ")}`;
+  const paths = listPaths({ disk, metadataDisk }).map((path) => shellQuote(join(path, "/")));
+  const newOwner = hasUnit(directory) ? `${USER}:` : uid;
+  const command = `chown -R ${newOwner} ${paths.join(" ")}`;
   const hint = `If it is empty or holds an OSD, run this as root on its host, and try again:\n    ${command}`;
   throw refusalError(`the files on ${disk} belong to user ID ${owner.uid}`, hint);
 }

@@ -40,6 +40,7 @@ export async function assignDisks(
   for (const [index, osd] of absent.entries()) {
     const disk = empty[index];
     if (disk?.store === undefined) break;
+    // Without a store, the controller only checks that the OSD may be replaced.
     await context.execute({ type: "osdReplace", osd });
     await requireSoundPeers(context, map, osd);
     await previewDisk(context, map, { osd, disk: disk.uuid, bytes: disk.store.bytes, force });

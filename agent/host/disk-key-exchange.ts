@@ -2,7 +2,7 @@
  * The request that precedes a join with devices. It checks the token before anything is formatted,
  * says whether to encrypt, and lets a reinstalled host open its disks without the cluster key.
  */
-import { listRecipients, recoverDiskKeys } from "../../cluster/auth/disk-keys.ts";
+import { type DiskSeal, listRecipients, recoverDiskKeys } from "../../cluster/auth/disk-keys.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
@@ -17,6 +17,7 @@ import {
   type DiskKeyResult,
   diskKeyRequest,
   frameMessage,
+  isRefusal,
 } from "./join-protocol.ts";
 
 /** A key is derived with the name of the token's host, so it opens no other host's disk (invariant S31). */
@@ -26,16 +27,20 @@ export async function handleDiskKeys(
 ): Promise<DiskKeyResult> {
   const { client, keyring } = access;
   const token = await findValidToken(access, request.token);
-  if (typeof token === "string") return { type: "refused", message: token };
-  const [host] =
-    [...(await readJoinedHosts(client))].find(([, { id }]) => id === token.hostId) ?? [];
+  if (isRefusal(token)) return token;
+  const hosts = await readJoinedHosts(client);
+  const [host] = [...hosts].find(([, { id }]) => id === token.hostId) ?? [];
   const recipients = listRecipients(keyring);
   const isSpent = token.usesLeft === 0;
-  const seals = request.seals.flatMap(({ generation, ephemeral }) =>
-    host === undefined || isSpent
-      ? []
-      : { recipient: recipients[generation] ?? "", ephemeral: toHex(ephemeral), host },
-  );
+  // Only an unused token for an existing host recovers keys.
+  let seals: DiskSeal[] = [];
+  if (host !== undefined && !isSpent) {
+    seals = request.seals.map(({ generation, ephemeral }) => ({
+      recipient: recipients[generation] ?? "",
+      ephemeral: toHex(ephemeral),
+      host,
+    }));
+  }
   const keys = recoverDiskKeys(keyring.clusterKey, seals);
   return { type: "diskKeys", encrypts: await encryptsDisks(client), isSpent, recipients, keys };
 }

@@ -66,7 +66,15 @@ WantedBy=paths.target
   runTool(["systemctl", "restart", "--no-block", `${RESEAL_UNIT}.service`]);
 }
 
-async function readSealGoal(directory: string) {
+interface SealGoal {
+  /** The cluster's public keys, oldest first. */
+  readonly recipients: readonly string[];
+  readonly host: string;
+  /** The mount points of the disks in the host's layout. */
+  readonly inUse: readonly string[];
+}
+
+async function readSealGoal(directory: string): Promise<SealGoal | undefined> {
   const layout = readJoinedLayout(directory);
   if (layout === undefined) return undefined;
   // The owner may not have saved the new key until the old one is retired.
@@ -77,25 +85,30 @@ async function readSealGoal(directory: string) {
 export async function resealDisks(directory: string): Promise<void> {
   const goal = await readSealGoal(directory);
   if (goal === undefined) return;
-  const { recipients, inUse } = goal;
-  const reseal = async (path: string) => {
-    const disk = findManagedDisk(path);
-    if (disk?.sealedTo === undefined || !existsSync(deviceLinkOf(disk.uuid))) return;
-    // A disk from another host keeps that host's name until the cluster has adopted it.
-    const host = inUse.includes(path) ? goal.host : undefined;
-    // After a forged key file, the real one must be able to take the disk back.
-    const origin = disk.origin ?? disk.sealedTo.recipient;
-    const known = recipients.includes(origin)
-      ? [disk.sealedTo.recipient, ...recipients]
-      : recipients;
-    await saveRecord({ ...disk, origin, sealedTo: await openLuks(disk.uuid).reseal(known, host) });
-  };
   const problems: string[] = [];
-  for (const path of listMountPoints())
-    await withDeviceLock(() => reseal(path)).catch((error) => problems.push(messageOf(error)));
+  for (const path of listMountPoints()) {
+    try {
+      await withDeviceLock(() => resealDisk(path, goal));
+    } catch (error) {
+      problems.push(messageOf(error));
+    }
+  }
   // systemd ignores changes while this service runs.
   if (!isDeepStrictEqual(goal, await readSealGoal(directory))) return await resealDisks(directory);
   if (problems.length > 0) throw new OperationError("FAILED", problems.join("\n"));
+}
+
+async function resealDisk(path: string, goal: SealGoal): Promise<void> {
+  const { recipients, inUse } = goal;
+  const disk = findManagedDisk(path);
+  if (disk?.sealedTo === undefined || !existsSync(deviceLinkOf(disk.uuid))) return;
+  // A disk from another host keeps that host's name until the cluster has adopted it.
+  const host = inUse.includes(path) ? goal.host : undefined;
+  // After a forged key file, the real one must be able to take the disk back.
+  const origin = disk.origin ?? disk.sealedTo.recipient;
+  const known = recipients.includes(origin) ? [disk.sealedTo.recipient, ...recipients] : recipients;
+  const sealedTo = await openLuks(disk.uuid).reseal(known, host);
+  await saveRecord({ ...disk, origin, sealedTo });
 }
 
 /** The agent's report for `kelp doctor`. It needs no root, and reads no data disk. */
@@ -105,11 +118,14 @@ export async function listExposures(layout: JoinedLayout, keyring: Keyring) {
   const exposures: DiskExposure[] = [];
   for (const path of new Set([...inUse, ...listMountPoints()])) {
     const sealedTo = findManagedDisk(path)?.sealedTo;
-    if (!inUse.includes(path)) exposures.push({ path, kind: "unused" });
-    else if (sealedTo === undefined) {
+    if (!inUse.includes(path)) {
+      exposures.push({ path, kind: "unused" });
+    } else if (sealedTo === undefined) {
       if (!(await isEncrypted(path))) exposures.push({ path, kind: "unencrypted" });
-    } else if (sealedTo.recipient !== recipient || sealedTo.host !== layout.member.name)
-      exposures.push({ path, kind: "outdated" });
+    } else {
+      const isCurrent = sealedTo.recipient === recipient && sealedTo.host === layout.member.name;
+      if (!isCurrent) exposures.push({ path, kind: "outdated" });
+    }
   }
   return exposures;
 }

@@ -20,10 +20,8 @@ export async function relocateOsds<L extends Layout>(
   { osds }: Pick<OsdMap, "osds">,
   reports: readonly DiskReport[],
 ): Promise<L> {
-  const isMisplaced = ({ osd, state, uuid }: DiskReport) =>
-    !osds.get(osd)?.up &&
-    (state === "unmounted" || (state === "ok" && uuid && uuid !== osds.get(osd)?.uuid));
-  const inUse = new Set(reports.filter((each) => !isMisplaced(each)).map(({ path }) => path));
+  const inPlace = reports.filter((report) => !isMisplaced(report, osds));
+  const inUse = new Set(inPlace.map(({ path }) => path));
   const misplaced = reports.filter(({ path }) => !inUse.has(path));
   const stores = new Map<string, unknown>();
   for (const mount of new Set(misplaced.map(({ path }) => path))) {
@@ -34,24 +32,41 @@ export async function relocateOsds<L extends Layout>(
   for (const { osd, role } of misplaced) {
     const uuid = osds.get(osd)?.uuid;
     if (!uuid) continue;
-    const [found, copy] = await findCopies(stores, uuid, role);
-    const { disk, metadata } = findEntry(result, `osd.${osd}`) ?? {};
-    const expected = role === "data" ? disk : metadata && dirname(metadata);
+    const copies = await findCopies(stores, uuid, role);
+    // The agent cannot tell which copy is current.
+    if (copies.length > 1) continue;
+    const [found] = copies;
+    const expected = findMountPoint(result, `osd.${osd}`, role);
     if (!found || !expected || found === expected) continue;
-    if (copy === undefined) result = swapMounts(result, expected, found);
+    result = swapMounts(result, expected, found);
   }
   return result;
+}
+
+function isMisplaced({ osd, state, uuid }: DiskReport, osds: OsdMap["osds"]): boolean {
+  const info = osds.get(osd);
+  if (info?.up) return false;
+  if (state === "unmounted") return true;
+  const holdsOtherStore = Boolean(uuid) && uuid !== info?.uuid;
+  return state === "ok" && holdsOtherStore;
+}
+
+function findMountPoint(layout: Layout, name: string, role: DiskReport["role"]) {
+  const entry = findEntry(layout, name);
+  if (role === "data") return entry?.disk;
+  return entry?.metadata && dirname(entry.metadata);
 }
 
 /** `stores` has the UUID on each mount point that holds a data disk. */
 async function findCopies(stores: Map<string, unknown>, uuid: string, role: DiskReport["role"]) {
   const mounts = [];
   for (const [mount, store] of stores) {
-    const isCopy =
-      role === "data"
-        ? store === uuid
-        : !store && (await probe(metadataPathOf(mount, uuid), GENERATION_FILE)).state === "ok";
-    if (isCopy) mounts.push(mount);
+    if (role === "data") {
+      if (store === uuid) mounts.push(mount);
+    } else if (!store) {
+      const { state } = await probe(metadataPathOf(mount, uuid), GENERATION_FILE);
+      if (state === "ok") mounts.push(mount);
+    }
   }
   return mounts;
 }
@@ -64,7 +79,11 @@ async function probe(directory: string, file: string) {
 }
 
 function swapMounts<L extends Layout>(layout: L, left: string, right: string): L {
-  const swap = (path: string) => (path === left ? right : path === right ? left : path);
+  const swap = (path: string): string => {
+    if (path === left) return right;
+    if (path === right) return left;
+    return path;
+  };
   const daemons = layout.daemons.map(({ disk, metadata, ...entry }) => ({
     ...entry,
     disk: disk && swap(disk),

@@ -17,6 +17,10 @@ export interface OsdDisks {
   readonly metadataDisk?: string | undefined;
 }
 
+export function listPaths({ disk, metadataDisk }: OsdDisks): string[] {
+  return metadataDisk === undefined ? [disk] : [disk, metadataDisk];
+}
+
 /** Returns the real paths. The data disk must be empty, or hold the store `uuid`. */
 export async function checkOsdDisks(
   directory: string,
@@ -38,7 +42,7 @@ export async function checkReplacement(
   request: Extract<AgentMessage, { type: "checkReplacement" }>,
   current: readonly DiskReport[],
 ): Promise<Extract<AgentMessage, { type: "newDisk" }>> {
-  for (const path of [request.disk, request.metadataDisk ?? []].flat()) {
+  for (const path of listPaths(request)) {
     const old = current.find((each) => each.path === path);
     if (old !== undefined && isWorking(old)) continue;
     if (old !== undefined && old.state !== "unmounted")
@@ -48,14 +52,16 @@ export async function checkReplacement(
   const remaining = request.keepsOld ? layout : withoutDaemon(layout, `osd.${request.osd}`);
   const { disk } = await checkOsdDisks(directory, remaining, request);
   const { totalBytes: bytes } = await new DiskSpace(disk).readUsage();
-  const [identity, deviceClass] = [await readIdentity(disk), await detectDeviceClass(disk)];
+  const identity = await readIdentity(disk);
+  const deviceClass = await detectDeviceClass(disk);
   return { type: "newDisk", uuid: identity?.uuid, bytes, deviceClass };
 }
 
 /** Throws unless each directory is a disk of its own, or a metadata disk that is already in use. */
 export async function checkMounts({ disk, metadataDisk }: OsdDisks, inUse: readonly DiskReport[]) {
   const isShared = inUse.some((each) => each.path === metadataDisk && isWorking(each));
-  for (const directory of metadataDisk === undefined || isShared ? [disk] : [disk, metadataDisk]) {
+  const directories = isShared ? [disk] : listPaths({ disk, metadataDisk });
+  for (const directory of directories) {
     const path = await realpath(directory).catch(() => directory);
     const mount = await findMount(path);
     if (!isDiskRoot(path, mount) || mount?.isSystemDisk)

@@ -1,4 +1,4 @@
-/** How the monitors follow the number of hosts. */
+/** Chooses the hosts that run a monitor as the cluster grows and shrinks. */
 
 import { formatQuantity } from "../../cluster/base/format.ts";
 import {
@@ -29,26 +29,42 @@ export function planMonitors(
     records.some((host) => (host.id === id && host.isLeaving) || host.replacedIds?.includes(id)),
   );
   const stayingCount = members.length - leaving.length;
-  const staying = [...hosts].filter(([, { id, isLeaving }]) => members.includes(id) && !isLeaving);
-  const usedRacks = new Set([undefined, ...staying.map(([name]) => rackOf(name))]);
-  const [preferred, others]: [HostRecord[], HostRecord[]] = [[], []];
-  for (const [name, host] of [...hosts].sort(([, left], [, right]) => left.id - right.id)) {
-    const isEligible = running.has(name) && host.roles.includes("monitor") && !host.isLeaving;
-    if (!isEligible || members.includes(host.id)) continue;
-    (usedRacks.has(rackOf(name)) ? others : preferred).push(host);
-    usedRacks.add(rackOf(name));
-  }
-  const candidates = [...preferred, ...others];
+  const candidates = rankCandidates(hosts, running, members, rackOf);
   const target = stayingCount + candidates.length >= MONITOR_COUNT ? MONITOR_COUNT : 1;
   const joining = candidates.slice(0, Math.max(0, target - stayingCount));
-  return { joining, leaving: stayingCount + joining.length > 0 ? leaving : [] };
+  // The last monitor stays until another one can replace it.
+  if (stayingCount + joining.length === 0) return { joining, leaving: [] };
+  return { joining, leaving };
+}
+
+/** Returns the hosts that could get a monitor: one per rack without a monitor, and then the rest. */
+function rankCandidates(
+  hosts: Hosts,
+  running: Pick<ReadonlySet<string>, "has">,
+  members: readonly number[],
+  rackOf: (host: string) => string | undefined,
+): HostRecord[] {
+  const staying = [...hosts].filter(([, { id, isLeaving }]) => members.includes(id) && !isLeaving);
+  const usedRacks = new Set(staying.map(([name]) => rackOf(name)));
+  const preferred: HostRecord[] = [];
+  const others: HostRecord[] = [];
+  const byId = [...hosts].sort(([, left], [, right]) => left.id - right.id);
+  for (const [name, host] of byId) {
+    const isEligible = running.has(name) && host.roles.includes("monitor") && !host.isLeaving;
+    if (!isEligible || members.includes(host.id)) continue;
+    const rack = rackOf(name);
+    if (rack === undefined || usedRacks.has(rack)) others.push(host);
+    else preferred.push(host);
+    usedRacks.add(rack);
+  }
+  return [...preferred, ...others];
 }
 
 /** The details of TOO_FEW_HOSTS. A single server is complete with one monitor. */
 export function describeShortfall(hosts: Hosts, monitors: number): string[] {
   if (hosts.size <= 1 || monitors >= MONITOR_COUNT) return [];
-  const missing =
-    MONITOR_COUNT - [...hosts.values()].filter(({ roles }) => roles.includes("monitor")).length;
+  const eligible = [...hosts.values()].filter(({ roles }) => roles.includes("monitor"));
+  const missing = MONITOR_COUNT - eligible.length;
   const advice =
     missing > 0
       ? `join ${formatQuantity(missing, "more host")} with the monitor role`

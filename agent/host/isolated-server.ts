@@ -82,7 +82,11 @@ export function launchIsolated(
 
 function readServerFiles(directory: string, name: string): Record<string, string> {
   const files: Record<string, string> = {};
-  const add = (path: string, source = path) => (files[path] = readFileSync(source, "utf8"));
+  const add = (path: string, source = path): string => {
+    const text = readFileSync(source, "utf8");
+    files[path] = text;
+    return text;
+  };
   try {
     for (const pathOf of [layoutPath, caPath, credentialPath]) add(pathOf(directory, name));
     if (kindOf(name) !== "gateway") return files;
@@ -99,8 +103,9 @@ function readServerFiles(directory: string, name: string): Record<string, string
 /** The runner's side. Its standard input and output are the connection. */
 export async function runIsolated(program: readonly [string, ...string[]]): Promise<void> {
   const respond = (type: string) => (text: string) => process.stdout.write(`${type} ${text}\n`);
-  const onLog = (text: string) =>
-    process.stdout.writableLength < MAX_UNSENT_LOG_BYTES && respond("log")(text);
+  const onLog = (text: string): void => {
+    if (process.stdout.writableLength < MAX_UNSENT_LOG_BYTES) respond("log")(text);
+  };
   const events = { onReady: respond("ready"), onLog, onExit: respond("exit") };
   const exit = () => process.stdout.write("", () => process.exit());
   const { KELP_CAPABILITY_ON_DEMAND } = process.env;

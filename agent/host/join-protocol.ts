@@ -133,6 +133,15 @@ export const joinResponse = versioned(
 type Result = TypeOf<typeof joinResponse>["result"];
 export type JoinResult = Exclude<Result, { type: "diskKeys" }>;
 export type DiskKeyResult = Exclude<Result, { type: "granted" }>;
+export type Refusal = Extract<Result, { type: "refused" }>;
+
+export function refusal(message: string): Refusal {
+  return { type: "refused", message };
+}
+
+export function isRefusal(value: object): value is Refusal {
+  return "type" in value && value.type === "refused";
+}
 
 /**
  * The store UUIDs of a joining host's disks. They derive from its secret, so a repeated join gets
@@ -165,9 +174,11 @@ export function readFrame(socket: Socket, maxSize: number) {
       received = Buffer.concat([received, chunk]);
       if (received.byteLength < LENGTH_SIZE) return;
       const size = received.readUInt32BE();
-      if (size <= maxSize && received.byteLength < LENGTH_SIZE + size) return;
+      const isTooLarge = size > maxSize;
+      const isComplete = received.byteLength >= LENGTH_SIZE + size;
+      if (!isTooLarge && !isComplete) return;
       socket.off("data", onData);
-      resolve(size > maxSize ? undefined : received.subarray(LENGTH_SIZE));
+      resolve(isTooLarge ? undefined : received.subarray(LENGTH_SIZE));
     };
     socket.on("data", onData);
     socket.once("close", () => reject(new ClusterError("CONNECTION_LOST", "connection closed")));

@@ -77,7 +77,12 @@ export class JoinServer {
   #accept(socket: Socket): void {
     socket.on("error", () => {});
     const source = socket.remoteAddress;
-    if (source === undefined || !this.#count(addressPrincipal(source))) {
+    if (source === undefined) {
+      socket.destroy();
+      return;
+    }
+    const count = this.#countConnection(addressPrincipal(source));
+    if (count > MAX_CONNECTIONS_PER_WINDOW) {
       socket.destroy();
       return;
     }
@@ -92,15 +97,15 @@ export class JoinServer {
       });
   }
 
-  /** Returns false if the address has exceeded its rate. */
-  #count(source: string): boolean {
+  /** Returns the number of the address's connections in the current window, including this one. */
+  #countConnection(source: string): number {
     if (performance.now() >= this.#windowEndMs || this.#counts.size >= MAX_ADDRESSES_PER_WINDOW) {
       this.#counts.clear();
       this.#windowEndMs = performance.now() + WINDOW_MS;
     }
     const count = (this.#counts.get(source) ?? 0) + 1;
     this.#counts.set(source, count);
-    return count <= MAX_CONNECTIONS_PER_WINDOW;
+    return count;
   }
 
   async #serve(plain: Socket, source: string): Promise<void> {

@@ -59,9 +59,9 @@ import { isDirectoryLocked } from "../layout/lock.ts";
 import { checkDisk, isLocalAddress, requireLocalAddress } from "../layout/preflight.ts";
 import { grantHost } from "./admission.ts";
 import { findMetadataDisk } from "./disk-adoption.ts";
-import { requireOwnFileSystem } from "./disk-replacement.ts";
+import { listPaths, requireOwnFileSystem } from "./disk-replacement.ts";
 import { findOwnAddress, requestJoin } from "./join-client.ts";
-import { type Applicant, deriveStores } from "./join-protocol.ts";
+import { type Applicant, deriveStores, isRefusal } from "./join-protocol.ts";
 import { readmitHost } from "./readmission.ts";
 import { kelpProgram } from "./service.ts";
 import {
@@ -87,16 +87,11 @@ export async function rejoinHost(token: JoinToken, options: SetupOptions): Promi
   // An earlier run has spent the token, and may have been interrupted before it started the daemons.
   if (current && existsSync(receipt) && `${readConfinedFile(receipt)}` === tokenId)
     return await requireSameHost(current, options);
-  const address =
-    options.address ??
-    ((await isLocalAddress(host.address)) ? host.address : await findOwnAddress(token));
+  const address = options.address ?? (await chooseAddress(token, host.address));
   const found = await inspectHost(options);
   const applicant = await describeApplicant({ ...host, address }, token.roles, found, options);
   if (found.isRunning) {
-    const replacement = { emptyDisks: [], force: false, ...applicant.replacement, isCheck: true };
-    const result = await requestJoin(token, { ...applicant, replacement });
-    if (result.type === "refused" || result.type === "failed")
-      throw toJoinError(result, { ...found, applicant });
+    await requireMayStop(token, applicant, found);
     options.notify(`stopping the daemons of ${host.name}`);
     stopDaemons(directory);
   }
@@ -117,6 +112,20 @@ export async function rejoinHost(token: JoinToken, options: SetupOptions): Promi
       runTool([...kelpProgram(), "agent", "--detach", "--dir", directory]);
     throw error;
   }
+}
+
+/** Prefers the address that the cluster has recorded, if this machine has it. */
+async function chooseAddress(token: JoinToken, recorded: string): Promise<string> {
+  if (await isLocalAddress(recorded)) return recorded;
+  return await findOwnAddress(token);
+}
+
+/** Asks the cluster whether the host, whose daemons still run, could stop and rejoin. */
+async function requireMayStop(token: JoinToken, applicant: Applicant, { disks }: HostState) {
+  const replacement = { emptyDisks: [], force: false, ...applicant.replacement, isCheck: true };
+  const result = await requestJoin(token, { ...applicant, replacement });
+  if (result.type === "refused" || result.type === "failed")
+    throw toJoinError(result, { applicant, disks });
 }
 
 const markerPath = (directory: string): string => join(directory, "join.pending");
@@ -177,8 +186,11 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
   const { uuid, disk } = assertDefined(found.disks[0], "a disk");
   const { osds } = await readLatestMap(client);
   const name = [...osds.values()].find((info) => info.uuid === uuid)?.host;
-  const host = name && (await findOrRestoreHost(client, name, HOST_ROLES));
-  if (!host) throw refusalError(`${disk} is not a current OSD of any host`, "Omit it from --disk.");
+  const unknownDisk = () =>
+    refusalError(`${disk} is not a current OSD of any host`, "Omit it from --disk.");
+  if (!name) throw unknownDisk();
+  const host = await findOrRestoreHost(client, name, HOST_ROLES);
+  if (!host) throw unknownDisk();
   const roles = HOST_ROLES.filter((role) => role === "monitor" || host.roles.includes(role));
   await updateHost(client, name, (record) => ({ ...record, roles }));
   const { id: cluster } = assertDefined(await readCluster(client), "the recovered cluster");
@@ -189,7 +201,7 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
   await commitMoves(access, [{ name, from: host.address, to: address }], { isOffline: true });
   const context = { ...access, cluster, coordinator: addressOf(plan.draft, `mon.${host.id}`) };
   const admitted = await readmitHost(context, applicant, { hostId: host.id });
-  if (typeof admitted === "string") throw refusalError(admitted, "Nothing was changed.");
+  if (isRefusal(admitted)) throw refusalError(admitted.message, "Nothing was changed.");
   const serverLines = [serverLineOf(`mon.${admitted.host.id}`, address)];
   return { plan, grant: { ...(await grantHost(context, name, admitted)), serverLines } };
 }
@@ -202,21 +214,24 @@ export async function requireStoppedMonitors(hosts: Hosts, force = false): Promi
       formatAddress(address, portOf({ ports: {} }, `mon.${id}`)),
     ),
   );
-  const states = outcomes.map((outcome) =>
-    outcome === "open" ? "running" : outcome === "ECONNREFUSED" ? "stopped" : "unreachable",
-  );
-  const [running, unreachable] = ["running", "unreachable"].map((state) =>
-    candidates.flatMap(([name], index) => (states[index] === state ? name : [])).join(", "),
-  );
-  if (running) {
+  const running: string[] = [];
+  const unreachable: string[] = [];
+  for (const [index, [name]] of candidates.entries()) {
+    const outcome = outcomes[index];
+    // Only a refused connection proves that a monitor has stopped.
+    if (outcome === "open") running.push(name);
+    else if (outcome !== "ECONNREFUSED") unreachable.push(name);
+  }
+  if (running.length > 0) {
     const hint =
       "If kelp status works there, rejoin this host with a token from kelp host replace. " +
       "Otherwise run kelp down --yes on every host first.";
-    throw refusalError(`a monitor is still running on ${running}`, hint);
+    throw refusalError(`a monitor is still running on ${running.join(", ")}`, hint);
   }
-  if (!unreachable || force) return;
+  if (unreachable.length === 0 || force) return;
   const hint = "Check the network. If you are sure that no monitor runs there, use --force.";
-  throw refusalError(`cannot tell whether a monitor is running on ${unreachable}`, hint);
+  const names = unreachable.join(", ");
+  throw refusalError(`cannot tell whether a monitor is running on ${names}`, hint);
 }
 
 type HostState = Awaited<ReturnType<typeof inspectHost>>;
@@ -227,8 +242,8 @@ async function inspectHost(options: SetupOptions) {
   const isRunning = existsSync(directory) && (await isDirectoryLocked(directory));
   const previous = readJoinedLayout(directory);
   const marker = markerPath(directory);
-  const savedSecret =
-    previous && !existsSync(marker) ? undefined : await readMarker(directory, marker);
+  const isSetUp = previous !== undefined && !existsSync(marker);
+  const savedSecret = isSetUp ? undefined : await readMarker(directory, marker);
   const paths = given ?? previous?.daemons.flatMap(({ disk }) => disk ?? []) ?? [];
   if (paths.length > MAX_DISKS_PER_JOIN) {
     throw usageError(`at most ${MAX_DISKS_PER_JOIN} disks can be given`);
@@ -239,12 +254,14 @@ async function inspectHost(options: SetupOptions) {
   for (const path of paths) {
     const others = found.map(({ disk }) => disk);
     // The owner of host.json has chosen the paths in it.
-    const owner = (given ? undefined : findHostOwner(directory)) ?? findDiskOwner(path);
+    const layoutOwner = given ? undefined : findHostOwner(directory);
+    const owner = layoutOwner ?? findDiskOwner(path);
     const disk = await asUser(owner, () => inspectDisk(resolve(path), others, derived, options));
     found.push({ ...disk, owner });
   }
   const shared = found.find(({ disk }) => found.some(({ metadataDisk }) => metadataDisk === disk));
   if (shared) throw usageError(`${shared.disk} is a metadata disk; omit it from --disk`);
+  // Each empty disk gets the next derived UUID that no disk has yet.
   const unused = derived.filter((uuid) => !found.some((disk) => disk.uuid === uuid));
   const disks = found.map((disk) => ({
     ...disk,
@@ -263,16 +280,19 @@ async function inspectDisk(
   const { directory } = options;
   const { cluster, uuid, osd } = (await readIdentity(path)) ?? {};
   const disk = await checkDisk(path, { directory, others, uuid });
-  const context = { directory, others: [...others, disk], isMetadata: true };
-  if (uuid !== undefined && (osd !== undefined || !derived.includes(uuid))) {
+  const holdsOsd = uuid !== undefined && (osd !== undefined || !derived.includes(uuid));
+  if (holdsOsd) {
     const metadataDisk = await findMetadataDisk(disk, uuid, options.metadataDisk);
     return { cluster, uuid, disk, metadataDisk, empty: undefined };
   }
   if (!options.disk) throw usageError(`${path} holds no OSD; list the disks to use with --disk`);
-  const metadataDisk =
-    options.metadataDisk && (await checkDisk(resolve(options.metadataDisk), context));
+  let { metadataDisk } = options;
+  if (metadataDisk) {
+    const context = { directory, others: [...others, disk], isMetadata: true };
+    metadataDisk = await checkDisk(resolve(metadataDisk), context);
+  }
   if (!options.force)
-    for (const each of [disk, metadataDisk ?? []].flat()) await requireOwnFileSystem(each, "join");
+    for (const each of listPaths({ disk, metadataDisk })) await requireOwnFileSystem(each, "join");
   const { totalBytes: bytes } = await new DiskSpace(disk).readUsage();
   const empty = { bytes, deviceClass: await detectDeviceClass(disk) };
   return { cluster, uuid, disk, metadataDisk, empty };

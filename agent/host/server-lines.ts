@@ -7,7 +7,7 @@ import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { parseServerLine } from "../../monitor/config/ensemble-config.ts";
 import { serverLineOf } from "../layout/daemons.ts";
 
-/** Returns the lines of /zookeeper/config with the hosts' addresses, and those that this changed. */
+/** Returns the server lines with the hosts' addresses. `moved` has the lines that changed. */
 export function relocateServers(
   config: Uint8Array,
   hosts: readonly Pick<HostRecord, "id" | "address">[],
@@ -26,6 +26,8 @@ export function relocateServers(
 }
 
 /**
+ * Returns whether a line was stored.
+ *
  * The leader accepts a line only if its monitor listens there (invariant M10). Swapped addresses must
  * change together, but a monitor that is down must not hold up the others.
  */
@@ -34,10 +36,12 @@ export async function storeServerLines(
   lines: readonly string[],
   curConfigId: number,
 ): Promise<boolean> {
-  for (const joiningServers of new Set([lines.join(), ...lines])) {
+  const allThenEach = new Set([lines.join(), ...lines]);
+  for (const joiningServers of allThenEach) {
     const edits = { joiningServers, leavingServers: undefined, newMembers: undefined };
     const change = client.reconfigure({ ...edits, curConfigId });
-    if (await ignoreError("NEWCONFIGNOQUORUM", ignoreError("BADARGUMENTS", change))) return true;
+    const result = await ignoreError("NEWCONFIGNOQUORUM", ignoreError("BADARGUMENTS", change));
+    if (result) return true;
   }
   return false;
 }

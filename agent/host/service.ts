@@ -54,7 +54,8 @@ export function createSupervisor(
 
 /** Resolves once the agent has been spawned. The process then runs until it receives a signal. */
 export async function runService(directory: string, isolatesServers = false): Promise<void> {
-  if (!(await lockDirectory(directory))) {
+  const hasLock = await lockDirectory(directory);
+  if (!hasLock) {
     throw new OperationError("REJECTED", `the daemons of ${directory} are already running`);
   }
   await writeDurableFile(pidPath(directory), `${process.pid}\n`);

@@ -306,9 +306,8 @@ async function planSetup(
   options: SetupOptions & Pick<FirstHostOptions, "address" | "coordinator">,
 ): Promise<SetupPlan> {
   const { directory, notify, address, disk: paths = [] } = options;
-  const roles = acceptRoles(offered, options).filter(
-    (role) => !options.witness || role === "monitor",
-  );
+  const accepted = acceptRoles(offered, options);
+  const roles = options.witness ? accepted.filter((role) => role === "monitor") : accepted;
   if (options.witness && roles.length === 0)
     throw usageError("a witness needs the monitor role; run kelp host add --roles monitor");
   const name = options.name ?? hostname().toLowerCase().split(".")[0] ?? "";
@@ -328,13 +327,24 @@ async function planSetup(
   const saved = await readMarker(directory, marker);
   const hostSecret = saved ?? randomBytes(SECRET_SIZE);
   const applicant = { name, address, roles, disks: paths.length, hostSecret };
+  const disks = await checkNewDisks(applicant, options);
+  const draft = await draftLayout(applicant, options);
+  return { directory, notify, marker, applicant, disks, draft, isResumed: saved !== undefined };
+}
+
+/** Checks the disks that are directories, and returns their real paths. Devices are skipped. */
+async function checkNewDisks(
+  applicant: Applicant,
+  options: SetupOptions,
+): Promise<SetupPlan["disks"]> {
+  const { directory, disk: paths = [] } = options;
   const owners = paths.map(findDiskOwner);
   const disks: string[] = [];
   for (const [index, uuid] of deriveStores(applicant).entries()) {
-    if (isDevicePath(paths[index] ?? "")) continue;
+    const path = paths[index] ?? "";
+    if (isDevicePath(path)) continue;
     const context = { directory, others: disks, uuid, isNewHost: true };
-    const check = () => checkDisk(resolve(paths[index] ?? ""), context);
-    disks.push(await asUser(owners[index], check));
+    disks.push(await asUser(owners[index], () => checkDisk(resolve(path), context)));
   }
   let { metadataDisk } = options;
   if (metadataDisk !== undefined && paths.length === 0)
@@ -345,25 +355,19 @@ async function planSetup(
       throw usageError(
         `${metadataDisk} and the disks have different owners; change them with chown`,
       );
-    metadataDisk = await checkDisk(resolve(metadataDisk), {
-      directory,
-      others: disks,
-      isMetadata: true,
-    });
+    const context = { directory, others: disks, isMetadata: true };
+    metadataDisk = await checkDisk(resolve(metadataDisk), context);
   }
-  return {
-    directory,
-    notify,
-    marker,
-    applicant,
-    disks: disks.map((disk, index) => ({ disk, metadataDisk, owner: owners[index] })),
-    draft: await draftLayout(applicant, options),
-    isResumed: saved !== undefined,
-  };
+  return disks.map((disk, index) => ({ disk, metadataDisk, owner: owners[index] }));
 }
 
 export function acceptRoles(offered: readonly HostRole[], options: SetupOptions): HostRole[] {
-  return offered.filter((role) => (role !== "nbd" && role !== "nfs") || options[role] !== false);
+  const declined = listDeclinedRoles(options);
+  return offered.filter((role) => !declined.includes(role));
+}
+
+function listDeclinedRoles(options: SetupOptions): HostRole[] {
+  return (["nbd", "nfs"] as const).filter((role) => options[role] === false);
 }
 
 /** Throws if a port is in use. A rejoining host keeps the ports of its `previous` layout. */
@@ -399,9 +403,9 @@ export async function draftLayout(
 function adviseOnPort(listener: string): string {
   const kind = kindOf(listener);
   if (kind === "gateway") return ", or choose another port with --port";
-  return kind === "nbd" || kind === "nfs"
-    ? `, or add --no-${kind} (kelp host set can add that server later)`
-    : "";
+  if (kind === "nbd" || kind === "nfs")
+    return `, or add --no-${kind} (kelp host set can add that server later)`;
+  return "";
 }
 
 /** Returns the secret of an interrupted run. Throws if the directory has another cluster's files. */
@@ -445,24 +449,18 @@ export async function completeSetup(
   const lock = new AbortController();
   const owner = findHostOwner(directory);
   await asUser(owner, () => createDirectory(directory));
-  if (!(await lockDirectory(directory, lock.signal))) {
-    throw usageError(`another kelp command is using ${directory}`);
-  }
+  const hasLock = await lockDirectory(directory, lock.signal);
+  if (!hasLock) throw usageError(`another kelp command is using ${directory}`);
+  const undo = async (): Promise<void> => {
+    if (isResumed) return;
+    await rm(marker);
+    lock.abort(); // The lock's socket is in the directory.
+    if (isNew) await rmdir(directory);
+  };
   const obtainGrant = async () => {
     await writeDurableFile(marker, applicant.hostSecret);
-    const grant = await admit(async () => {
-      if (isResumed) return;
-      await rm(marker);
-      lock.abort(); // The lock's socket is in the directory.
-      if (isNew) await rmdir(directory);
-    });
-    const { clusterKey, authority, credentials, osds } = grant;
-    if (clusterKey) await writeDurableFile(keyPath(directory), clusterKey);
-    await saveCredential(directory, "ca", authority);
-    for (const [kind, pem] of credentials)
-      await saveCredential(directory, `${kind}.${applicant.name}`, pem);
-    for (const { osd, credential } of osds)
-      await saveCredential(directory, `osd.${osd}`, credential);
+    const grant = await admit(undo);
+    await saveKeys(directory, applicant.name, grant);
     return grant;
   };
   try {
@@ -472,7 +470,10 @@ export async function completeSetup(
       const osd = assertDefined(grant.osds[index], "an OSD");
       layout = await asUser(disk.owner, () => installOsd(layout, disk, osd));
     }
-    await asUser(owner, () => writeLayout(directory, layout).then(() => rm(marker)));
+    await asUser(owner, async () => {
+      await writeLayout(directory, layout);
+      await rm(marker);
+    });
     if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
       plan.notify(`osd.${osd} has no disk. Add its own with kelp disk add, or an empty one:`);
@@ -484,31 +485,45 @@ export async function completeSetup(
   }
 }
 
+async function saveKeys(directory: string, host: string, grant: Grant): Promise<void> {
+  const { clusterKey, authority, credentials, osds } = grant;
+  if (clusterKey) await writeDurableFile(keyPath(directory), clusterKey);
+  await saveCredential(directory, "ca", authority);
+  for (const [kind, pem] of credentials) await saveCredential(directory, `${kind}.${host}`, pem);
+  for (const { osd, credential } of osds) await saveCredential(directory, `osd.${osd}`, credential);
+}
+
 /** Throws unless the options describe the existing host, in which case the setup is a repeat. */
 export async function requireSameHost(
   layout: JoinedLayout,
   options: SetupOptions,
 ): Promise<JoinedLayout> {
-  const { address, member, daemons } = layout;
-  const { name } = member;
-  const current = { name, address, port: portOf(layout, `gateway.${name}`) };
-  const paths = (options.disk ?? []).map((path) => realpath(path).catch(() => path));
-  const { metadataDisk } = options;
-  const isSame =
-    (!options.witness || daemons.every((each) => definitionOf(each.name).role === undefined)) &&
-    (metadataDisk === undefined ||
-      listMetadataDisks(layout).includes(await realpath(metadataDisk).catch(() => metadataDisk))) &&
-    Object.entries(current).every(
-      ([key, value]) => (options[key as keyof typeof current] ?? value) === value,
-    ) &&
-    (["nbd", "nfs"] as const).every(
-      (kind) => options[kind] !== false || !findEntry(layout, `${kind}.${name}`),
-    ) &&
-    (await Promise.all(paths)).every((path) => daemons.some(({ disk }) => disk === path));
-  if (isSame) return layout;
+  if (await matchesLayout(options, layout)) return layout;
+  const { address } = layout;
+  const { name } = layout.member;
   const problem = `this host is already set up as ${name} at ${address}, with other options`;
   const hint = `Change it with kelp host set ${name}, or kelp disk add ${name}:PATH.`;
   throw errorWithHint("INVALID", problem, hint);
+}
+
+/** An option that is omitted matches any layout. */
+async function matchesLayout(options: SetupOptions, layout: JoinedLayout): Promise<boolean> {
+  const { address, daemons } = layout;
+  const { name } = layout.member;
+  const port = portOf(layout, `gateway.${name}`);
+  if ((options.name ?? name) !== name) return false;
+  if ((options.address ?? address) !== address) return false;
+  if ((options.port ?? port) !== port) return false;
+  const hasOsdsOrServers = daemons.some((each) => definitionOf(each.name).role !== undefined);
+  if (options.witness && hasOsdsOrServers) return false;
+  if (listDeclinedRoles(options).some((role) => findEntry(layout, `${role}.${name}`))) return false;
+  const resolveDisk = (path: string) => realpath(path).catch(() => path);
+  if (options.metadataDisk !== undefined) {
+    const metadataDisk = await resolveDisk(options.metadataDisk);
+    if (!listMetadataDisks(layout).includes(metadataDisk)) return false;
+  }
+  const paths = await Promise.all((options.disk ?? []).map(resolveDisk));
+  return paths.every((path) => daemons.some(({ disk }) => disk === path));
 }
 
 /** Waits for the host's OSDs and servers. Only a daemon's own credential may read its registration. */

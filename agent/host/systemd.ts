@@ -89,8 +89,8 @@ export function requireSystemd(): void {
     throw usageError("systemd is not running on this host; omit --systemd");
   }
   const program = kelpProgram();
-  if (tryRun([...program, "--version"], { uid: NOBODY, gid: NOBODY, cwd: "/" }) === undefined)
-    return;
+  const failure = tryRun([...program, "--version"], { uid: NOBODY, gid: NOBODY, cwd: "/" });
+  if (failure === undefined) return;
   const hint = "Install Node and Kelp where all users can read them, such as in /opt.";
   throw errorWithHint("INVALID", `the user ${USER} could not run ${program.join(" ")}`, hint);
 }
@@ -101,7 +101,8 @@ export async function requirePersistent(paths: readonly (string | undefined)[]):
     const real = await resolveExisting(resolve(path));
     const { type = "", source = "" } = (await findMount(real)) ?? {};
     const isInMemory = MEMORY_FILE_SYSTEMS.includes(type) || /^\/dev\/z?ram\d/.test(source);
-    if (!isInMemory && !PRIVATE_PATH.test(real) && !PRIVATE_PATH.test(resolve(path))) continue;
+    const isPrivate = PRIVATE_PATH.test(real) || PRIVATE_PATH.test(resolve(path));
+    if (!isInMemory && !isPrivate) continue;
     const cause = isInMemory ? "a reboot" : `a restart of ${UNIT}`;
     throw usageError(`cannot use ${path}: ${cause} would erase it; use a disk mounted below /mnt`);
   }
@@ -139,7 +140,8 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
     [UNIT, `${unit}${LAYOUT_COMMENT}${JSON.stringify(layout)}\n`],
   ]);
   for (const user of [USER, KEEPER_NAME, ...SERVER_USERS]) {
-    if (tryRun(["id", user]) === undefined) continue;
+    const exists = tryRun(["id", user]) === undefined;
+    if (exists) continue;
     const account = ["--home-dir", directory, "--shell", "/usr/sbin/nologin", user];
     runTool(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
   }
@@ -170,13 +172,14 @@ export async function* openOsdDisks(layout: Layout): AsyncGenerator<string> {
 
 async function holdsOsd(path: string): Promise<boolean> {
   const names = await readdir(path);
-  const marker = (holdsOnlyMetadata(names) && names.find(isMetadataName)) || IDENTITY_FILE;
+  const metadataName = holdsOnlyMetadata(names) ? names.find(isMetadataName) : undefined;
+  const marker = metadataName ?? IDENTITY_FILE;
   if (!names.includes(marker)) return false;
+  const directory = await lstat(path);
+  if ((directory.mode & constants.S_IWOTH) === 0) return true;
   // The service could have planted the marker in a directory such as /dev/shm.
-  const { mode, uid } = await lstat(path);
-  return (
-    (mode & constants.S_IWOTH) === 0 || [0, uid].includes((await lstat(join(path, marker))).uid)
-  );
+  const { uid } = await lstat(join(path, marker));
+  return uid === 0 || uid === directory.uid;
 }
 
 export function formatUnit(
@@ -290,9 +293,9 @@ export function formatServerUnits(
   if (directory.includes(":"))
     throw usageError(`--systemd needs a --dir without ":", got ${directory}`);
   const name = serverNameOf(role);
-  const ownPorts = Object.entries(ports).flatMap(([key, port]) =>
-    kindOf(key) === role ? port : [],
-  );
+  const ownPorts = Object.entries(ports)
+    .filter(([listener]) => kindOf(listener) === role)
+    .map(([, port]) => port);
   // The gateway's runner withholds the capability unless the endpoint uses port 443. The server
   // could start the runner's inspector with SIGUSR1, so it must not learn the inspector's URL.
   const isOnDemand = role === "gateway" && capabilityForPorts(ownPorts) === "";

@@ -80,7 +80,7 @@ test("a host without the cluster key waits until its address is recorded", async
   const keyring = { hasClusterKey: false } as Keyring;
   const mayStart = () => fixture.until(recordMove({ client, keyring }, layoutAt(C, B), move));
   await commit(SWAP);
-  expect(await mayStart()).toBeUndefined();
+  expect(await mayStart()).toBe("waiting");
   await commit([{ name: "a", from: B, to: C }]);
   expect(await mayStart()).toBe("recorded");
 });

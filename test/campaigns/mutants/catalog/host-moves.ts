@@ -40,8 +40,8 @@ export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
     name: "host-moves/replaced-machine",
     invariant: "S14: a replaced machine cannot move its successor's record.",
     file: "agent/host/address-change.ts",
-    find: " && (secretHash ?? record.secretHash) === record.secretHash",
-    replace: "",
+    find: "(secretHash ?? record.secretHash) === record.secretHash",
+    replace: "true",
     killedBy: { test: TEST, title: "knows its successor" },
   },
 ];

@@ -138,8 +138,8 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     name: "rejoin/unreachable-monitor",
     invariant: "S14: recovery does not take an unreachable monitor for a stopped one.",
     file: "agent/host/rejoin.ts",
-    find: '? "stopped" : "unreachable"',
-    replace: '? "stopped" : "stopped"',
+    find: 'else if (outcome !== "ECONNREFUSED") unreachable.push(name);',
+    replace: "",
     killedBy: { test: JOIN, title: "recovery needs --force" },
   },
   {
@@ -154,7 +154,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     name: "join/link-to-private-directory",
     invariant: "S22: the service accepts no directory that a restart erases.",
     file: "agent/host/systemd.ts",
-    find: " && !PRIVATE_PATH.test(real)",
+    find: "PRIVATE_PATH.test(real) || ",
     replace: "",
     killedBy: {
       test: "test/agent/host/systemd.test.ts",

@@ -6,8 +6,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     name: "moves/picks-a-copy",
     invariant: "S28: an agent does not choose between two copies of a disk.",
     file: "agent/host/disk-relocation.ts",
-    find: "if (copy === undefined)",
-    replace: 'if (copy !== "")',
+    find: "if (copies.length > 1) continue;",
+    replace: "",
     killedBy: { test: "test/agent/host/disk-relocation.test.ts", title: "two copies" },
   },
   {
@@ -22,8 +22,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     name: "moves/replaces-running-host",
     invariant: "S14: a host that still runs is not replaced from another address.",
     file: "agent/host/readmission.ts",
-    find: "if (!isRunning) return",
-    replace: "if (name) return",
+    find: "  const stillRunning = ",
+    replace: "  if (name) return undefined;\n  const stillRunning = ",
     killedBy: { test: "test/agent/host/join.process.test.ts", title: "spares its running OSD" },
   },
   {
