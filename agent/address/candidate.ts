@@ -68,8 +68,8 @@ export class AddressCandidate {
   #registration: Registration | undefined;
   #reported: string | undefined;
   #hasReadEndpoint = false;
-  /** Undefined at first, because the previous agent may have left a lease. */
-  #hasLease: boolean | undefined;
+  /** Unknown at first, because the previous agent may have left a lease. */
+  #lease: "unknown" | "held" | "released" = "unknown";
   #withdrawalCount = 0;
 
   constructor(options: CandidateOptions) {
@@ -104,7 +104,8 @@ export class AddressCandidate {
   /** Keeps the addresses on other hosts during `work`, if there is one that can take them. */
   async withdrawDuring<Result>(work: () => Promise<Result>): Promise<Result> {
     for (let waitedMs = 0; waitedMs < SUCCESSOR_TIMEOUT_MS; waitedMs += POLL_MS) {
-      if (!this.#isHolder || this.#hasSuccessor || this.#candidates.size < 2) break;
+      const needsSuccessor = this.#isHolder && !this.#hasSuccessor;
+      if (!needsSuccessor || this.#candidates.size < 2) break;
       await sleep(this.#options.client.clock, POLL_MS);
     }
     if (!this.#hasSuccessor) return await work();
@@ -142,6 +143,10 @@ export class AddressCandidate {
     return addressesOf(this.#endpoint.current).map(ipOf).some(holdsIp);
   }
 
+  get #hasLease(): boolean {
+    return this.#lease === "unknown" ? this.#isHolder : this.#lease === "held";
+  }
+
   get #statuses() {
     if (this.#address === undefined || this.#watches === undefined) return [];
     return describeCandidates(this.#address, this.#candidates, this.#watches.reports.members);
@@ -167,15 +172,19 @@ export class AddressCandidate {
     const fault = await this.#findFault();
     const nowMs = client.clock.nowMs();
     let problem = fault?.text;
-    if (fault === undefined || (!fault.isLasting && (this.#hasLease ?? this.#isHolder))) {
+    // During the grace period of a fault, the host keeps its lease but does not acquire one.
+    const mayHold = fault === undefined || (!fault.isLasting && this.#hasLease);
+    if (mayHold) {
       const candidates = Array.from(this.#candidates.values(), (host) => host.address);
-      const claim = fault
-        ? undefined
-        : this.#spreader.chooseClaim(addresses, this.#statuses, nowMs);
+      let claim: string | undefined;
+      if (fault === undefined) claim = this.#spreader.chooseClaim(addresses, this.#statuses, nowMs);
       const settings = { address: addresses.join(), claim, source: layout().address, candidates };
-      this.#hasLease = true;
-      problem = (await requestKeeper({ type: "renew", leaseMs: LEASE_MS, ...settings })) ?? problem;
-    } else await this.#release();
+      this.#lease = "held";
+      const keeperProblem = await requestKeeper({ type: "renew", leaseMs: LEASE_MS, ...settings });
+      problem = keeperProblem ?? problem;
+    } else {
+      await this.#release();
+    }
     if (problem) this.#spreader.recordProblem(nowMs);
     const heldExtras = endpoint?.extraAddresses?.filter((each) => holdsIp(ipOf(each)));
     this.#report({ address, isHolder: holdsIp(ipOf(address)), heldExtras, problem });
@@ -183,7 +192,8 @@ export class AddressCandidate {
 
   async #findFault(): Promise<Fault | undefined> {
     const { client } = this.#options;
-    const [host, layout] = [this.#name, this.#options.layout()];
+    const host = this.#name;
+    const layout = this.#options.layout();
     const lasting = (text: string) => ({ text, isLasting: true });
     this.#watches ??= watchCluster(this.#options);
     const { map } = this.#watches.maps;
@@ -191,11 +201,9 @@ export class AddressCandidate {
     if (map?.maintenance.has(host) && this.#hasSuccessor) return lasting("it is in maintenance");
     const gateways = Array.from(this.#watches.gateways.daemons.values(), (each) => each.address);
     const port = this.#endpoint.current?.port;
-    if (
-      port !== portOf(layout, `gateway.${host}`) &&
-      gateways.some((each) => each.endsWith(`:${port}`))
-    )
-      return lasting(`its gateway does not use port ${port}`);
+    const usesPort = port === portOf(layout, `gateway.${host}`);
+    const isPortServed = gateways.some((each) => each.endsWith(`:${port}`));
+    if (isPortServed && !usesPort) return lasting(`its gateway does not use port ${port}`);
     const gateway = gateways.find((each) => each === addressOf(layout, `gateway.${host}`));
     const { status, wantedTimeoutMs: sessionTimeoutMs } = client;
     const view = { host, hasQuorum: status === "connected", sessionTimeoutMs, gateway, map };
@@ -203,10 +211,10 @@ export class AddressCandidate {
   }
 
   async #release(): Promise<void> {
-    if (!(this.#hasLease ?? this.#isHolder)) return;
+    if (!this.#hasLease) return;
     const problem = await this.#options.requestKeeper({ type: "release" });
     if (problem) this.#options.log.warn(`cannot release the floating address: ${problem}`);
-    else this.#hasLease = false;
+    else this.#lease = "released";
   }
 
   #report(report: AddressReport | undefined): void {
@@ -243,7 +251,8 @@ export class AddressCandidate {
   /** The role is recorded first, so that SERVER_DOWN reports a server that cannot start. */
   async #addNfsStandby(): Promise<void> {
     const { client, layout, runCommand } = this.#options;
-    const [role, { address }] = ["nfs" as const, layout()];
+    const role = "nfs";
+    const { address } = layout();
     if (!this.#candidates.get(this.#name)?.roles.includes(role)) {
       await updateHost(client, this.#name, (host) => ({
         ...host,

@@ -57,6 +57,7 @@ export class Eligibility {
       gateway !== undefined && this.#canReach(gateway, "end"),
       ...targets.map((address) => this.#canReach(address, "connect")),
     ]);
+    // Maps the description of each current fault to its grace period.
     const graces = new Map<string, AdaptiveTimeout>();
     if (!hasQuorum) graces.set("it cannot reach the monitor quorum", this.#quorumGrace);
     if (!hasGateway) graces.set("its gateway is not serving", this.#daemonGrace);
@@ -70,16 +71,22 @@ export class Eligibility {
     const nowMs = this.#nowMs();
     // A reconnection may take as long as the session lasts.
     if (hasQuorum) this.#quorumGrace.observe(sessionTimeoutMs / 2, nowMs);
+    return this.#trackFaults(graces, nowMs);
+  }
+
+  /** Records when each fault began and how long the ended ones took. Returns the gravest fault. */
+  #trackFaults(graces: ReadonlyMap<string, AdaptiveTimeout>, nowMs: number): Fault | undefined {
     for (const [text, { sinceMs, grace }] of this.#faults) {
       if (graces.has(text)) continue;
       grace.observe(nowMs - sinceMs, nowMs);
       this.#faults.delete(text);
     }
-    const faults = Array.from(graces, ([text, grace]) => {
+    const faults: Fault[] = [];
+    for (const [text, grace] of graces) {
       const sinceMs = this.#faults.get(text)?.sinceMs ?? nowMs;
       this.#faults.set(text, { sinceMs, grace });
-      return { text, isLasting: nowMs - sinceMs >= grace.currentMs(nowMs) };
-    });
+      faults.push({ text, isLasting: nowMs - sinceMs >= grace.currentMs(nowMs) });
+    }
     return faults.find(({ isLasting }) => isLasting) ?? faults[0];
   }
 

@@ -117,7 +117,8 @@ function assignRouterIds(ips: readonly string[]): Map<number, string> {
 function isReserved(ip: string, prefix: number): boolean {
   if (isIP(ip) !== 4) return false;
   const size = 2 ** (32 - prefix);
-  return [0, size - 1].includes(Buffer.from(ip.split(".").map(Number)).readUInt32BE() % size);
+  const hostPart = Buffer.from(ip.split(".").map(Number)).readUInt32BE() % size;
+  return hostPart === 0 || hostPart === size - 1;
 }
 
 /** Accepts only the canonical form, so that addresses can be compared as text. */

@@ -40,7 +40,8 @@ export async function requestKeeper(
   const path = hasUnit ? KEEPER_SOCKET : join(directory, SOCKET_FILE);
   const deadlineMs = performance.now() + REQUEST_TIMEOUT_MS;
   try {
-    for (let keeper: ChildProcess | undefined; performance.now() < deadlineMs; ) {
+    let keeper: ChildProcess | undefined;
+    while (performance.now() < deadlineMs) {
       const socket = connect(path).end(JSON.stringify(request));
       socket.setTimeout(REQUEST_TIMEOUT_MS, () => socket.destroy());
       const response = await text(socket).catch(() => "");

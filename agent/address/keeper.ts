@@ -51,7 +51,10 @@ interface Instance {
 export async function runKeeper(directory: string): Promise<void> {
   const { LISTEN_PID, WATCHDOG_USEC } = process.env;
   const isActivated = LISTEN_PID === `${process.pid}`;
-  if (!isActivated && !(await lockDirectory(directory))) return;
+  if (!isActivated) {
+    const hasLock = await lockDirectory(directory);
+    if (!hasLock) return;
+  }
   const path = join(directory, SOCKET_FILE);
   const keeper = new Keeper(directory);
   await keeper.removeAddresses();
@@ -91,7 +94,10 @@ class Keeper {
       text += chunk;
       if (text.length > MAX_REQUEST_LENGTH) socket.destroy();
     });
-    const respond = async () => socket.end(await this.#handle(text).then(() => OK, messageOf));
+    const respond = async (): Promise<void> => {
+      const response = await this.#handle(text).then(() => OK, messageOf);
+      socket.end(response);
+    };
     socket.on("end", () => void this.#queue.run(respond));
   }
 
@@ -178,10 +184,10 @@ class Keeper {
     this.#instance = undefined;
     const served = ips.filter((ip) => held.includes(ip) || holdsIp(ip));
     child.kill("SIGTERM");
-    const timer = setTimeout(
-      () => child.pid && process.kill(-child.pid, "SIGKILL"),
-      STOP_TIMEOUT_MS,
-    );
+    const killGroup = (): void => {
+      if (child.pid) process.kill(-child.pid, "SIGKILL");
+    };
+    const timer = setTimeout(killGroup, STOP_TIMEOUT_MS);
     await exited;
     clearTimeout(timer);
     await this.removeAddresses(ips);

@@ -16,8 +16,9 @@ export class Spreader {
   #holdDownMs = MIN_HOLD_DOWN_MS;
   #healthySinceMs: number | undefined;
   #claimedAtMs: number | undefined;
-  /** The address of the latest claim, and whether the previous poll still made that claim. */
+  /** The address of the latest claim. */
   #claimed: string | undefined;
+  /** Whether the previous poll chose an address to claim. */
   #isClaiming = false;
 
   constructor(host: string) {
@@ -43,7 +44,10 @@ export class Spreader {
     this.#isClaiming = address !== undefined;
     if (address === undefined) return undefined;
     // The claim has failed, for example because the holder gets no advertisements from this host.
-    if (isRepeated) return void this.recordProblem(nowMs);
+    if (isRepeated) {
+      this.recordProblem(nowMs);
+      return undefined;
+    }
     this.#claimed = address;
     this.#claimedAtMs = nowMs;
     return address;
@@ -53,7 +57,8 @@ export class Spreader {
     // The counts are unreliable while an address is moving.
     if (addresses.some((each) => listHolders(each, candidates).length !== 1)) return undefined;
     const byCount = candidates.toSorted((left, right) => left.held.length - right.held.length);
-    const [taker, donor] = [byCount.find(({ problem }) => !problem), byCount.at(-1)];
+    const taker = byCount.find(({ problem }) => !problem);
+    const donor = byCount.at(-1);
     if (taker?.host !== this.#host || donor === undefined) return undefined;
     if (donor.held.length - taker.held.length < 2) return undefined;
     return donor.held.find((address) => address !== addresses[0]);

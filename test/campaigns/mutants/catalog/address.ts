@@ -106,8 +106,8 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
     name: "address/repeats-failed-claim",
     invariant: "S25: a failed claim is repeated only after a hold-down.",
     file: "agent/address/spreader.ts",
-    find: "if (isRepeated) return void this.recordProblem(nowMs);",
-    replace: "void isRepeated;",
+    find: "if (isRepeated) {",
+    replace: "if (isRepeated && false) {",
     killedBy: { test: "test/agent/address/spreader.test.ts", title: "ignores its claims" },
   },
 ];
