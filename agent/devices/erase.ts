@@ -66,10 +66,18 @@ export async function eraseDisk(disk: ManagedDisk): Promise<string> {
     throw errorWithHint("FAILED", messageOf(error), hint);
   }
   await forgetDisk(disk);
-  if (disk.sealedTo && device)
-    return `Erased the key slots of ${disk.description}, and checked that none is left. Deleted this host's key and header copy. A header copy that is kept elsewhere could still open it.`;
-  if (disk.sealedTo)
-    return `Deleted this host's key and header copy, but could not reach ${disk.description}. If its header survives, the cluster key still opens it, also after a rotation.`;
-  const outcome = device ? "Erased the signature of" : "Could not reach";
-  return `${outcome} ${disk.description}, which this host no longer mounts. It was not encrypted, so its data stays readable until it is overwritten.${device ? "" : " The drive may be in use again, so check kelp disk ls before you wipe it."}`;
+  return describeErasure(disk, { wasReached: device !== undefined });
+}
+
+function describeErasure(
+  { description, sealedTo }: ManagedDisk,
+  { wasReached }: { wasReached: boolean },
+): string {
+  if (sealedTo && wasReached)
+    return `Erased the key slots of ${description}, and checked that none is left. Deleted this host's key and header copy. A header copy that is kept elsewhere could still open it.`;
+  if (sealedTo)
+    return `Deleted this host's key and header copy, but could not reach ${description}. If its header survives, the cluster key still opens it, also after a rotation.`;
+  const state = `${description}, which this host no longer mounts. It was not encrypted, so its data stays readable until it is overwritten.`;
+  if (wasReached) return `Erased the signature of ${state}`;
+  return `Could not reach ${state} The drive may be in use again, so check kelp disk ls before you wipe it.`;
 }

@@ -14,7 +14,7 @@ import { runTool } from "./block-device.ts";
 
 /** The label until the file system exists. Such a device has never held data. */
 export const UNFINISHED_LABEL = "kelp-unfinished";
-/** The last two, because a passphrase that the owner adds takes the first free slot. */
+/** Kelp uses the last two key slots, because a passphrase that the owner adds takes the first free slot. */
 const SLOTS = ["30", "31"] as const;
 const TOKEN_TYPE = "kelp";
 /** The keys are random, so a slow derivation would only delay the boot. */

@@ -83,7 +83,9 @@ export function shredKeyFiles(uuid: string): void {
 export async function withDeviceLock<T>(work: () => Promise<T>): Promise<T> {
   await createPublicDirectory(STATE_DIRECTORY);
   const lock = new AbortController();
-  for (let seconds = 0; !(await lockDirectory(STATE_DIRECTORY, lock.signal)); seconds++) {
+  for (let seconds = 0; ; seconds++) {
+    const hasLock = await lockDirectory(STATE_DIRECTORY, lock.signal);
+    if (hasLock) break;
     if (seconds === LOCK_TIMEOUT_SECONDS)
       throw new OperationError("BUSY", "another command is changing this host's devices");
     await delay(1_000);
@@ -131,7 +133,9 @@ export async function forgetDisk(disk: ManagedDisk): Promise<void> {
 }
 
 function formatUnits({ uuid, sealedTo }: ManagedDisk): Record<string, string> {
-  const device = `dev-disk-${`by-uuid/${uuid}`.replaceAll("-", "\\x2d").replace("/", "-")}.device`;
+  // systemd names a device's unit after its path, with "-" escaped and "/" replaced by "-".
+  const escapedLink = `by-uuid/${uuid}`.replaceAll("-", "\\x2d").replace("/", "-");
+  const device = `dev-disk-${escapedLink}.device`;
   const unlockUnit = `kelp-unlock-${idOf(uuid)}.service`;
   const unlock = `${UNIT_HEADER}
 [Unit]

@@ -9,7 +9,7 @@ import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { type DiskSeal, listRecipients, recoverDiskKeys } from "../../cluster/auth/disk-keys.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { sanitize } from "../../cluster/base/format.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { isRoot } from "../../cluster/kv/path-owner.ts";
@@ -84,27 +84,20 @@ export async function prepareDevices(
     for (const device of blank) refuseDamagedDisk(device, listMissingDisks(), options.replaces);
     const target = blank.length > 0 ? chooseSealTarget(options) : undefined;
     const recovered = await recoverKeys(devices, options.keys);
-    if (blank.length > 0) {
-      const warning = "\n    It is not empty. If it is a damaged disk, its data will be lost.";
-      const lines = blank.map(
-        (each) => `\n  ${describeDevice(each)}${each.hasData ? warning : ""}`,
-      );
-      options.confirm?.(
-        `this formats these devices ${target ? "with" : "without"} encryption:${lines.join("")}`,
-      );
-    }
+    if (blank.length > 0) options.confirm?.(describeFormatting(blank, target));
     const mountPoints: string[] = [];
     for (const device of devices) {
       const description = describeDevice(device);
       const uuid = findUuid(device) ?? randomUUID();
-      if (blank.includes(device)) {
+      const isBlank = blank.includes(device);
+      if (isBlank) {
         options.notify(`formatting ${description}`);
         await formatDevice(device, uuid, target);
       }
-      const isEncrypted = blank.includes(device) ? target !== undefined : isLuks(device);
-      const sealedTo = isEncrypted
-        ? await saveKeyFiles(openLuks(uuid, device.path), recovered.get(device))
-        : undefined;
+      const isEncrypted = isBlank ? target !== undefined : isLuks(device);
+      let sealedTo: SealTarget | undefined;
+      if (isEncrypted)
+        sealedTo = await saveKeyFiles(openLuks(uuid, device.path), recovered.get(device));
       if (options.encryptFor && !isEncrypted)
         options.notify(`warning: ${device.path} was formatted earlier, without encryption`);
       await mountDisk({ uuid, description, sealedTo }, device.path);
@@ -115,14 +108,25 @@ export async function prepareDevices(
   });
 }
 
+function describeFormatting(blank: readonly BlockDevice[], target: SealTarget | undefined): string {
+  const warning = "\n    It is not empty. If it is a damaged disk, its data will be lost.";
+  const lines = blank.map((each) => `\n  ${describeDevice(each)}${each.hasData ? warning : ""}`);
+  return `this formats these devices ${target ? "with" : "without"} encryption:${lines.join("")}`;
+}
+
 /** Returns the devices to format. Throws unless Kelp has prepared all of the others. */
 export function selectBlank(devices: readonly BlockDevice[], mayFormat: boolean): BlockDevice[] {
-  const identities = devices.map((device) => findUuid(device) ?? device.path);
-  const repeated = devices[identities.findIndex((each, at) => identities.indexOf(each) !== at)];
-  if (repeated) throw usageError(`${repeated.path} is given twice, or with a copy of itself`);
+  const seen = new Set<string>();
+  for (const device of devices) {
+    const identity = findUuid(device) ?? device.path;
+    if (seen.has(identity))
+      throw usageError(`${device.path} is given twice, or with a copy of itself`);
+    seen.add(identity);
+  }
   const blank = devices.filter((device) => findUuid(device) === undefined);
   for (const device of blank) {
-    if (mayFormat && isLuks(device) && findUuid(device, UNFINISHED_LABEL)) continue;
+    const isUnfinished = isLuks(device) && findUuid(device, UNFINISHED_LABEL) !== undefined;
+    if (mayFormat && isUnfinished) continue;
     const reason = mayFormat ? whyNotBlank(device) : "Kelp has not formatted it";
     if (reason === undefined) continue;
     const hint = mayFormat
@@ -142,8 +146,9 @@ export function refuseDamagedDisk(
   const details = describeDevice({ ...device, path: "" });
   const matches = missing.filter(({ description }) => description.endsWith(details));
   const paths = matches.map(({ uuid }) => mountPointOf(uuid));
-  if (!device.hasData || paths.length === 0 || paths.some((path) => replaces.includes(path)))
-    return;
+  if (!device.hasData || paths.length === 0) return;
+  const isGivenUp = paths.some((path) => replaces.includes(path));
+  if (isGivenUp) return;
   throw refusalError(
     `${device.path} may be the disk of ${paths.join(" or ")}, with a damaged header`,
     `${REPAIR_HINT} To give it up, use kelp disk replace, or kelp disk erase if no OSD uses it.`,
@@ -198,18 +203,28 @@ function chooseSealTarget({ keys, encryptFor: host }: DeviceOptions): SealTarget
   throw refusalError("this host's credential predates disk encryption", hint);
 }
 
-/** Returns the keys that this host lacks. Refuses a disk that the cluster key could not recover. */
-async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | undefined) {
+/** Returns the encrypted devices whose key this host lacks. Refuses a disk of another cluster key. */
+function listLockedDevices(devices: readonly BlockDevice[], source: KeySource | undefined) {
   const isKnown = ({ recipient }: DiskSeal) => source?.recipients.includes(recipient) ?? true;
-  const locked = devices.flatMap((device) => {
+  const locked: { device: BlockDevice; luks: LuksDevice; seals: DiskSeal[] }[] = [];
+  for (const device of devices) {
     const uuid = findUuid(device);
-    if (uuid === undefined || !isLuks(device)) return [];
+    if (uuid === undefined || !isLuks(device)) continue;
     const luks = openLuks(uuid, device.path);
     const seals = luks.listSeals().filter(isKnown);
-    if (seals.length > 0) return luks.findSeal() ? [] : { device, luks, seals };
-    const hint = "Use the newest key file of the cluster that it belongs to.";
-    throw refusalError(`${device.path} is encrypted for another cluster key`, hint);
-  });
+    if (seals.length === 0) {
+      const hint = "Use the newest key file of the cluster that it belongs to.";
+      throw refusalError(`${device.path} is encrypted for another cluster key`, hint);
+    }
+    const hasKey = luks.findSeal() !== undefined;
+    if (!hasKey) locked.push({ device, luks, seals });
+  }
+  return locked;
+}
+
+/** Returns the keys that this host lacks. Refuses a disk that the cluster key could not recover. */
+async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | undefined) {
+  const locked = listLockedDevices(devices, source);
   const all = locked.flatMap(({ seals }) => seals);
   const keys = all.length > 0 ? await source?.recover(all) : [];
   const recovered = new Map<BlockDevice, Uint8Array>();
@@ -233,6 +248,7 @@ async function saveKeyFiles(luks: LuksDevice, recovered?: Uint8Array): Promise<S
 }
 
 async function formatDevice(device: BlockDevice, uuid: string, target: SealTarget | undefined) {
+  assert(findUuid(device) === undefined, `${device.path} must not be formatted a second time`);
   const unfinished = findUuid(device, UNFINISHED_LABEL);
   if (unfinished !== undefined) {
     if (device.children) runTool(["cryptsetup", "close", mappingOf(unfinished)]);
