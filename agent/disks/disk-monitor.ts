@@ -98,6 +98,7 @@ export class DiskMonitor {
     this.#disks = this.#disks.filter(({ report }) => report.osd !== osd);
   }
 
+  /** Brings the watched disks up to date with the host's OSDs, and returns them. */
   #listDisks(): WatchedDisk[] {
     const watch = (id: number, role: DiskReport["role"], path: string, file: string) => {
       const known = this.#disks.find((disk) => disk.file === file && disk.report.osd === id);
@@ -105,14 +106,13 @@ export class DiskMonitor {
       const report = { osd: osdId(id), role, path, drives, isSystemDisk: false };
       return known ?? { file, report: { ...report, state: "ok" as const } };
     };
-    this.#disks = this.#options
-      .listOsds()
-      .flatMap(({ id, disk, metadata }) => [
-        ...(disk ? [watch(id, "data", disk, join(disk, IDENTITY_FILE))] : []),
-        ...(metadata
-          ? [watch(id, "metadata", dirname(metadata), join(metadata, GENERATION_FILE))]
-          : []),
-      ]);
+    const disks: WatchedDisk[] = [];
+    for (const { id, disk, metadata } of this.#options.listOsds()) {
+      if (disk) disks.push(watch(id, "data", disk, join(disk, IDENTITY_FILE)));
+      if (metadata)
+        disks.push(watch(id, "metadata", dirname(metadata), join(metadata, GENERATION_FILE)));
+    }
+    this.#disks = disks;
     this.#cache = undefined;
     return this.#disks;
   }
@@ -143,10 +143,12 @@ export class DiskMonitor {
     const { cluster: foundCluster = cluster, osd: foundOsd, uuid } = parseObject(result.text);
     disk.report = { ...disk.report, uuid: typeof uuid === "string" ? uuid : undefined };
     if (result.state !== "ok") return result.state;
-    if (foundCluster !== cluster || (foundOsd ?? osd) !== osd) return "unmounted";
+    const isOtherDisk = foundCluster !== cluster || (foundOsd ?? osd) !== osd;
+    if (isOtherDisk) return "unmounted";
     disk.isNew = role === "data" && foundOsd === undefined;
     const drives = await listDrives(path, root);
-    if (mount?.id === (await findMount(path, root))?.id) this.#recordDrives(disk, drives);
+    const mountAfter = await findMount(path, root);
+    if (mount?.id === mountAfter?.id) this.#recordDrives(disk, drives);
     disk.report = { ...disk.report, isSystemDisk: mount?.isSystemDisk === true };
     if (mount?.isReadOnly) return "read-only";
     if (performance.now() >= (disk.smartDueMs ?? 0)) void this.#readSmart(disk);

@@ -35,8 +35,9 @@ export async function probeFile(path: string, timeoutMs: number) {
   const isUnsupported = /Invalid argument|iflag/.test(direct.err);
   const { exitCode, out, err } = isUnsupported ? await read() : direct;
   if (exitCode === undefined) return undefined;
+  if (exitCode === 0) return { state: "ok", text: out } as const;
   const isAbsent = /No such file|Not a directory|Permission denied/.test(err);
-  return { state: exitCode === 0 ? "ok" : isAbsent ? "unmounted" : "failed", text: out } as const;
+  return { state: isAbsent ? "unmounted" : "failed", text: out } as const;
 }
 
 /** The root helper opens only these devices. Opening others, such as a watchdog, has side effects. */

@@ -85,12 +85,14 @@ function listPorts(layout: Layout, extraPorts: readonly number[]): HostReport["l
   const own = [portOf(layout, "agent"), ...extraPorts];
   const ports = own.map((port) => ({ name: "agent", port, mayBeClosed: false }));
   for (const { name, isStopped } of layout.daemons) {
+    if (isStopped) continue;
     const listeners =
       kindOf(name) === "osd" ? [name, `${name} heartbeat`] : listListeners(layout, name);
-    for (const listener of isStopped ? [] : listeners) {
+    for (const listener of listeners) {
       if (![layout.address, "0.0.0.0", "::"].includes(ipOf(layout, listener))) continue;
       // A standby NFS server does not listen, and a standalone monitor has no peer port.
-      const mayBeClosed = listener === (kindOf(name) === "nfs" ? name : `${name} peers`);
+      const optionalListener = kindOf(name) === "nfs" ? name : `${name} peers`;
+      const mayBeClosed = listener === optionalListener;
       ports.push({ name, port: portOf(layout, listener), mayBeClosed });
     }
   }
@@ -99,11 +101,13 @@ function listPorts(layout: Layout, extraPorts: readonly number[]): HostReport["l
 
 /** These directories exist only while their disks are mounted, so a bare mount point stays empty. */
 function listStores(directory: string, { daemons }: Layout) {
-  const stores = daemons.flatMap(({ name, isStopped, disk = join(directory, name), metadata }) => {
-    if (kindOf(name) === "mon") return { name, path: disk };
-    if (kindOf(name) !== "osd" || isStopped) return [];
-    return [storeDirectory(disk), ...(metadata ? [metadata] : [])].map((path) => ({ name, path }));
-  });
+  const stores: { name: string; path: string }[] = [];
+  for (const { name, isStopped, disk = join(directory, name), metadata } of daemons) {
+    if (kindOf(name) === "mon") stores.push({ name, path: disk });
+    if (kindOf(name) !== "osd" || isStopped) continue;
+    stores.push({ name, path: storeDirectory(disk) });
+    if (metadata) stores.push({ name, path: metadata });
+  }
   return stores.slice(0, MAX_HOST_ITEMS);
 }
 
@@ -112,9 +116,9 @@ export function readCredentials(
   { tls, daemons, member }: Layout,
   revocations: Revocations = new Map(),
 ): Promise<CredentialSample[]> {
-  const names = daemons.flatMap(({ name, isStopped }) =>
-    tls && !isStopped && definitionOf(name).role ? name : [],
-  );
+  const names = daemons
+    .filter(({ name, isStopped }) => tls && !isStopped && definitionOf(name).role !== undefined)
+    .map(({ name }) => name);
   if (member?.hasClusterKey === false) names.push(`agent.${member.name}`);
   const samples = names.slice(0, MAX_HOST_ITEMS).map(async (name) => {
     const path = credentialPath(directory, name);
@@ -158,7 +162,9 @@ async function readTail(path: string, maxBytes: number): Promise<Uint8Array> {
     const { size } = await file.stat();
     const buffer = Buffer.alloc(Math.min(size, maxBytes));
     const { bytesRead } = await file.read(buffer, 0, buffer.length, size - buffer.length);
-    return buffer.subarray(size > maxBytes ? buffer.indexOf("\n") + 1 || bytesRead : 0, bytesRead);
+    if (size <= maxBytes) return buffer.subarray(0, bytesRead);
+    const newline = buffer.indexOf("\n");
+    return buffer.subarray(newline === -1 ? bytesRead : newline + 1, bytesRead);
   } finally {
     await file.close();
   }

@@ -14,7 +14,8 @@ async function timeSyncs(fs: typeof import("node:fs/promises"), directory: strin
   try {
     await fs.rm(path, { force: true });
     const file = await fs.open(path, "wx");
-    for (const endMs = performance.now() + 1_000; times.length < 9 && performance.now() < endMs; ) {
+    const endMs = performance.now() + 1_000;
+    while (times.length < 9 && performance.now() < endMs) {
       const startMs = performance.now();
       await file.write(Buffer.alloc(4_096, 1), 0, 4_096, 0);
       await file.datasync();
@@ -54,8 +55,11 @@ export class SyncProbe {
     for (const path of paths)
       this.#inFlight.set(path, new Promise((resolve) => pending.set(path, resolve)));
     const finish = ([path, outcome]: [string, Outcome]): void => {
-      pending.get(path)?.(outcome);
-      if (pending.delete(path)) this.#inFlight.delete(path);
+      const resolve = pending.get(path);
+      if (resolve === undefined) return;
+      resolve(outcome);
+      pending.delete(path);
+      this.#inFlight.delete(path);
     };
     const abandon = (reason: unknown): void => {
       for (const path of paths) finish([path, { error: `the probe's process failed (${reason})` }]);
