@@ -199,16 +199,28 @@ export function listListeners({ tls }: Layout, name: string): string[] {
   return keys.map((key) => (key === "main" ? name : `${name} ${key}`));
 }
 
-export function portOf({ ports }: Pick<Layout, "ports">, listener: string): number {
+/** Splits a listener's name, such as "mon.1 peers", into its daemon and its key in `ports`. */
+function parseListener(listener: string): { name: string; key: string } {
   const [name = "", key = "main"] = listener.split(" ");
-  return ports[listener] ?? (name === "agent" ? AGENT_PORT : (definitionOf(name).ports[key] ?? 0));
+  return { name, key };
+}
+
+export function portOf({ ports }: Pick<Layout, "ports">, listener: string): number {
+  const { name, key } = parseListener(listener);
+  const configured = ports[listener];
+  if (configured !== undefined) return configured;
+  if (name === "agent") return AGENT_PORT;
+  return definitionOf(name).ports[key] ?? 0;
 }
 
 /** `layout.listen` applies only to listeners that authenticate their clients (invariant S16). */
 function listenIpOf(layout: Layout, listener: string): string {
-  const [name = "", key = "main"] = listener.split(" ");
+  const { name, key } = parseListener(listener);
+  const ownAddress = findEntry(layout, name)?.address;
+  if (ownAddress !== undefined) return ownAddress;
   const isAuthenticated = key === "dashboard" || (key === "main" && kindOf(name) === "gateway");
-  return findEntry(layout, name)?.address ?? ((isAuthenticated && layout.listen) || layout.address);
+  if (isAuthenticated && layout.listen) return layout.listen;
+  return layout.address;
 }
 
 /** Returns the IP address at which local clients reach the listener. */

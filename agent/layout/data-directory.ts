@@ -93,7 +93,8 @@ function whyDefaultIsForeign(dir: string | undefined): string | undefined {
 /** Returns a user other than root and the caller who owns the directory or its layout. */
 function findUntrustedOwner(path: string): number | undefined {
   const { SUDO_UID } = process.env;
-  const trusted = [0, STARTING_UID, ...(STARTING_UID === 0 && SUDO_UID ? [Number(SUDO_UID)] : [])];
+  const trusted = [0, STARTING_UID];
+  if (STARTING_UID === 0 && SUDO_UID) trusted.push(Number(SUDO_UID));
   const owners = [
     lstatSync(path, { throwIfNoEntry: false })?.uid,
     existsSync(path) ? statSync(path).uid : undefined,

@@ -38,11 +38,11 @@ export async function readAdvancedFiles(
   const files = new Map<string, string>();
   for (const name of listFileNames(layout)) {
     const path = name === CLUSTER_KEY_FILE ? keyPath(directory) : credentialPath(directory, name);
-    const { current, next, previous = next && current } = splitKeyFile(await readKeyFile(path));
-    files.set(
-      name,
-      formatKeyFile({ current: next ?? current, ...(keepsPrevious && { previous }) }),
-    );
+    const stored = splitKeyFile(await readKeyFile(path));
+    const current = stored.next ?? stored.current;
+    // A file without a next generation has been advanced already.
+    const previous = stored.previous ?? (stored.next && stored.current);
+    files.set(name, formatKeyFile(keepsPrevious ? { current, previous } : { current }));
   }
   return files;
 }
@@ -62,8 +62,10 @@ export function prepareKeyFiles(
     throw usageError(`the key file of ${name} is not from this rotation; use kelp auth rekey-host`);
   });
   return async (): Promise<void> => {
-    const authorities = layout.tls && (await entries[0]?.keyring.exportAuthorities());
-    if (authorities) await saveCredential(directory, "ca", authorities);
+    if (layout.tls) {
+      const authorities = await entries[0]?.keyring.exportAuthorities();
+      if (authorities) await saveCredential(directory, "ca", authorities);
+    }
     for (const { name, text } of entries) {
       if (name === CLUSTER_KEY_FILE) await writeDurableFile(keyPath(directory), text);
       else await saveCredential(directory, name, text);

@@ -46,7 +46,7 @@ export interface HostMembership {
   readonly id: number;
   readonly name: string;
   readonly hasClusterKey: boolean;
-  /** Equals that of the host's record until another machine replaces this one. Release 0.2 wrote none. */
+  /** Equals the hash in the host's record until another machine replaces this one. Release 0.2 wrote none. */
   readonly secretHash?: string | undefined;
   /** The connect string. The agent updates it whenever the monitors change. */
   readonly coordinator: string;
@@ -232,15 +232,18 @@ function isValidEntry(entry: DaemonEntry, layout: Layout) {
   const { name, address, isStopped = false, host, disk, metadata } = entry;
   const isOsd = kindOf(name) === "osd";
   const isNumbered = isOsd || kindOf(name) === "mon" || !isJoined(layout);
+  const namePattern = isNumbered ? /^[a-z]+\.\d+$/ : /^[a-z]+\.[a-z0-9-]+$/;
+  const isUnique = findEntry(layout, name) === entry;
+  const needsDisk = isOsd && isJoined(layout);
   return (
     KIND_NAMES.includes(kindOf(name)) &&
-    (isNumbered ? /^[a-z]+\.\d+$/ : /^[a-z]+\.[a-z0-9-]+$/).test(name) &&
-    findEntry(layout, name) === entry &&
+    namePattern.test(name) &&
+    isUnique &&
     isOptional(address, isIP) &&
     typeof isStopped === "boolean" &&
     isText(host) === isOsd &&
     isOptional(metadata, (path) => isAbsolute(path) && isMetadataName(basename(path))) &&
-    (isOsd && isJoined(layout) ? isAbsolute(disk ?? "") : disk === undefined)
+    (needsDisk ? isAbsolute(disk ?? "") : disk === undefined)
   );
 }
 

@@ -43,7 +43,8 @@ process.on("exit", () => {
  */
 export async function lockDirectory(directory: string, signal?: AbortSignal): Promise<boolean> {
   const stats = statSync(directory, { bigint: true });
-  const [abstract, file] = [createLockServer(), createLockServer()];
+  const abstract = createLockServer();
+  const file = createLockServer();
   // Systems without abstract sockets fail with another code; there the lock is not enforced.
   const isNameTaken = (await listen(abstract, abstractNameOf(stats))) === "EADDRINUSE";
   if (isNameTaken && hasTrustedHolder(stats)) return false;
@@ -83,7 +84,8 @@ async function claimSocketFile(server: Server, handle: number) {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     if (await isAnyListening(listSocketFiles(handle))) return "busy";
     const own = `${pathOf(handle)}/lock.${randomBytes(8).toString("hex")}`;
-    if ((await listen(server, own)) !== undefined) return "unwritable";
+    const errorCode = await listen(server, own);
+    if (errorCode !== undefined) return "unwritable";
     const others = listSocketFiles(handle).filter((path) => path !== own);
     // An earlier holder may have removed this socket as stale, between its bind and its listen.
     if (!(await isAnyListening(others)) && existsSync(own)) {
@@ -128,8 +130,9 @@ function hasTrustedHolder(directory: BigIntStats): boolean {
 function hasOpenFile(pid: string, { dev, ino }: BigIntStats): boolean | undefined {
   const mayMatch = (fd: string): boolean => {
     const info = tryCall(() => readFileSync(`/proc/${pid}/fdinfo/${fd}`, "utf8")) ?? "";
+    const flags = Number.parseInt(/^flags:\t(\d+)/m.exec(info)?.[1] ?? "0", 8);
     // Any user can open the directory with O_PATH, and have a setuid program inherit the descriptor.
-    if (Number.parseInt(/^flags:\t(\d+)/m.exec(info)?.[1] ?? "0", 8) & O_PATH) return false;
+    if (flags & O_PATH) return false;
     // Skip other inodes without a stat, which could hang on a dead disk. Linux lists them since 5.14.
     return !info.includes("\nino:") || info.includes(`\nino:\t${ino}\n`);
   };

@@ -41,17 +41,20 @@ export async function assignPorts(
   const reserved = new Set(Object.values(preferred));
   const assigned = new Set<number>();
   for (const [listener, from] of Object.entries(preferred)) {
-    let port = from === 0 ? randomPort() : from;
+    const isRandom = from === 0;
+    let port = isRandom ? randomPort() : from;
     for (let attemptsLeft = MAX_ATTEMPTS; ; attemptsLeft--) {
-      const isReserved = port === from ? assigned.has(port) : reserved.has(port);
-      if (!isReserved && (from !== 0 || (await claim(port))) && (await isFree(port))) break;
+      let isUsable = port === from ? !assigned.has(port) : !reserved.has(port);
+      if (isUsable && isRandom) isUsable = await claim(port);
+      if (isUsable) isUsable = await isFree(port);
+      if (isUsable) break;
       if (attemptsLeft === 0) throw new ClusterError("UNREACHABLE", `no free port on ${LOOPBACK}`);
       port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
     }
     reserved.add(port);
     assigned.add(port);
     ports[listener] = port;
-    if (from !== 0 && port !== from) reassignments.push({ listener, from, to: port });
+    if (!isRandom && port !== from) reassignments.push({ listener, from, to: port });
   }
   return { ports, reassignments };
 }
@@ -136,7 +139,9 @@ export async function findOsdPort(layout: Layout): Promise<number> {
   const taken = daemons.map(({ name }) => portOf(layout, name));
   for (let port = FIRST_OSD_PORT; port < LAST_OSD_PORT; port += 2) {
     if (taken.includes(port) || taken.includes(port + 1)) continue;
-    if (!((await tryListen(address, port)) || (await tryListen(address, port + 1)))) return port;
+    if ((await tryListen(address, port)) !== undefined) continue;
+    if ((await tryListen(address, port + 1)) !== undefined) continue;
+    return port;
   }
   throw usageError(`no free port for an OSD between ${FIRST_OSD_PORT} and ${LAST_OSD_PORT}`);
 }
@@ -172,8 +177,10 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
     if (contains(path, context.directory)) throw problem(`it contains ${context.directory}`);
     const requireWritable = () => access(path, constants.W_OK | constants.X_OK);
     await requireWritable().catch(async ({ code }) => {
-      const refusal = code === "EACCES" && (await requestOwnership(path));
-      if (refusal) throw problem(`${refusal}; it must be empty and writable by the user kelp`);
+      if (code === "EACCES") {
+        const refusal = await requestOwnership(path);
+        if (refusal) throw problem(`${refusal}; it must be empty and writable by the user kelp`);
+      }
       await requireWritable();
     });
     if (context.isMetadata) {

@@ -91,7 +91,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     invariant: "S16: kelp up exposes only ports that authenticate their clients.",
     file: "agent/layout/daemons.ts",
     find: "(isAuthenticated && layout.listen)",
-    replace: "layout.listen",
+    replace: "(layout.listen)",
     killedBy: { test: "test/agent/local/listen.test.ts", title: "exposes only S3" },
   },
   {
