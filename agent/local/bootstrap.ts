@@ -108,19 +108,20 @@ async function ensureKey(
   if (found && existing && isCurrent) return { ...existing, user: found };
   // A key that only gets a new secret keeps its policy.
   const key = { ...namesake, ...(preset ?? createKeyPair({ createdMs: Date.now(), randomBytes })) };
+  if (found === undefined) {
+    const user = await users.create(
+      // The role applies to the sign-in link, and not to this key (invariant A3).
+      newUser({ name: DEFAULT_USER, role: "admin", keys: [key], createdMs: key.createdMs }),
+      // If the default user was removed, the new one inherits its buckets.
+      { reuseId: true },
+    );
+    return { ...key, user };
+  }
   const isKept = ({ accessKey }: UserKey) => accessKey !== existing?.accessKey;
-  const user =
-    found === undefined
-      ? await users.create(
-          // The role applies to the sign-in link, and not to this key (invariant A3).
-          newUser({ name: DEFAULT_USER, role: "admin", keys: [key], createdMs: key.createdMs }),
-          // If the default user was removed, the new one inherits its buckets.
-          { reuseId: true },
-        )
-      : await users.update(DEFAULT_USER, (old) => ({
-          ...old,
-          keys: [key, ...old.keys.filter(isKept)],
-        }));
+  const user = await users.update(DEFAULT_USER, (old) => ({
+    ...old,
+    keys: [key, ...old.keys.filter(isKept)],
+  }));
   return { ...key, user };
 }
 
@@ -151,12 +152,12 @@ export async function reconcileCredentials(
     if (layout.listen) hosts.push(...hostname().split(".", 1));
     const required = role === "gateway" ? hosts : [];
     const keyId = await readCurrentKeyId(credentialPath(directory, name), required);
-    if (keyId && keyId === (await readCredential(access.client, name))?.record.keyId) continue;
-    await saveCredential(
-      directory,
-      name,
-      await issueDaemonCredential(access, role, idOf(name), hosts),
-    );
+    if (keyId) {
+      const stored = await readCredential(access.client, name);
+      if (stored?.record.keyId === keyId) continue;
+    }
+    const credential = await issueDaemonCredential(access, role, idOf(name), hosts);
+    await saveCredential(directory, name, credential);
   }
 }
 
@@ -167,9 +168,11 @@ async function readCurrentKeyId(
 ): Promise<string | undefined> {
   try {
     const { credential } = await Keyring.open(path);
-    const isCurrent = credential && Date.now() < renewalTimeOf(credential.certificate);
+    if (credential === undefined) return undefined;
+    const { certificate } = credential;
+    const isCurrent = Date.now() < renewalTimeOf(certificate);
     const isNamed = (host: string) =>
-      credential?.certificate[isIP(host) ? "checkIP" : "checkHost"](host);
+      isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host);
     return isCurrent && hosts.every(isNamed) ? credential.principal.keyId : undefined;
   } catch (error) {
     if (isClusterError(error, "CONFIG_INVALID")) return undefined;

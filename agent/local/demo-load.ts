@@ -86,7 +86,8 @@ export class DemoLoad {
     const index = this.#digests.size < OBJECT_COUNT ? this.#digests.size : requests % OBJECT_COUNT;
     const key = keyOf(index);
     const isLarge = index % 2 === 0;
-    if (this.#digests.has(index) && (isLarge || requests % 3 !== 0)) {
+    const isOverwrite = !isLarge && requests % 3 === 0;
+    if (this.#digests.has(index) && !isOverwrite) {
       const digest = digestOf((await this.#client.send({ method: "GET", bucket, key })).body);
       if (digest === this.#digests.get(index) || this.#unacknowledged.get(digest) === index) return;
       throw new Error(`a read of ${key} returned the wrong data`);

@@ -179,7 +179,8 @@ export class LocalCluster {
     for (const daemon of deferred) if (daemon.layer < LAYER.server) supervisor.run(daemon);
     // The pools are created with the redundancy that the running OSDs allow.
     if (presets?.buckets.length || (await readRecordedPools(access.client)) === undefined) {
-      await Promise.all(startups.filter((_, at) => kindOf(daemons[at]?.name ?? "") === "osd"));
+      const osdStartups = startups.filter((_, index) => daemons[index]?.layer === LAYER.osd);
+      await Promise.all(osdStartups);
     }
     await this.#createBuckets(key, abort);
     for (const daemon of deferred) if (daemon.layer === LAYER.server) supervisor.run(daemon);
@@ -231,7 +232,10 @@ export class LocalCluster {
       throw errorWithHint("FAILED", problem, `See its log. To start without it, use ${option}.`);
     }
     const failedCount = this.#failed.filter((each) => kindOf(each) === kind).length;
-    if (failedCount >= daemonsOf(layout, kind).length / (kind === "mon" ? 2 : 1))
+    const count = daemonsOf(layout, kind).length;
+    // The cluster needs a majority of its monitors, and one OSD.
+    const fatalCount = kind === "mon" ? count / 2 : count;
+    if (failedCount >= fatalCount)
       throw errorWithHint("FAILED", problem, "See its log, and docs/how-to/lost-monitors.md.");
     notify(`${problem}; continuing without it`);
   }

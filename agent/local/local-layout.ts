@@ -40,7 +40,8 @@ export function newLayout(cluster: string, options: LayoutOptions): Layout {
   const erasure = profile && formatProfile(profile);
   const size = profile ? profile.k + profile.m : 3;
   // One more OSD than a PG needs lets the cluster recover from the loss of one.
-  const { single, osds = single ? 1 : size + 1, hosts = single ? 1 : size + 1 } = options;
+  const defaultCount = options.single ? 1 : size + 1;
+  const { single, osds = defaultCount, hosts = defaultCount } = options;
   if (erasure && osds < size)
     throw usageError(`--erasure ${erasure} needs at least ${size} OSDs, got --osds ${osds}`);
   const { monitors = single ? 1 : 3, gateways = 1, nbd = !single, nfs = !single } = options;
@@ -57,15 +58,15 @@ function defaultProfile(osds = Number.POSITIVE_INFINITY): ErasureProfile {
 
 /** Returns the reason that the options conflict with an existing cluster, or undefined. */
 export function findLayoutConflict(layout: Layout, options: LayoutOptions): string | undefined {
-  const [monitors, osds] = [daemonsOf(layout, "mon").length, osdsOf(layout).length];
+  const monitors = daemonsOf(layout, "mon").length;
+  const osds = osdsOf(layout).length;
   if ((options.monitors ?? monitors) !== monitors) {
     return `it has ${formatQuantity(monitors, "monitor")}, and that number cannot be changed`;
   }
   if ((options.osds ?? osds) < osds) {
     return `it has ${formatQuantity(osds, "OSD")}, and reducing that number would lose data`;
   }
-  const { erasure } = options;
-  if (erasure && (erasure === true ? !layout.erasure : formatProfile(erasure) !== layout.erasure)) {
+  if (!matchesErasure(layout, options.erasure)) {
     const current = layout.erasure ? `uses erasure coding ${layout.erasure}` : "is replicated";
     return `its S3 data pool ${current}; use kelp bucket convert to move data to another pool`;
   }
@@ -73,6 +74,12 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
   const hosts = hostCount(layout);
   if (Math.min(options.hosts ?? hosts, osds) === hosts) return undefined;
   return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp disk add HOST to add a host`;
+}
+
+function matchesErasure(layout: Layout, wanted: LayoutOptions["erasure"]): boolean {
+  if (!wanted) return true;
+  if (wanted === true) return Boolean(layout.erasure);
+  return formatProfile(wanted) === layout.erasure;
 }
 
 export function updateLayout(old: Layout, options: LayoutOptions): Layout {

@@ -70,7 +70,8 @@ export function parseKey(
 
 /** Returns the value of NAME, or the contents of the file at NAME_FILE. */
 function takeVariable(env: NodeJS.ProcessEnv, name: string): string | undefined {
-  const [value, path] = [env[name], env[`${name}_FILE`]];
+  const value = env[name];
+  const path = env[`${name}_FILE`];
   delete env[name];
   delete env[`${name}_FILE`];
   if (path === undefined) return value;
