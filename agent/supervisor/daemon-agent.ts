@@ -7,7 +7,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { isExpected } from "../../admin/core/context.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
@@ -135,10 +135,13 @@ export abstract class DaemonAgent<L extends Layout> {
     this.#messenger.attach({
       receive: () => {},
       handleRequest: async ({ message }) => {
+        // A request for no bytes asks for the failed jobs instead of the logs.
         if (message.type === "readHostFiles" && message.maxBytes === 0)
           return { message: { type: "hostFiles", files: this.listFailedJobs?.() ?? [] } };
         const inspection = await inspector.handle(message, this.layout).catch(toErrorResponse);
-        return { message: inspection ?? (await this.#awaitReady(await this.handle(message))) };
+        if (inspection !== undefined) return { message: inspection };
+        const response = await this.handle(message);
+        return { message: await this.#awaitReady(response) };
       },
     });
   }
@@ -271,7 +274,8 @@ export abstract class DaemonAgent<L extends Layout> {
     if (entry.isStopped) return done(`osd.${osd} is already stopped`, osd);
     await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: true }));
     const exit = this.options.supervisor[method](`osd.${osd}`).then(() => true);
-    if (!(await withDeadline(exit, OSD_EXIT_TIMEOUT_MS))) return stillRunning(osd);
+    const hasExited = await withDeadline(exit, OSD_EXIT_TIMEOUT_MS);
+    if (!hasExited) return stillRunning(osd);
     const outcome = method === "stop" ? "stopped" : "killed";
     const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
     this.options.notify(text);
@@ -305,21 +309,33 @@ export abstract class DaemonAgent<L extends Layout> {
     // Delete the data before the layout entry. An interrupted removal can then be retried, and an
     // OSD that reuses the ID never finds old data.
     await this.updateCredentials?.(withoutDaemon(this.layout, entry.name));
-    // A disk's directory is kept, because it is a mount point. Another disk may be mounted there now.
-    const isDeleted = !entry.disk || (await deleteOsdData(entry.disk, this.layout.cluster, osd));
-    let text = isDeleted
-      ? `osd.${osd} removed; its deleted files can be recovered until you wipe the disk`
-      : `osd.${osd} removed; its disk was not found, so ${entry.metadata ? "only its metadata" : "no data"} was deleted`;
-    // Either disk may have failed. Leftover metadata is harmless, because no other OSD has its UUID.
-    if (entry.metadata) {
-      await rm(entry.metadata, { recursive: true, force: true }).catch(({ code }) => {
-        text = `osd.${osd} removed, but ${entry.metadata} could not be deleted (${code})`;
-      });
-    }
+    const text = await this.#deleteDiskData(osd, entry);
     await this.deleteFiles(entry.name);
     await this.saveLayout(withoutDaemon(this.layout, entry.name));
     this.options.notify(text);
     return done(text + adviseErasure(entry.disk), osd);
+  }
+
+  /** Deletes the OSD's files on its data and metadata disks. Returns the message for the operator. */
+  async #deleteDiskData(osd: OsdId, entry: DaemonEntry): Promise<string> {
+    const { disk, metadata } = entry;
+    assert(entry.isStopped === true, `osd.${osd} must be stopped before its data is deleted`);
+    let text = `osd.${osd} removed; its deleted files can be recovered until you wipe the disk`;
+    if (disk) {
+      // The directory is kept, because it is a mount point. Another disk may be mounted there now.
+      const wasFound = await deleteOsdData(disk, this.layout.cluster, osd);
+      const deleted = metadata ? "only its metadata" : "no data";
+      if (!wasFound) text = `osd.${osd} removed; its disk was not found, so ${deleted} was deleted`;
+    }
+    if (!metadata) return text;
+    try {
+      await rm(metadata, { recursive: true, force: true });
+      return text;
+    } catch (error) {
+      // Either disk may have failed. Leftover metadata is harmless, because no other OSD has its UUID.
+      const { code } = error as NodeJS.ErrnoException;
+      return `osd.${osd} removed, but ${metadata} could not be deleted (${code})`;
+    }
   }
 
   /** Runs outside the queue, so that an OSD stuck in startup can be killed. */

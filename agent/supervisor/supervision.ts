@@ -154,10 +154,11 @@ function startDueDaemons({ daemons, isClosing }: Supervision, nowMs: number): Su
 
 function signalDaemons({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {
   const running = [...daemons].filter(([, { isRunning }]) => isRunning);
-  const top = Math.max(...running.map(([, { layer }]) => layer));
+  const topLayer = Math.max(...running.map(([, { layer }]) => layer));
   const effects: SupervisionEffect[] = [];
   for (const [name, daemon] of running) {
-    if (daemon.shouldRun && !(isClosing && daemon.layer === top)) continue;
+    const mustStop = !daemon.shouldRun || (isClosing && daemon.layer === topLayer);
+    if (!mustStop) continue;
     if (daemon.signalledAtMs === undefined) {
       daemon.signalledAtMs = nowMs;
       effects.push({ type: "signal", name, signal: "SIGTERM" });
