@@ -1,90 +1,184 @@
-/** Chooses between the history and the off-site backups for a restore (invariant H15). */
+/**
+ * Runs a restore from the history or from the off-site backups (invariant H15). A dry run takes the
+ * same path, so it previews the source that the restore will use.
+ */
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import {
   flattenMessage,
   isOperationError,
-  type OperationError,
+  OperationError,
 } from "../../cluster/base/operation-error.ts";
 import { BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import { findBackupTime, restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../core/context.ts";
 import { IdleSpans } from "../history/idle-spans.ts";
 import type { HistoryProvider, RestoreInput, RestoreReport } from "../history/provider.ts";
-import { computeNormalGap } from "../history/timeline.ts";
 import { formatInstant, type HistoryKind } from "../view/history.ts";
+import { chooseSources, isSnapshotExact, type RestoreSource } from "./choose-sources.ts";
 
-/** Backups also have purged history, and the data of a name's earlier owners. */
-export const mayUseBackups = ({ caller }: OperationContext) => !caller.role.startsWith("api");
+const SHORTAGE_NOTE = "The newer backup does not fit in the cluster; see --from-backup.";
+
+export interface Restore {
+  readonly context: OperationContext;
+  readonly kind: HistoryKind;
+  readonly provider: HistoryProvider;
+  readonly input: RestoreInput;
+}
+
+interface BackupLookup {
+  /** The time of the latest usable backup. */
+  readonly backupMs?: number;
+  /** Why a backup may exist although none was found. */
+  readonly note?: string;
+}
+
+type BackupAttempt =
+  | { readonly type: "restored"; readonly report: RestoreReport }
+  | { readonly type: "missing" }
+  | { readonly type: "doesNotFit"; readonly error: OperationError };
+
+/**
+ * Restores the latest state up to the requested time. If the history does not reach that time, or
+ * the subject is gone, uses a backup. `command` is suggested to callers that may not use backups.
+ */
+export async function restoreFromAnySource(restore: Restore, command: string) {
+  try {
+    return await restoreLatest(restore);
+  } catch (error) {
+    if (!isOperationError(error)) throw error;
+    if (!(await isBeyondHistory(restore, error))) throw error;
+    return await restoreFromBackup(restore, command, error);
+  }
+}
+
+/** Throws `failure` if no backup can be used, with a hint if the cluster has backups. */
+export async function restoreFromBackup(
+  { context, kind, input }: Restore,
+  command: string,
+  failure: OperationError,
+): Promise<RestoreReport> {
+  // A version ID selects from the history only.
+  if (input.versionId !== undefined) throw failure;
+  if (!(await context.session.client.exists(BACKUP_PLAN_PATH))) throw failure;
+  if (!mayUseBackups(context))
+    throw addHint(failure, `An admin can run ${command} --dry-run to try the off-site backups.`);
+  const report = await restorePath(context, kind, input);
+  if (report === undefined)
+    throw addHint(failure, "No backup of it was finished by then; see kelp backup ls.");
+  return report;
+}
 
 /** Restores from the history, unless a backup has a later state up to the requested time. */
-export async function restoreLatest(
-  context: OperationContext,
-  kind: HistoryKind,
-  provider: HistoryProvider,
-  input: RestoreInput,
-): Promise<RestoreReport> {
-  const { client } = context.session;
+export async function restoreLatest(restore: Restore): Promise<RestoreReport> {
+  const { context, kind, provider, input } = restore;
   const point = await provider.findPoint?.(input.name, input.atMs);
   if (point === undefined || point.isCurrent) return await provider.restore(input);
-  const wantedMs = Math.min(input.atMs, point.nowMs);
-  const provenMs = await new IdleSpans(client, kind).readEnd(point.id, point.atMs);
-  if (provenMs >= wantedMs) return await provider.restore(input);
+  const provenMs = await new IdleSpans(context.session.client, kind).readEnd(point.id, point.atMs);
+  const facts = { requestedMs: input.atMs, point, provenMs };
+  // An exact snapshot must not depend on the remote.
+  const lookup: BackupLookup = isSnapshotExact(facts) ? {} : await lookUpBackup(restore);
+  const { newerBackup, snapshot } = chooseSources({ ...facts, backupMs: lookup.backupMs });
 
-  const notes: string[] = [];
-  const warnIfStale = (source: string, untilMs: number): boolean => {
-    const gapMs = Math.min(wantedMs, point.removedAtMs ?? Infinity) - untilMs;
-    if (gapMs <= computeNormalGap(point.periodMs, point.nowMs - wantedMs)) return false;
-    const warning = `snapshots were skipped, so this restores the ${source}, which can lack the last ${formatDuration(gapMs)} of changes before the requested time.`;
-    input.confirm?.([warning, ...notes.splice(0)].join(" "));
-    return true;
-  };
-  const snapshotTime = formatInstant(point.atMs);
-  let shortage: OperationError | undefined;
-  const backupMs = await findUsableBackupTime(context, kind, input, notes);
-  if (backupMs > provenMs) {
-    const hasWarned = warnIfStale(`backup of ${formatInstant(backupMs)}`, backupMs);
-    // The download can be slow or fail, and the snapshot's own time never needs the remote.
-    const line = `A backup is newer than the history. To use the snapshot instead, pass --at ${snapshotTime}`;
-    context.caller.progress?.printLine(line);
-    const report = await restorePath(context, kind, input).catch((error: unknown) => {
-      // A user who has accepted the backup has not accepted an even older state.
-      if (hasWarned || !isOperationError(error) || error.reason !== "DOES_NOT_FIT") throw error;
-      shortage = error;
-    });
-    if (report) return report;
+  if (newerBackup !== undefined) {
+    const attempt = await tryNewerBackup(restore, newerBackup, snapshot);
+    if (attempt.type === "restored") return attempt.report;
+    if (attempt.type === "doesNotFit")
+      return await restoreOlderSnapshot(restore, snapshot, attempt.error);
   }
+  return await restoreSnapshot(restore, snapshot, lookup.note === undefined ? [] : [lookup.note]);
+}
+
+async function lookUpBackup({ context, kind, input }: Restore): Promise<BackupLookup> {
+  if (!(await context.session.client.exists(BACKUP_PLAN_PATH))) return {};
+  if (!mayUseBackups(context))
+    return { note: "Only the command kelp restore checks for a newer backup." };
   try {
-    const source = `snapshot of ${snapshotTime}`;
-    if (shortage) notes.push("The newer backup does not fit in the cluster; see --from-backup.");
-    if (!warnIfStale(source, provenMs) && shortage)
-      input.confirm?.([`this restores the older ${source}.`, ...notes.splice(0)].join(" "));
+    const backupMs = await findBackupTime(context, kind, input);
+    return backupMs === 0 ? {} : { backupMs };
+  } catch (error) {
+    context.caller.signal?.throwIfAborted();
+    const problem = flattenMessage(messageOf(error));
+    return { note: `Cannot check the remote for a newer backup: ${problem}` };
+  }
+}
+
+async function tryNewerBackup(
+  { context, kind, input }: Restore,
+  backup: RestoreSource,
+  snapshot: RestoreSource,
+): Promise<BackupAttempt> {
+  if (backup.isStale) input.confirm?.(describeGap("backup", backup));
+  // The download can be slow or fail, and the snapshot's own time never needs the remote.
+  const line = `A backup is newer than the history. To use the snapshot instead, pass --at ${formatInstant(snapshot.atMs)}`;
+  context.caller.progress?.printLine(line);
+  try {
+    const report = await restorePath(context, kind, input);
+    return report === undefined ? { type: "missing" } : { type: "restored", report };
+  } catch (error) {
+    if (!isOperationError(error) || error.reason !== "DOES_NOT_FIT") throw error;
+    // A user who has accepted a stale backup has not accepted an even older state.
+    if (backup.isStale) throw error;
+    return { type: "doesNotFit", error };
+  }
+}
+
+/** `notes` become part of the warning if there is one, and otherwise of the report. */
+async function restoreSnapshot(restore: Restore, snapshot: RestoreSource, notes: string[]) {
+  const { provider, input } = restore;
+  if (snapshot.isStale) {
+    await confirmSnapshot(restore, [describeGap("snapshot", snapshot), ...notes].join(" "));
+    return await provider.restore(input);
+  }
+  const report = await provider.restore(input);
+  return { ...report, notes: [...notes, ...report.notes] };
+}
+
+/** Uses the snapshot in place of a newer backup, which has failed with `shortage`. */
+async function restoreOlderSnapshot(
+  restore: Restore,
+  snapshot: RestoreSource,
+  shortage: OperationError,
+): Promise<RestoreReport> {
+  const warning = snapshot.isStale
+    ? describeGap("snapshot", snapshot)
+    : `this restores the older snapshot of ${formatInstant(snapshot.atMs)}.`;
+  await confirmSnapshot(restore, `${warning} ${SHORTAGE_NOTE}`);
+  try {
+    return await restore.provider.restore(restore.input);
+  } catch (error) {
+    // A path that the snapshot lacks may be in the backup.
+    throw isOperationError(error, "NOT_FOUND") ? shortage : error;
+  }
+}
+
+async function confirmSnapshot({ provider, input }: Restore, warning: string): Promise<void> {
+  try {
+    input.confirm?.(warning);
   } catch (unconfirmed) {
     // The user is asked only once, so a warning of damage must be part of the same question.
     if (input.checksData) await provider.restore({ ...input, isDryRun: true });
     throw unconfirmed;
   }
-  const report = await provider.restore(input).catch((error: unknown) => {
-    // A path that the snapshot lacks may be in the backup.
-    throw shortage && isOperationError(error, "NOT_FOUND") ? shortage : error;
-  });
-  return { ...report, notes: [...notes, ...report.notes] };
 }
 
-/** Returns 0 if no backup can be used. If one may still exist, adds the reason to `notes`. */
-async function findUsableBackupTime(
-  context: OperationContext,
-  kind: HistoryKind,
-  input: RestoreInput,
-  notes: string[],
-) {
-  if (!(await context.session.client.exists(BACKUP_PLAN_PATH))) return 0;
-  try {
-    if (mayUseBackups(context)) return await findBackupTime(context, kind, input);
-    notes.push("Only the command kelp restore checks for a newer backup.");
-  } catch (error) {
-    context.caller.signal?.throwIfAborted();
-    notes.push(`Cannot check the remote for a newer backup: ${flattenMessage(messageOf(error))}`);
-  }
-  return 0;
+function describeGap(noun: "backup" | "snapshot", { atMs, gapMs }: RestoreSource): string {
+  return `snapshots were skipped, so this restores the ${noun} of ${formatInstant(atMs)}, which can lack the last ${formatDuration(gapMs)} of changes before the requested time.`;
+}
+
+async function isBeyondHistory({ provider, input }: Restore, error: OperationError) {
+  if (error.reason === "BEFORE_HISTORY") return true;
+  if (error.code !== "NOT_FOUND") return false;
+  // If the subject has history, only the path was not found.
+  for await (const _ of provider.listSubjects(input.name)) return false;
+  return true;
+}
+
+/** The admin API may not use backups: they have purged history, and data of a name's earlier owners. */
+function mayUseBackups({ caller }: OperationContext): boolean {
+  return !caller.role.startsWith("api");
+}
+
+function addHint({ code, message, reason }: OperationError, hint: string): OperationError {
+  return new OperationError(code, `${message}\n  ${hint}`, reason ? { reason } : {});
 }

@@ -32,10 +32,11 @@ async function setUp() {
   };
   const warnsAt = async (hour: number) => {
     const warnings: string[] = [];
-    await restoreLatest(context, "volume", history, {
+    const input = {
       ...{ name: "a", path: "", atMs: hour * HOUR_MS, deletesNewer: false, isDryRun: true },
-      confirm: (warning) => warnings.push(warning),
-    });
+      confirm: (warning: string) => warnings.push(warning),
+    };
+    await restoreLatest({ context, kind: "volume", provider: history, input });
     return warnings.length > 0;
   };
   return { site, context, history, ref, nodes, setHour, runAt, warnsAt };
@@ -69,8 +70,9 @@ test("a stale and damaged snapshot gets both warnings before the user is asked",
   await site.lose(`data.${ref.id}.0.1`);
   setHour(9);
   const confirm = vi.fn(() => expect.unreachable("unconfirmed"));
-  const input = { name: "a", path: "", atMs: 9 * HOUR_MS, deletesNewer: false, isDryRun: false };
-  const result = restoreLatest(context, "volume", history, { ...input, checksData: true, confirm });
+  const request = { name: "a", path: "", atMs: 9 * HOUR_MS, deletesNewer: false, isDryRun: false };
+  const input = { ...request, checksData: true, confirm };
+  const result = restoreLatest({ context, kind: "volume", provider: history, input });
   await expect(result).rejects.toThrow("unconfirmed");
   expect(confirm).toHaveBeenCalledTimes(2);
   expect(await site.read("a")).toBe("Xbc...");

@@ -123,8 +123,8 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     name: "history-volume/older-snapshot-unconfirmed",
     invariant: "H15: A snapshot that stands in for a newer backup needs a confirmation.",
     file: "admin/restore/restore-source.ts",
-    find: "provenMs) && shortage)",
-    replace: "provenMs) && !shortage)",
+    find: "await confirmSnapshot(restore, `",
+    replace: "if (snapshot.isStale) await confirmSnapshot(restore, `",
     killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
   },
   {
