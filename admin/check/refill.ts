@@ -33,17 +33,29 @@ import { hasKey } from "../restore/losses.ts";
 import { openObjects } from "../s3/objects.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { parseTarget } from "../view/history.ts";
+import {
+  chooseRefillSources,
+  type RefillFacts,
+  type RefillSource,
+  type ReplicaSource,
+} from "./refill-sources.ts";
 
 interface Refill {
   readonly context: OperationContext;
+  /** The bucket, as "s3://NAME". */
+  readonly target: string;
   readonly bucket: Bucket;
   readonly losses: readonly Loss[];
   /** Later backups and versions have none of the lost data. */
   readonly beforeMs: number;
+  /** Must finish before any version is added. */
   beforeAdd(): Promise<void>;
   note(text: string): void;
   onKey(result: KeyResult): void;
 }
+
+/** Only a "full" copy, which has all objects from before the losses, can end them. */
+type Coverage = "full" | "incomplete";
 
 /** Throws unless a copy from before the loss has been added in full. Repeating it resumes it. */
 export async function refillBucket(
@@ -66,62 +78,86 @@ export async function refillBucket(
   // The history shows refilled keys as new, so a restore would omit them, or even delete them.
   // It restarts first, because a repeated refill cannot tell which keys a killed one has added.
   let restarted: Promise<void> | undefined;
-  const beforeAdd = () => (restarted ??= restartHistory(bucket, losses));
-  const refill = { context, bucket, losses, beforeMs, beforeAdd, note, onKey };
-  const fail = (error: unknown) => {
-    counts.failed += 1;
-    note(messageOf(error));
+  const beforeAdd = (): Promise<void> => {
+    restarted ??= restartHistory(bucket, losses);
+    return restarted;
   };
-  // Without versioning, the first copy of a key stays, and only a backup reports an outdated one.
-  const isReplicaFirst = bucket.versioning === "off";
-  let hasReplica = isReplicaFirst && (await copyReplica(refill, from).catch(fail));
-  const hasBackup =
-    counts.failed === 0 &&
-    (await readPlan(context.session.client))?.coversAll &&
-    (await withRepository(context, {}, (all) => copyBackups(refill, all, target)).catch(fail));
-  if (!isReplicaFirst && !context.caller.signal?.aborted)
-    hasReplica = await copyReplica(refill, from).catch(fail);
+  const refill = { context, target, bucket, losses, beforeMs, beforeAdd, note, onKey };
+  const copyFrom = async (source: RefillSource): Promise<Coverage> => {
+    try {
+      if (source.type === "replica") return await copyReplica(refill, source);
+      return await withRepository(context, {}, (repository) => copyBackups(refill, repository));
+    } catch (error) {
+      counts.failed += 1;
+      note(messageOf(error));
+      return "incomplete";
+    }
+  };
+
+  const coverages: Coverage[] = [];
+  for (const source of chooseRefillSources(readFacts(bucket, from))) {
+    if (context.caller.signal?.aborted) break;
+    if (source.type === "backups") {
+      // A backup's older copy would take the place of a key that the replica has failed to provide.
+      if (counts.failed > 0) continue;
+      // The plan is read this late so that a damaged one cannot hold up an earlier source.
+      const plan = await readPlan(context.session.client);
+      if (!plan?.coversAll) continue;
+    }
+    coverages.push(await copyFrom(source));
+  }
   note(`added ${formatQuantity(counts.restored, "version")}`);
   context.caller.signal?.throwIfAborted();
   if (counts.failed > 0) throw new OperationError("FAILED", "fix the errors above, and repeat it");
-  if (!hasBackup && !hasReplica)
+  if (!coverages.includes("full"))
     throw new OperationError("NOT_FOUND", "found no full copy from before the loss");
 }
 
-/** Returns whether one of the backups predates all losses. The newest goes first, and so wins. */
-async function copyBackups(refill: Refill, repository: Repository, name: string) {
-  const series = Series.named(repository, name);
-  const { context, bucket, losses, beforeMs, beforeAdd, note, onKey } = refill;
+function readFacts(bucket: Bucket, from: string | undefined): RefillFacts {
+  const replication = readReplication(bucket);
+  const replica = replication && {
+    name: `${replication.remote.name}/${replication.bucket}`,
+    hasAllObjects: selectsAllObjects(replication),
+  };
+  return { isVersioned: bucket.versioning !== "off", from, replica };
+}
+
+/** Copies from the last backup before the losses, and from the pinned ones. */
+async function copyBackups(refill: Refill, repository: Repository): Promise<Coverage> {
+  const { context, target, bucket, losses, beforeMs, beforeAdd, note, onKey } = refill;
+  const series = Series.named(repository, target);
   const { storage } = await openObjects(context);
   const { newest, damaged } = await series.readNewest();
   if (damaged.length > 0) throw damagedBackup(`backup ${damaged[0]}`);
   const earlier = listKept(newest).filter(
     ({ kind, createdMs }) => kind === "complete" && createdMs < beforeMs,
   );
-  const wanted = [earlier.at(-1)?.id, ...listPinnedIds(newest?.pins)];
+  const wantedIds = [earlier.at(-1)?.id, ...listPinnedIds(newest?.pins)];
+  // The first copy of a key stays, so the newest backup goes first.
+  const backups = earlier.filter(({ id }) => wantedIds.includes(id)).reverse();
   const request = { bucket, beforeAdd, onKey, signal: context.caller.signal, isDryRun: false };
   const asPrivate = { keepsAcls: false, mapUserId: () => undefined };
-  let isComplete = false;
-  for (const { id, createdMs } of earlier.filter((each) => wanted.includes(each.id)).reverse()) {
+  let coverage: Coverage = "incomplete";
+  for (const { id, createdMs } of backups) {
     const manifest = await series.readManifest(id);
     if (manifest === undefined) throw damagedBackup(`backup ${id}`);
     const reader = new TreeReader(series, manifest);
-    if (readBucketHeader(reader).record.createdMs !== bucket.createdMs) continue;
+    const isSameBucket = readBucketHeader(reader).record.createdMs === bucket.createdMs;
+    if (!isSameBucket) continue;
     note(`reading the backup of ${formatTime(createdMs)} UTC`);
     const parts = losses.map((loss) => ({ ...request, ...asPrivate, lostRange: rangeOf(loss) }));
     await requireSpace(context, await measureRebuilds(storage, reader, parts));
     for (const part of parts) await rebuildBucket(storage, reader, part);
-    isComplete ||= findLossPin(manifest) === undefined;
+    const predatesAllLosses = findLossPin(manifest) === undefined;
+    if (predatesAllLosses) coverage = "full";
   }
-  return isComplete;
+  return coverage;
 }
 
-/** Returns whether the replica receives all objects, and has any of the lost ones. */
-async function copyReplica(refill: Refill, from: string | undefined): Promise<boolean> {
+/** A replica that has no version in the lost ranges does not count as a full copy. */
+async function copyReplica(refill: Refill, replica: ReplicaSource): Promise<Coverage> {
   const { context, bucket, losses, beforeMs, note, onKey } = refill;
-  const replication = readReplication(bucket);
-  const name = from ?? (replication && `${replication.remote.name}/${replication.bucket}`);
-  if (name === undefined) return false;
+  const { name } = replica;
   note(`reading ${name}`);
   const job = { ...(await openObjects(context)), note, onBytes() {} };
   const omit = (_: unknown, problem: string) =>
@@ -135,9 +171,10 @@ async function copyReplica(refill: Refill, from: string | undefined): Promise<bo
     const forEachMissing = (visit: (version: ListedVersion) => unknown) =>
       forEachConcurrently(copying.mergeListings(remote, local), slots, async (versions) => {
         const { key } = versions;
-        if (key.startsWith(UNLISTED_PREFIX) || !losses.some((loss) => hasKey(loss, key))) return;
+        if (key.startsWith(UNLISTED_PREFIX)) return;
+        if (!losses.some((loss) => hasKey(loss, key))) return;
         const source = versions.source.filter(({ modifiedAtMs }) => modifiedAtMs < beforeMs);
-        hasVersions ||= source.length > 0;
+        if (source.length > 0) hasVersions = true;
         if (versions.isTruncated) return omit(key, `${key} has too many versions`);
         for await (const each of listMissing(bucket, { ...versions, source })) await visit(each);
       });
@@ -149,41 +186,51 @@ async function copyReplica(refill: Refill, from: string | undefined): Promise<bo
     await forEachMissing(async (version) => {
       const { key, size: bytes } = version;
       await refill.beforeAdd();
-      if (await copier.copy(version)) onKey({ key, outcome: "restored", bytes });
+      const isCopied = await copier.copy(version);
+      if (isCopied) onKey({ key, outcome: "restored", bytes });
       else omit(key, `${key} has disappeared`);
     });
   });
-  return hasVersions && (from !== undefined || !replication || selectsAllObjects(replication));
+  return hasVersions && replica.hasAllObjects ? "full" : "incomplete";
 }
 
 /** Yields the replica's versions that the bucket neither has nor is known to have removed. */
 async function* listMissing(bucket: Bucket, { key, source, target }: copying.KeyVersions) {
-  const etags = new Map(target.map(({ id, etag }) => [id, etag]));
-  for await (const { change } of listChanges(bucket, rangeOfKey(key)))
-    if (change.version) etags.set(formatVersionId(change.version), change.version.summary.etag);
+  const knownEtags = new Map(target.map(({ id, etag }) => [id, etag]));
+  for await (const { change } of listChanges(bucket, rangeOfKey(key))) {
+    const { version } = change;
+    if (version) knownEtags.set(formatVersionId(version), version.summary.etag);
+  }
   if (bucket.versioning === "off") {
+    if (knownEtags.size > 0) return;
     const current = source.at(-1);
-    if (etags.size === 0 && current?.isDeleteMarker === false) yield { ...current, id: "null" };
+    if (current === undefined || current.isDeleteMarker) return;
+    yield { ...current, id: "null" };
     return;
   }
+  // Each known version accounts for at most one version of the replica. IDs are matched first.
+  const unmatched: ListedVersion[] = [];
+  for (const version of source) {
+    if (knownEtags.has(version.id)) knownEtags.delete(version.id);
+    else unmatched.push(version);
+  }
   let orderTimeMs = 0;
-  for (const version of source.filter(({ id }) => !etags.delete(id))) {
+  for (const version of unmatched) {
     orderTimeMs = Math.max(orderTimeMs, version.modifiedAtMs);
-    // Other S3 servers assign their own IDs.
-    const [twin] = [...etags].find(([, etag]) => etag === version.etag) ?? [];
-    if (twin === undefined) yield { orderTimeMs, ...version };
-    else etags.delete(twin);
+    // Other S3 servers assign their own IDs, so the remaining versions are matched by ETag.
+    const twinId = [...knownEtags.keys()].find((id) => knownEtags.get(id) === version.etag);
+    if (twinId === undefined) yield { orderTimeMs, ...version };
+    else knownEtags.delete(twinId);
   }
 }
 
 async function restartHistory({ id: bucket, index }: Bucket, losses: readonly Loss[]) {
-  for (const { from: start, until } of losses.map(rangeOf))
-    for (let from: Uint8Array | undefined = start; from !== undefined; )
-      ({ end: from } = await index.callAt(indexClass.restartHistory, from, {
-        bucket,
-        from,
-        until,
-      }));
+  for (const { from: start, until } of losses.map(rangeOf)) {
+    const restartFrom = (from: Uint8Array) =>
+      index.callAt(indexClass.restartHistory, from, { bucket, from, until });
+    let step = await restartFrom(start);
+    while (step.end !== undefined) step = await restartFrom(step.end);
+  }
 }
 
 function rangeOf({ range }: Loss): KeyRange {
