@@ -174,7 +174,7 @@ async function isBeyondHistory({ provider, input }: Restore, error: OperationErr
   return true;
 }
 
-/** The admin API may not use backups: they have purged history, and data of a name's earlier owners. */
+/** Backups also hold purged history and the data of earlier owners, so the API may not use them. */
 function mayUseBackups({ caller }: OperationContext): boolean {
   return !caller.role.startsWith("api");
 }

@@ -81,7 +81,7 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     name: "history-access/api-shortens",
     invariant: "H13: the admin API cannot shorten history.",
     file: OPERATIONS,
-    find: ' || context.caller.role === "apiAdmin"',
+    find: 'if (context.caller.role === "apiAdmin") throw refusal;',
     replace: "",
     killedBy: { test, title: "erasing needs the operator" },
   },
