@@ -48,8 +48,8 @@ export async function writeIncremental(
   const { node, chunks } = prepareBody(encode(epochRecord, record), options);
   for (const { name, data } of chunks) await client.create(chunkPath(name), data);
   const path = incPath(record.epoch);
-  if ((await ignoreError("NODEEXISTS", client.create(path, node))) !== undefined) return;
-  await client.setData(path, node);
+  const created = await ignoreError("NODEEXISTS", client.create(path, node));
+  if (created === undefined) await client.setData(path, node);
 }
 
 /** Returns the next map, or undefined if the record does not follow from `map`. */
@@ -87,8 +87,11 @@ export async function repairIncrementals(
   }
   if (bases.length === 0) bases.push(EMPTY_MAP);
   const osds = latestOsds(bases.at(-1) ?? EMPTY_MAP, stored);
-  const findReplacement = async (map: OsdMap): Promise<EpochRecord | undefined> =>
-    offered.find((record) => tryApply(map, record)) ?? (await fetchFromOsds(map, osds, keyring));
+  const findReplacement = async (map: OsdMap): Promise<EpochRecord | undefined> => {
+    const match = offered.find((record) => tryApply(map, record) !== undefined);
+    if (match !== undefined) return match;
+    return await fetchFromOsds(map, osds, keyring);
+  };
   const repaired: Epoch[] = [];
   const unavailable: Epoch[] = [];
   for (const [index, base] of bases.entries()) {

@@ -197,7 +197,10 @@ async function withMonitor<T>(
     const session = { keyring, ...DEFAULT_MACHINE, sessionTimeoutMs: SESSION_TIMEOUT_MS };
     if (chroot !== "") {
       const root = openCoordinator({ ...session, coordinator: clientAddress });
-      const createChroot = async () => (await root.exists(chroot)) ?? ensurePath(root, chroot);
+      const createChroot = async () => {
+        const existing = await root.exists(chroot);
+        if (!existing) await ensurePath(root, chroot);
+      };
       await createChroot().finally(() => root.close());
     }
     const client = openCoordinator({ ...session, coordinator: clientAddress + chroot });

@@ -25,6 +25,7 @@ export async function selectSnapshot(
   parts: readonly PartReplica[],
   keyring: Keyring,
 ): Promise<SnapshotSelection> {
+  // One label stands for each snapshot: that of part 0, which has the manifest, if it was found.
   const labels = new Map(parts.map(({ label }) => [label.id, label]));
   for (const { label } of parts) if (label.manifest !== undefined) labels.set(label.id, label);
   const candidates = [...labels.values()]
@@ -58,7 +59,10 @@ async function* readParts(
 ): AsyncGenerator<Uint8Array> {
   for (let index = 0; index < partCount; index++) {
     let data: Uint8Array | undefined;
-    for (const replica of replicas) if (replica.index === index) data ??= await replica.read();
+    for (const replica of replicas.filter((each) => each.index === index)) {
+      data = await replica.read();
+      if (data !== undefined) break;
+    }
     if (data === undefined) throw invalid(`part ${index} has no intact replica`);
     yield data;
   }

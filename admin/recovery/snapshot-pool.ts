@@ -8,7 +8,7 @@
  */
 import { randomInt } from "node:crypto";
 import type { ObjectOperator } from "../../client/whole-object.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, configError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
@@ -103,18 +103,21 @@ export class SnapshotPool {
     details: { readonly createdMs: number; readonly mapEpoch: Epoch },
     keptCount: number,
   ): Promise<StoredSnapshot> {
-    const existing = await this.list();
+    const stored = await this.list();
+    const existing = stored.slice(0, SLOT_COUNT - 1);
     // All slots are taken only if earlier removals were interrupted.
-    for (const { slot } of existing.splice(SLOT_COUNT - 1)) await this.#removeParts(slot, 0);
+    for (const { slot } of stored.slice(SLOT_COUNT - 1)) await this.#removeParts(slot, 0);
     let slot = 0;
     while (existing.some((snapshot) => snapshot.slot === slot)) slot += 1;
+    assert(slot < SLOT_COUNT, "a new snapshot must have a free slot");
     const { createdMs, mapEpoch } = details;
     const label = { id: randomInt(MAX_ID), createdMs };
     const file = new ByteReader(download);
     try {
       const first = await file.read(PART_BYTES);
-      let [size, partCount] = [first.byteLength, 1];
-      for (; ; partCount++) {
+      let size = first.byteLength;
+      let partCount = 1;
+      for (;;) {
         const data = await file.read(PART_BYTES);
         if (data.byteLength === 0) break;
         if (partCount === MAX_PARTS) {
@@ -122,6 +125,7 @@ export class SnapshotPool {
         }
         await this.#writePart(slot, partCount, label, data);
         size += data.byteLength;
+        partCount += 1;
       }
       // An interrupted attempt may have left more parts.
       await this.#removeParts(slot, partCount);
@@ -148,7 +152,8 @@ export class SnapshotPool {
   async #removeParts(slot: number, from: number): Promise<void> {
     const steps: ObjectStep[] = [{ type: "assertExists" }, { type: "remove" }];
     for (let part = from; part < MAX_PARTS; part++) {
-      if ((await this.#operate(slot, part, steps)) === undefined) return;
+      const results = await this.#operate(slot, part, steps);
+      if (results === undefined) return;
     }
   }
 

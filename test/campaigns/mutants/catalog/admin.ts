@@ -107,8 +107,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/backup-checksum-ignored",
     invariant: "C13: a missing or outdated partition is detected.",
     file: "admin/recovery/catalog-backup.ts",
-    find: " || (expected.checksum ?? checksum) !== checksum",
-    replace: "",
+    find: "expected.checksum === undefined || expected.checksum === checksum",
+    replace: "checksum === checksum",
     killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "is outdated" },
   },
   {
