@@ -82,8 +82,12 @@ export async function checkCluster(
   options: CheckOptions,
 ): Promise<CheckSummary> {
   const pass = new CheckPass(access, options);
-  if ((options.pg ?? options.subject) === undefined) await pass.loadCheckpoint();
+  if (isWholeCluster(options)) await pass.loadCheckpoint();
   return await pass.run();
+}
+
+function isWholeCluster({ pg, subject }: CheckOptions): boolean {
+  return pg === undefined && subject === undefined;
 }
 
 export function isCatalog({ kind }: Subject): boolean {
@@ -133,17 +137,7 @@ export class CheckPass {
       isLost: (pool, object) => isInLostPg(map, pool, object),
       wasLost: (pool, object) => wasInLostPg(map, pool, object),
       readBackup: (address) => this.#readBackup(address),
-      recordLoss: async (subject, message, location) => {
-        // A partial check neither repairs data nor clears PG_LOST.
-        if ((pg ?? options.subject) !== undefined) return;
-        const range = location?.type === "key-range" ? location : undefined;
-        const loss = { target: formatLossTarget(subject), message, range };
-        const id = JSON.stringify(loss);
-        const add = (recordedMs: number) => addLoss(zookeeper, { ...loss, recordedMs });
-        if (!this.#recordedLosses.has(id))
-          this.#recordedLosses.set(id, dateLoss(zookeeper).then(add));
-        await this.#recordedLosses.get(id);
-      },
+      recordLoss: this.#recordLoss,
       resume: (_, check) => check(),
       yieldTurn: async () => {
         await new Promise<void>((resolve) => zookeeper.clock.soon(resolve));
@@ -161,17 +155,34 @@ export class CheckPass {
     };
   }
 
+  readonly #recordLoss: CheckContext["recordLoss"] = async (subject, message, location) => {
+    // A partial check neither repairs data nor clears PG_LOST.
+    if (!isWholeCluster(this.#options)) return;
+    const { zookeeper } = this.#access;
+    const range = location?.type === "key-range" ? location : undefined;
+    const loss = { target: formatLossTarget(subject), message, range };
+    // Each loss is written once per pass, and every caller waits for that write.
+    const id = JSON.stringify(loss);
+    const add = (recordedMs: number) => addLoss(zookeeper, { ...loss, recordedMs });
+    if (!this.#recordedLosses.has(id)) this.#recordedLosses.set(id, dateLoss(zookeeper).then(add));
+    await this.#recordedLosses.get(id);
+  };
+
   /** A damaged backup must not block the repair, because it is replaced only afterwards (invariant C13). */
   async #readBackup(address: ObjectAddress) {
     const stored = await loadBackup(this.#access.zookeeper, address);
-    const isNeeded = async () =>
-      this.context.isLost(address.pool, address.object) ||
-      isMissing(await this.client.operate(address, [...REQUIRE_OBJECT, { type: "stat" }]));
-    if (stored.isDamaged && (await isNeeded())) {
+    if (!stored.isDamaged) return salvageBackup(stored);
+    const isBackupNeeded = await this.#isLostOrMissing(address);
+    if (isBackupNeeded) {
       const message = "this backup is damaged, so records may be missing or outdated";
       await this.context.recordLoss({ kind: "catalog", name: stored.path }, message);
     }
     return salvageBackup(stored);
+  }
+
+  async #isLostOrMissing(address: ObjectAddress): Promise<boolean> {
+    if (this.context.isLost(address.pool, address.object)) return true;
+    return isMissing(await this.client.operate(address, [...REQUIRE_OBJECT, { type: "stat" }]));
   }
 
   async loadCheckpoint(): Promise<void> {
@@ -191,16 +202,14 @@ export class CheckPass {
       if (pg === undefined || application === APPLICATION_BY_ROLE[role])
         await this.#checkService(role, checker, check);
     }
-    const isWholeCluster = (pg ?? subject) === undefined;
-    const lost = isWholeCluster ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
-    const isComplete =
-      counts.unavailable === 0 &&
-      !this.checkpoint?.hasUnavailablePg &&
-      (await this.#areActive(lost));
+    const isWhole = isWholeCluster(this.#options);
+    const lost = isWhole ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
+    const isComplete = await this.#isComplete(lost);
     if (isComplete) await this.checkpoint?.discard();
     const hasDamage = counts.damaged > 0;
-    const canForgetLosses = isWholeCluster && !hasDamage && map.checkedLostPgs.size > 0;
-    if (isComplete && !this.#isRepairPending && (lost.length > 0 || canForgetLosses)) {
+    const canForgetLosses = isWhole && !hasDamage && map.checkedLostPgs.size > 0;
+    const hasPgsToClear = lost.length > 0 || canForgetLosses;
+    if (isComplete && !this.#isRepairPending && hasPgsToClear) {
       await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch, hasDamage });
     }
     const recorded = await ignoreError("NOAUTH", readLosses(this.#access.zookeeper));
@@ -260,10 +269,11 @@ export class CheckPass {
     const update = (change: Parameters<typeof updateDamageList>[2]) =>
       updateDamageList(this.#access.zookeeper, role, change);
     // An entry that is added later may describe damage that this pass has missed.
-    const unseen = new Set((await update((entries) => entries)).map(({ subject }) => subject));
+    const listedAtStart = await update((entries) => entries);
+    const unseen = new Set(listedAtStart.map(({ subject }) => subject));
     const resolved = new Set<string>();
     const damaged: DamageEntry[] = [];
-    const { unavailable } = this.counts;
+    const unavailableAtStart = this.counts.unavailable;
     let hasDamagedCatalog = false;
     for await (const subject of this.listSubjects(role, checker)) {
       const name = formatSubject(subject);
@@ -281,7 +291,8 @@ export class CheckPass {
     const isListingComplete =
       this.#options.subject === undefined &&
       !hasDamagedCatalog &&
-      this.counts.unavailable === unavailable;
+      this.counts.unavailable === unavailableAtStart;
+    // A subject that a complete listing lacks has been removed.
     if (isListingComplete) for (const name of unseen) resolved.add(name);
     await update((entries) => [
       ...damaged.slice(0, MAX_DAMAGE_ENTRIES),
@@ -295,9 +306,12 @@ export class CheckPass {
     return lostPgs.size + checkedLostPgs.size > 0 && this.client.hasUnavailablePg;
   }
 
-  async #areActive(pgs: readonly PgId[]): Promise<boolean> {
+  /** Whether this pass has examined all data, including that of the PGs that were declared lost. */
+  async #isComplete(lostPgs: readonly PgId[]): Promise<boolean> {
+    if (this.counts.unavailable > 0) return false;
+    if (this.checkpoint?.hasUnavailablePg) return false;
     try {
-      for (const pg of pgs) await this.client.requireActive(pg);
+      for (const pg of lostPgs) await this.client.requireActive(pg);
       return true;
     } catch (error) {
       if (!isUnavailable(error)) throw error;
@@ -307,21 +321,22 @@ export class CheckPass {
 }
 
 function formatLossTarget({ kind, name }: Subject): string {
-  const bucket = kind === "bucket" && parseBucketObjectName(`bucket.${name}`);
-  if (bucket) return `s3://${formatBucketName(bucket)}`;
   if (kind === "volume") return `volume:${name}`;
-  return kind === "file-system" ? `fs:${name}` : formatSubject({ kind, name });
+  if (kind === "file-system") return `fs:${name}`;
+  const bucket = kind === "bucket" ? parseBucketObjectName(`bucket.${name}`) : undefined;
+  return bucket ? `s3://${formatBucketName(bucket)}` : formatSubject({ kind, name });
 }
 
 export function createCounts(): FindingCounts {
   return { damaged: 0, unavailable: 0, degraded: 0, dependent: 0, repairable: 0 };
 }
 
-/** A damaged catalog hides its subjects, which may need a repair. */
 function needsRepair({ state, subject, location, repair, isRepairBlocked }: Finding): boolean {
   // A missing stripe stays recognizable without the list of lost PGs.
   if (location.type === "key" && !isRepairBlocked) return false;
-  return state === "damaged" && (repair !== undefined || isRepairBlocked || isCatalog(subject));
+  if (state !== "damaged") return false;
+  // A damaged catalog hides its subjects, which may need a repair.
+  return repair !== undefined || isRepairBlocked || isCatalog(subject);
 }
 
 function countFinding(counts: FindingCounts, { state, repair }: Finding): void {

@@ -63,7 +63,8 @@ export class Checkpoint {
       return await this.#zookeeper.getData(CHECK_PATH);
     });
     const saved = node && tryDecode(checkerCheckpoint, node.data);
-    if (saved?.digest !== digestLosses(this.#map)) return undefined;
+    if (saved === undefined) return undefined;
+    if (saved.digest !== digestLosses(this.#map)) return undefined;
     if (Math.abs(this.#startedMs - saved.startedMs) > MAX_AGE_MS) return undefined;
     if (await this.#hasDefects(client)) return undefined;
     for (const subject of saved.subjects) this.#subjects.set(subject.key, subject);
@@ -78,7 +79,8 @@ export class Checkpoint {
       const key = `${name} ${id}`;
       if (this.#subjects.has(key) && (await this.#isReported(name))) this.#subjects.delete(key);
       const saved = this.#subjects.get(key);
-      if (saved !== undefined && saved.position === undefined) return;
+      const isFinished = saved !== undefined && saved.position === undefined;
+      if (isFinished) return;
       const startMs = clock.nowMs() - (saved?.elapsedMs ?? 0);
       const advance = async (position?: Uint8Array): Promise<void> => {
         if (!isIntact()) return;
@@ -98,11 +100,13 @@ export class Checkpoint {
   /** If not all subjects fit, keeps those that took longest to check. */
   async #save(): Promise<void> {
     let size = 0;
-    for (const subject of [...this.#subjects.values()].sort((a, b) => b.elapsedMs - a.elapsedMs)) {
+    const slowestFirst = [...this.#subjects.values()].sort((a, b) => b.elapsedMs - a.elapsedMs);
+    for (const subject of slowestFirst) {
       size += encode(progress, subject).byteLength;
       if (size > MAX_CHECKPOINT_BYTES) this.#subjects.delete(subject.key);
     }
-    const [digest, subjects] = [digestLosses(this.#map), [...this.#subjects.values()]];
+    const digest = digestLosses(this.#map);
+    const subjects = [...this.#subjects.values()];
     const data = encode(checkerCheckpoint, { startedMs: this.#startedMs, digest, subjects });
     await this.#request(async () => {
       await ensurePath(this.#zookeeper, CHECK_PATH);
@@ -127,8 +131,10 @@ export class Checkpoint {
       const application = this.#map.poolSettings.get(pool)?.application ?? "";
       if (!Object.values(APPLICATION_BY_ROLE).includes(application)) continue;
       try {
-        for (let seed = 0; seed < pgNum; seed++)
-          if ((await client.requireActive({ pool, seed })).size > 0) return true;
+        for (let seed = 0; seed < pgNum; seed++) {
+          const defects = await client.requireActive({ pool, seed });
+          if (defects.size > 0) return true;
+        }
       } catch (error) {
         if (!isUnavailable(error)) throw error;
         this.hasUnavailablePg = true;

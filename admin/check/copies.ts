@@ -6,6 +6,7 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import { type Repair, remoteSource, repairVersion } from "../../gateway/check/data-repair.ts";
 import type { ObjectCopies } from "../../gateway/check/scan.ts";
 import { parseRemotePath } from "../../gateway/remotes/remote.ts";
+import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
 import { readReplication } from "../../gateway/store/bucket-replication.ts";
 import { withRepository, withStore } from "../backup/access.ts";
 import { listBackupCopies } from "../backup/buckets/reader.ts";
@@ -16,7 +17,9 @@ import { openObjects } from "../s3/objects.ts";
 import { formatBucketName } from "../view/buckets.ts";
 
 const MAX_CONCURRENT_REPAIRS = 4;
-const BACKUP = "the backup";
+
+/** The `name` of a remote source is REMOTE or REMOTE/BUCKET. */
+type CopySource = { readonly type: "remote" | "backup"; readonly name: string };
 
 /** `from` is REMOTE/BUCKET, or a remote whose buckets have the same names as the damaged ones. */
 export async function openCopies(context: OperationContext, from?: string): Promise<ObjectCopies> {
@@ -27,34 +30,45 @@ export async function openCopies(context: OperationContext, from?: string): Prom
   });
   const slots = new Semaphore(MAX_CONCURRENT_REPAIRS);
   const unreachable = new Set<string>();
-  const copies: ObjectCopies = {
-    listNames(bucket) {
-      if (warning) context.caller.progress?.printLine(sanitize(warning));
-      warning = undefined;
-      const replication = readReplication(bucket);
-      const target = replication && `${replication.remote.name}/${replication.bucket}`;
-      return [from, target, plan?.coversAll && BACKUP].flatMap((name) => name || []);
-    },
+  const listSources = (bucket: StoredBucket): CopySource[] => {
+    // The warning is printed once, when the sources are first needed.
+    if (warning) context.caller.progress?.printLine(sanitize(warning));
+    warning = undefined;
+    const sources: CopySource[] = [];
+    if (from) sources.push({ type: "remote", name: from });
+    const replication = readReplication(bucket);
+    if (replication)
+      sources.push({ type: "remote", name: `${replication.remote.name}/${replication.bucket}` });
+    if (plan?.coversAll) sources.push({ type: "backup", name: "the backup" });
+    return sources;
+  };
+  return {
+    listNames: (bucket) => listSources(bucket).map(({ name }) => name),
     async repair(bucket, damaged, signal) {
       const { storage: gateway, buckets } = await openObjects(context);
       const repair = { gateway, bucket: await buckets.get(bucket), signal, ...damaged };
-      for (const name of copies.listNames(bucket).filter((each) => !unreachable.has(each))) {
+      const reachable = listSources(bucket).filter(({ name }) => !unreachable.has(name));
+      for (const source of reachable) {
         try {
-          return await slots.run(() => repairFrom(context, name, repair));
+          return await slots.run(() => repairFrom(context, source, repair));
         } catch (error) {
           signal.throwIfAborted();
-          if (error instanceof S3ClientError && error.status === undefined) unreachable.add(name);
-          const problem = `Cannot repair ${damaged.key} from ${name}: ${messageOf(error)}`;
+          const hasNoResponse = error instanceof S3ClientError && error.status === undefined;
+          if (hasNoResponse) unreachable.add(source.name);
+          const problem = `Cannot repair ${damaged.key} from ${source.name}: ${messageOf(error)}`;
           context.caller.progress?.printLine(sanitize(problem));
         }
       }
     },
   };
-  return copies;
 }
 
-function repairFrom(context: OperationContext, name: string, repair: Repair): Promise<void> {
-  if (name === BACKUP) {
+function repairFrom(
+  context: OperationContext,
+  { type, name }: CopySource,
+  repair: Repair,
+): Promise<void> {
+  if (type === "backup") {
     return withRepository(context, {}, (repository) => {
       const series = Series.named(repository, `s3://${formatBucketName(repair.bucket)}`);
       return repairVersion({ isBackup: true, ...repair }, (segments) =>

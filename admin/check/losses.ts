@@ -57,7 +57,8 @@ export const refillLosses = defineOperation({
     const { confirm, progress, signal } = context.caller;
     const all = await selectLosses(client, selected);
     show(all);
-    const targets = new Set(all.flatMap((each) => (each.range ? each.target : [])));
+    const refillable = all.filter((each) => each.range !== undefined);
+    const targets = new Set(refillable.map((each) => each.target));
     if (targets.size > 1 && from?.includes("/"))
       throw usageError(
         `several buckets lost keys; name the one that ${from} is a copy of, as in --refill s3://photos`,
@@ -65,7 +66,7 @@ export const refillLosses = defineOperation({
     if (targets.size > 0) confirm?.(await describeRefill(context, targets));
     for (const target of targets) {
       await context.audit(`started to refill ${target}`);
-      const losses = all.filter((each) => each.range && each.target === target);
+      const losses = refillable.filter((each) => each.target === target);
       try {
         await refillBucket(context, target, losses, from);
         await removeLosses(client, losses);
@@ -84,10 +85,14 @@ async function describeRefill(context: OperationContext, targets: Iterable<strin
   const { buckets } = await openIndex(context);
   const lines = [REFILL_WARNING];
   const input = { atMs: 0, confirm: (...warnings: string[]) => void lines.push(...warnings) };
-  for (const name of targets)
-    await buckets
-      .get(parseBucketName(parseTarget(name).name))
-      .then((target) => confirmExposure(context, input, { source: target, target, atMs: 0 }))
-      .catch((error) => lines.push(`cannot review the settings of ${name}: ${messageOf(error)}`));
+  for (const name of targets) {
+    const bucketName = parseBucketName(parseTarget(name).name);
+    try {
+      const bucket = await buckets.get(bucketName);
+      await confirmExposure(context, input, { source: bucket, target: bucket, atMs: 0 });
+    } catch (error) {
+      lines.push(`cannot review the settings of ${name}: ${messageOf(error)}`);
+    }
+  }
   return lines.join("\n  ");
 }

@@ -1,4 +1,4 @@
-/** Decides from which copies a bucket's lost keys are refilled, and in which order (invariant C31). */
+/** Chooses and orders the copies from which a bucket's lost keys are refilled (invariant C31). */
 
 export interface RefillFacts {
   readonly isVersioned: boolean;

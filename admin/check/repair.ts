@@ -47,8 +47,10 @@ export async function repairCluster(
 ): Promise<RepairResult> {
   const { zookeeper } = access;
   const lock = zookeeper.create(REPAIR_LOCK_PATH, utf8(options.label), { mode: "EPHEMERAL" });
-  if ((await ignoreError("NODEEXISTS", lock)) === undefined) {
+  const created = await ignoreError("NODEEXISTS", lock);
+  if (created === undefined) {
     const held = await ignoreError("NONODE", zookeeper.getData(REPAIR_LOCK_PATH));
+    // The holder has released the lock meanwhile.
     if (held === undefined) return await repairCluster(access, options);
     return { type: "busy", holder: Buffer.from(held.data).toString() };
   }
@@ -74,12 +76,17 @@ interface RepairPlan {
   readonly unconfirmed: ReadonlyMap<string, PgId>;
 }
 
+/** What the first pass did with a subject. An "unchanged" one has findings, but was not repaired. */
+type SubjectResult =
+  | { readonly type: "intact" | "unchanged" | "repaired" }
+  | { readonly type: "failed"; readonly finding: Finding };
+
 class Repair {
   readonly #access: CheckAccess;
   readonly #options: RepairOptions;
   readonly #pass: CheckPass;
-  /** The first pass's result for each formatted subject. A finding describes a failed repair. */
-  readonly #results = new Map<string, "intact" | "unchanged" | "repaired" | Finding>();
+  /** The first pass's results, by formatted subject. */
+  readonly #results = new Map<string, SubjectResult>();
   readonly #repaired: Subject[] = [];
   readonly #scrubbed = new Set<string>();
 
@@ -100,15 +107,13 @@ class Repair {
     const summary = await pass.run(async (checker, subject, isReported) => {
       const result = this.#results.get(formatSubject(subject));
       // A damage report may be newer than the first pass.
-      if (result === "intact" && !isReported) return createCounts();
-      if (typeof result === "object") pass.context.report(result);
+      if (result?.type === "intact" && !isReported) return createCounts();
+      if (result?.type === "failed") pass.context.report(result.finding);
+      if (result?.type !== "repaired") return await pass.checkSubject(checker, subject);
       // A repair has accounted for the lost PGs. A later check would not know that, so the result
       // for a repaired subject is kept out of the checkpoint.
-      return await pass.checkSubject(
-        checker,
-        subject,
-        result === "repaired" ? { isLost: () => false, resume: pass.context.resume } : {},
-      );
+      const overrides = { isLost: () => false, resume: pass.context.resume };
+      return await pass.checkSubject(checker, subject, overrides);
     });
     return { ...summary, repaired: this.#repaired };
   }
@@ -123,12 +128,15 @@ class Repair {
       plans.push(plan);
       if (isCatalog(subject)) break;
     }
-    for (const plan of plans)
-      this.#results.set(formatSubject(plan.subject), await this.#execute(checker, plan));
+    for (const plan of plans) {
+      const result = await this.#execute(checker, plan);
+      this.#results.set(formatSubject(plan.subject), result);
+    }
     // A restored catalog lists more subjects.
     if (plans.some(({ subject }) => isCatalog(subject))) await this.#repairService(role, checker);
   }
 
+  /** Checks a subject and records the result. Returns a plan if the subject can be repaired. */
   async #plan(checker: Checker, subject: Subject): Promise<RepairPlan | undefined> {
     const pass = this.#pass;
     const unconfirmed = new Map<string, PgId>();
@@ -145,16 +153,23 @@ class Repair {
       client: { ...pass.context.client, operate },
     });
     const { damaged, unavailable, repairable, message } = outcome;
-    this.#results.set(formatSubject(subject), damaged + unavailable > 0 ? "unchanged" : "intact");
-    if (damaged + unavailable === 0) {
+    const name = formatSubject(subject);
+    const isIntact = damaged + unavailable === 0;
+    this.#results.set(name, { type: isIntact ? "intact" : "unchanged" });
+    if (isIntact) {
       await checker.rebuildHints?.(subject, pass.context).catch((error: unknown) => {
-        this.#results.set(formatSubject(subject), pass.toFinding(subject, error));
+        this.#results.set(name, { type: "failed", finding: pass.toFinding(subject, error) });
       });
     }
-    return repairable > 0 && unavailable === 0 ? { subject, message, unconfirmed } : undefined;
+    // Unavailable data may return, so the extent of the damage is not certain.
+    const canRepair = repairable > 0 && unavailable === 0;
+    return canRepair ? { subject, message, unconfirmed } : undefined;
   }
 
-  async #execute(checker: Checker, { subject, message, unconfirmed }: RepairPlan) {
+  async #execute(
+    checker: Checker,
+    { subject, message, unconfirmed }: RepairPlan,
+  ): Promise<SubjectResult> {
     const pass = this.#pass;
     const name = formatSubject(subject);
     const { controller } = this.#access;
@@ -169,14 +184,17 @@ class Repair {
       await checker.repair(subject, { ...pass.context, report: () => {} });
     } catch (error) {
       const finding = pass.toFinding(subject, error);
-      return { ...finding, message: `not repaired: ${finding.message}` };
+      return {
+        type: "failed",
+        finding: { ...finding, message: `not repaired: ${finding.message}` },
+      };
     } finally {
       pass.client.isPaced = true;
       pass.client.forgetScrubResults();
     }
     await controller.audit(`repaired ${name}`);
     this.#repaired.push(subject);
-    return "repaired";
+    return { type: "repaired" };
   }
 
   /**
@@ -187,8 +205,9 @@ class Repair {
     const { client, zookeeper } = this.#access;
     const name = formatPgId(pg);
     if (this.#scrubbed.has(name)) return;
-    // A new interval forgets the request.
-    for (let requestedIn: number | undefined; ; ) {
+    // The PG interval in which the scrub was requested. A new interval forgets the request.
+    let requestedIn: number | undefined;
+    for (;;) {
       this.#pass.startActivity(`Comparing the replicas of PG ${name}`);
       const { state, intervalSince, isScrubRequested } = await this.#pass.client.queryPg(pg);
       if (requestedIn === intervalSince && !isScrubRequested) break;

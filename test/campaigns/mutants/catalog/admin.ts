@@ -137,8 +137,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/damaged-backup-unreported",
     invariant: "C13: the use of a damaged backup is recorded as a loss.",
     file: "admin/check/check.ts",
-    find: "stored.isDamaged &&",
-    replace: "!stored.isDamaged &&",
+    find: "if (!stored.isDamaged) return",
+    replace: "if (stored.isDamaged) return",
     killedBy: { test: "test/admin/check/check.test.ts", title: "a damaged backup" },
   },
   {
