@@ -45,21 +45,35 @@ const EXPOSURE_WARNING = "these settings will apply to the restored objects; rev
 const REVIVAL_NOTE =
   "The bucket comes back private, and without lifecycle, website, notification or replication rules.";
 
+/** A backup that takes the place of the source bucket's history. */
+interface BackupOrigin extends Pick<RestoreRequest, "source" | "atMs" | "listExternal"> {
+  /** The source's owner in the backup, which may no longer exist. */
+  readonly savedOwner: string;
+  /** Creates the source bucket, if it is missing and is the destination. */
+  create(): Promise<Bucket | undefined>;
+}
+
+/** A confirmed restore that has changed nothing yet. */
+interface PlannedRestore {
+  readonly context: OperationContext;
+  readonly gateway: Awaited<ReturnType<typeof openGateway>>;
+  /** The owner of the destination. */
+  readonly owner: User | undefined;
+  /** Its `target` can be deleted, or undefined if the destination must be created. */
+  readonly request: RestoreRequest;
+  readonly toFraction: (keys: number, bytes: number) => number;
+}
+
 export async function restoreBucket(
   context: OperationContext,
   visible: VisibleBuckets,
   input: RestoreInput,
-  backup?: Pick<RestoreRequest, "source" | "atMs" | "listExternal"> & {
-    /** The source's owner in the backup, which may no longer exist. */
-    readonly savedOwner: string;
-    /** Creates the source bucket, if it is missing and is the destination. */
-    create(): Promise<Bucket | undefined>;
-  },
+  backup?: BackupOrigin,
 ) {
-  const { author, signal, progress, account, userId } = context.caller;
+  const { signal, progress } = context.caller;
   const past = backup ?? (await findSource(visible, input));
   const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
-  let target = await findDestination(visible, past.source, input);
+  const target = await findDestination(visible, past.source, input);
   const notes = target && isDeleted(target) ? [REVIVAL_NOTE] : [];
   // The admin API's session is long-lived, so its own copy of the users is stale.
   const owner = await findUser(context, (target ?? past.source).owner);
@@ -70,55 +84,95 @@ export async function restoreBucket(
   );
   const confirm = (...exposure: string[]) => input.confirm?.(...handover, ...exposure);
   await confirmExposure(context, { ...input, confirm }, { ...past, target });
-  // The quota of a user can change during its restore.
-  const byId = (id: string) => (id === userId && account?.readUser()) || owner;
-  const gateway = { ...(await openObjects(context)).storage, users: { byId } };
-  const toFraction = (keys: number, bytes: number): number =>
-    (keys * KEY_COST_BYTES + bytes) / (total * KEY_COST_BYTES + surveyed.surveyedBytes);
+
+  const gateway = await openGateway(context, owner);
+  // The survey sets this before any progress is shown.
+  let totalCost = 0;
+  const toFraction = (keys: number, bytes: number) => (keys * KEY_COST_BYTES + bytes) / totalCost;
   const { counts, items, onKey, onData } = createTally(context, input.isDryRun, toFraction);
   const admission = createAdmission(context, visible, backup ? [target] : [past.source, target]);
   const hooks = { ...admission, signal, onKey, onData };
-  const request = { ...input, ...past, ...hooks, targetPath: destination.path };
-  const surveyed = new BucketRestore(gateway, { ...request, target });
-  const total = await surveyed.survey().catch((error) => {
-    throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
-  });
-  const measure = async (part: Selection) => {
-    const targetPath = findDestinationPath(part);
-    const { demand, onCopy } = tallyCopies(gateway.stripes, targetPath);
-    const { onKey } = createTally(context, true, toFraction);
-    const changes = { path: part.path, target, targetPath, isDryRun: true, onKey, onCopy };
-    const dryRun = new BucketRestore(gateway, { ...request, ...changes });
-    await dryRun.run();
-    await checkQuotas(gateway, owner, target, dryRun);
-    return demand;
-  };
+  const request = { ...input, ...past, ...hooks, target, targetPath: destination.path };
+  const planned = { context, gateway, owner, request, toFraction };
+  const surveyed = await survey(planned);
+  totalCost = surveyed.keyCount * KEY_COST_BYTES + surveyed.bytes;
+
   const quotas = [owner?.quota, target && getBucketQuota(target)];
   const hasQuota = quotas.some((quota) => quota && !isUnlimited(quota));
-  const bound = hasQuota ? undefined : await boundCopies(context, surveyed.surveyedBytes);
+  // Without a bound, the restore is always measured, which also checks the quotas.
+  const bound = hasQuota ? undefined : await boundCopies(context, surveyed.bytes);
+  const measure = (part: Selection) => measurePart(planned, part);
   const restore = { kind: "bucket", input, bound, measure } as const;
   const expiresMs = past.atMs + readHistory(past.source).periodMs;
   if (backup) await requirePathSpace(context, restore);
   else await beginRestore(context, restore, { usedMs: past.atMs, expiresMs });
+
+  let buckets = { source: past.source, target };
   let undoMs: number | undefined;
   if (!input.isDryRun) {
     signal?.throwIfAborted();
-    const { bucketsMax = Infinity } = owner ?? {};
-    const fields = { ...parseBucketName(destination.name), author, bucketsMax };
-    const created = await backup?.create();
-    if (created) request.source = created;
-    target ??= created ?? (await createLike(visible, past.source, fields));
-    if (isDeleted(target)) target = await reviveBucket(gateway, { ...target, author }, bucketsMax);
-    if (readHistory(target).periodMs > 0) undoMs = (await readIndexTime(gateway, target)).wallMs;
+    const live = await ensureDestination(planned, visible, destination.name, backup);
+    if (readHistory(live.target).periodMs > 0)
+      undoMs = (await readIndexTime(gateway, live.target)).wallMs;
     await sleep(gateway.clock, UNDO_GAP_MS);
+    buckets = live;
   }
-  await new BucketRestore(gateway, { ...request, target }).run().catch((error: unknown) => {
+  await new BucketRestore(gateway, { ...request, ...buckets }).run().catch((error: unknown) => {
     if (undoMs)
       progress?.printLine(`To undo the finished part, restore to ${formatInstant(undoMs)}.`);
     throw error;
   });
   if (counts.restored + counts.deleted === 0) undoMs = undefined;
   return { ...counts, usedMs: past.atMs, undoMs, destination, items, notes };
+}
+
+async function openGateway(context: OperationContext, owner: User | undefined) {
+  const { account, userId } = context.caller;
+  const byId = (id: string): User | undefined => {
+    // The quota of a user can change during its restore.
+    const current = id === userId ? account?.readUser() : undefined;
+    return current ?? owner;
+  };
+  const { storage } = await openObjects(context);
+  return { ...storage, users: { byId } };
+}
+
+async function survey({ gateway, request }: PlannedRestore) {
+  const restore = new BucketRestore(gateway, request);
+  const keyCount = await restore.survey().catch((error) => {
+    throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
+  });
+  return { keyCount, bytes: restore.surveyedBytes };
+}
+
+/** Returns the space that a part of the restore needs. Throws if it would exceed a quota. */
+async function measurePart(planned: PlannedRestore, part: Selection): Promise<Demand> {
+  const { context, gateway, owner, request, toFraction } = planned;
+  const targetPath = findDestinationPath(part);
+  const { demand, onCopy } = tallyCopies(gateway.stripes, targetPath);
+  const { onKey } = createTally(context, true, toFraction);
+  const changes = { path: part.path, targetPath, isDryRun: true, onKey, onCopy };
+  const dryRun = new BucketRestore(gateway, { ...request, ...changes });
+  await dryRun.run();
+  await checkQuotas(gateway, owner, request.target, dryRun);
+  return demand;
+}
+
+/** Creates or revives the destination. A bucket that the backup creates also becomes the source. */
+async function ensureDestination(
+  { context, gateway, owner, request }: PlannedRestore,
+  visible: VisibleBuckets,
+  name: string,
+  backup: BackupOrigin | undefined,
+): Promise<{ source: Bucket; target: Bucket }> {
+  const { author } = context.caller;
+  const bucketsMax = owner?.bucketsMax ?? Infinity;
+  const fields = { ...parseBucketName(name), author, bucketsMax };
+  const created = await backup?.create();
+  let target = request.target ?? created;
+  if (target === undefined) target = await createLike(visible, request.source, fields);
+  if (isDeleted(target)) target = await reviveBucket(gateway, { ...target, author }, bucketsMax);
+  return { source: created ?? request.source, target };
 }
 
 /** Charges a restore to its user's rate limits, and ends it if a bucket gets another owner. */
@@ -170,13 +224,14 @@ async function checkQuotas(
   const check = async (holder: string, quota: User["quota"], read: () => Promise<Usage>) => {
     if (isUnlimited(quota)) return;
     const usage = await read();
-    const [bytes, objects] = [usage.bytes + growth.bytes, usage.objects + growth.objects];
+    const bytes = usage.bytes + growth.bytes;
+    const objects = usage.objects + growth.objects;
     const refuse = (needed: string) => {
       const problem = `the restore needs a quota of ${needed} for ${holder}`;
       return new OperationError("FULL", problem, { reason: "QuotaExceeded" });
     };
-    if (growth.bytes > 0 && bytes > (quota.bytesMax ?? bytes)) throw refuse(formatBytes(bytes));
-    if (growth.objects > 0 && objects > (quota.objectsMax ?? objects))
+    if (growth.bytes > 0 && bytes > (quota.bytesMax ?? Infinity)) throw refuse(formatBytes(bytes));
+    if (growth.objects > 0 && objects > (quota.objectsMax ?? Infinity))
       throw refuse(`${objects} objects`);
   };
   if (owner) await check(`user ${owner.id}`, owner.quota, () => buckets.totalUsage(owner.id));
@@ -241,8 +296,10 @@ async function findSource(visible: VisibleBuckets, input: RestoreInput) {
   const past = await visible.findAt(input, atMs);
   if (!past.isEmpty) return past;
   // Undoing a restore can empty a path, but a mistyped source must not empty the destination.
-  if (deletesNewer && !to && (await hasAny(listChanges(past.source, rangeOfPath(path)))))
-    return past;
+  if (deletesNewer && !to) {
+    const hasChanges = await hasAny(listChanges(past.source, rangeOfPath(path)));
+    if (hasChanges) return past;
+  }
   const problem = `s3://${input.name}/${path} matches no object at ${formatInstant(atMs)}`;
   throw errorWithHint("NOT_FOUND", problem, PATH_HINT);
 }
@@ -250,7 +307,8 @@ async function findSource(visible: VisibleBuckets, input: RestoreInput) {
 function findDestinationPath({ path, to }: Selection): string {
   if (to === undefined) return path;
   if (isPrefix(path) === isPrefix(to.path)) return to.path;
-  return to.path + (isPrefix(path) ? "/" : posix.basename(path));
+  if (isPrefix(path)) return `${to.path}/`;
+  return to.path + posix.basename(path);
 }
 
 /** Returns the deleted source if it must be revived, and undefined if a bucket must be created. */
@@ -259,7 +317,8 @@ async function findDestination(visible: VisibleBuckets, source: Bucket, input: R
   const wanted = parseBucketName(name);
   const live = await visible.findHolder(wanted);
   if (live !== undefined) {
-    if (input.to ? visible.has(live) : live.owner === source.owner) return live;
+    const mayReceive = input.to ? visible.has(live) : live.owner === source.owner;
+    if (mayReceive) return live;
     const problem = `bucket ${name} now belongs to another user`;
     throw errorWithHint("EXISTS", problem, "Choose another destination with --to.");
   }

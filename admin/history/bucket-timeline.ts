@@ -28,11 +28,15 @@ export async function readBucketTimeline(
 ): Promise<TimelineView> {
   const changes: Change[] = [];
   const buckets = (await visible.require(target)).reverse();
-  let [pageCount, changeCount, isScanned] = [0, 0, true];
+  let pageCount = 0;
+  let changeCount = 0;
+  let isComplete = true;
   for await (const { bucket, items, sinceMs = Infinity, nowMs } of scan(buckets, target.path)) {
     signal?.throwIfAborted();
-    isScanned = pageCount < MAX_SCANNED_PAGES && changeCount < MAX_SCANNED_CHANGES;
-    if (!isScanned) break;
+    if (pageCount >= MAX_SCANNED_PAGES || changeCount >= MAX_SCANNED_CHANGES) {
+      isComplete = false;
+      break;
+    }
     pageCount += 1;
     changeCount += items.length;
     for (const { key, change } of items) {
@@ -43,7 +47,7 @@ export async function readBucketTimeline(
     }
   }
   const bursts = groupBursts(changes, isPrefix(target.path) ? BURST_GAP_MS : 0);
-  return { points: bursts.map(toRestorePoint).reverse(), isComplete: isScanned };
+  return { points: bursts.map(toRestorePoint).reverse(), isComplete };
 }
 
 async function* scan(buckets: readonly Bucket[], path: string) {

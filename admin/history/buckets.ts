@@ -60,8 +60,11 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
     async previewPurge({ name, path }, untilMs) {
       const ranges = [];
       for (const bucket of await visible.require({ name, path })) {
-        const changes = past.listChanges(bucket, past.rangeOfPath(path));
-        if (path && !(await hasAny(changes).catch(explainLostShard))) continue;
+        if (path !== "") {
+          const changes = past.listChanges(bucket, past.rangeOfPath(path));
+          const hasChanges = await hasAny(changes).catch(explainLostShard);
+          if (!hasChanges) continue;
+        }
         const measured = await measurePurge(store, bucket, path, untilMs).catch(toProblem);
         ranges.push({ ...measured, untilMs, removedAtMs: readHistory(bucket).deletedAtMs });
       }
@@ -72,9 +75,10 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       for (const bucket of await visible.require({ name, path })) {
         const endMs = Math.min(untilMs, MAX_TIME_MS);
         await purgeHistory(bucket, path, endMs, signal).catch(explainLostShard);
-        // A bucket that has been revived meanwhile keeps its period.
-        if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
-          await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));
+        const { deletedAtMs = Infinity } = readHistory(bucket);
+        if (path !== "" || deletedAtMs > untilMs) continue;
+        // Only a deleted bucket loses its period. It may have been revived meanwhile.
+        await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));
       }
     },
   };
@@ -119,6 +123,7 @@ async function measurePurge(store: HistoryStore, bucket: Bucket, path: string, u
 
 /** Yields the states of the keys that have changed. */
 async function* listStates(bucket: Bucket, prefix: string, sinceMs: number) {
+  // The state that began with the last change. Its end and its version are not known yet.
   let last: HistoryEntry | undefined;
   for await (const { key: path, change } of past.listChanges(bucket, past.rangeOfPath(prefix))) {
     if (last !== undefined && last.path !== path) {
@@ -129,7 +134,9 @@ async function* listStates(bucket: Bucket, prefix: string, sinceMs: number) {
     const createdMs = Math.min(version?.modifiedAtMs ?? 0, untilMs - 1);
     const fromMs = last?.fromMs ?? Math.max(sinceMs, createdMs);
     const entry = { path, fromMs, untilMs, ...describeVersion(version) };
-    if (wasCurrent && fromMs < untilMs && (last || version)) yield entry;
+    // The time before a key's first version is not a state.
+    const isState = last !== undefined || version !== undefined;
+    if (wasCurrent && isState && fromMs < untilMs) yield entry;
     else if (isRemoved && entry.versionId) yield { ...entry, isNoncurrent: true };
     if (wasCurrent) last = { path, fromMs: Math.max(sinceMs, untilMs) };
   }
@@ -152,7 +159,9 @@ async function listFolder(bucket: Bucket, folder: string, atMs: number, after = 
     key.includes("/", folder.length) ? positionAfterPrefix(key) : positionAfterKey(key);
   const range = { ...past.rangeOfPath(folder), pageSize: SEEK_PAGE_SIZE };
   const entries: PastEntry[] = [];
-  for (let from = after ? seekPast(after) : range.from; from !== undefined; ) {
+  // The listing starts again after each subfolder, to skip the keys in it.
+  let from = after ? seekPast(after) : range.from;
+  while (from !== undefined) {
     const keys = past.listPast(bucket, { ...range, from }, atMs);
     from = undefined;
     for await (const { key, version, isDeleted, isChanged } of keys) {

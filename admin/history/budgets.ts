@@ -61,7 +61,8 @@ export class HistoryBudgets {
 
   /** Saves each changed result, and raises an alert for each subject that is over its budget. */
   async review(subjects: readonly ScheduledSubject[], readPool: ReadPool, alerts: JobAlerts) {
-    const [client, kind] = [this.#client, this.#kind];
+    const client = this.#client;
+    const kind = this.#kind;
     const ids = new Set(subjects.map(({ id }) => id));
     for (const id of this.#entries.keys()) if (!ids.has(id)) this.#entries.delete(id);
     const poolIds = new Set(subjects.flatMap(({ pools }) => pools));
@@ -101,7 +102,8 @@ export class HistoryBudgets {
       this.#log.warn(`cannot measure the history of ${this.#kind}:${subject.name}`, { error });
     });
     if (sizes) entry.measured = { ...sizes, atMs: Math.round(clock.wallMs()) };
-    const [durationMs, intervalMs] = [clock.nowMs() - startMs, computeInterval(subject.periodMs)];
+    const durationMs = clock.nowMs() - startMs;
+    const intervalMs = computeInterval(subject.periodMs);
     const repeatMs = Math.min(Math.max(MINUTE_MS, REPEAT_FACTOR * durationMs), intervalMs);
     entry.dueMs = clock.nowMs() + (sizes && subject.isIdle ? IDLE_REPEAT_MS : repeatMs);
     entry.fingerprint = subject.fingerprint;
@@ -122,26 +124,42 @@ function applyBudget(entry: Entry, pools: Map<PoolId, ReturnType<ReadPool>>, wal
   const { subject, saved } = entry;
   const measured = isFresh(entry.measured, wallMs) ? entry.measured : undefined;
   const poolBytes = pools.get(subject.pools[0])?.bytes;
-  const computedBytes =
-    subject.maxBytes ||
-    (measured && poolBytes && Math.max(measured.liveBytes, Math.ceil(POOL_SHARE * poolBytes)));
-  const held = holdDefault(entry, computedBytes, wallMs);
+  const held = holdDefault(entry, computeDefault(subject, measured, poolBytes), wallMs);
   const budgetBytes = subject.budgetBytes ?? held.defaultBytes;
+  const takesSnapshots = !subject.isRemoved && subject.periodMs > 0;
   let doublings = 0;
-  if (measured && budgetBytes && !subject.isRemoved && subject.periodMs > 0) {
-    const steps = Math.ceil((measured.bytes / budgetBytes - 1) / STEP_SHARE);
-    const wasOver = saved?.budgetBytes === budgetBytes && saved.doublings > 0;
-    doublings = Math.min(Math.max(steps, wasOver && steps === 0 ? 1 : 0), MAX_DOUBLINGS);
-  }
+  if (measured && budgetBytes && takesSnapshots)
+    doublings = countDoublings(measured.bytes, budgetBytes, saved);
   const isNearlyFull = subject.pools.some((pool) => pools.get(pool)?.isNearlyFull);
   return { measured, ...held, budgetBytes, doublings, isNearlyFull };
+}
+
+/** Returns the default budget, or undefined if its inputs are not known yet. */
+function computeDefault(
+  { maxBytes }: ScheduledSubject,
+  measured: SavedUsage["measured"],
+  poolBytes: number | undefined,
+): number | undefined {
+  if (maxBytes > 0) return maxBytes;
+  if (measured === undefined || poolBytes === undefined) return undefined;
+  if (poolBytes === 0) return 0;
+  return Math.max(measured.liveBytes, Math.ceil(POOL_SHARE * poolBytes));
+}
+
+function countDoublings(bytes: number, budgetBytes: number, saved: SavedUsage | undefined): number {
+  const steps = Math.ceil((bytes / budgetBytes - 1) / STEP_SHARE);
+  if (steps > 0) return Math.min(steps, MAX_DOUBLINGS);
+  // A subject that was over this budget stays slowed until it is a whole step below it.
+  const wasOver = saved?.budgetBytes === budgetBytes && saved.doublings > 0;
+  return wasOver && steps === 0 ? 1 : 0;
 }
 
 /** A default falls only after a period, because an API key can lower its inputs (invariant H20). */
 function holdDefault({ subject, saved }: Entry, bytes: number | undefined, wallMs: number) {
   const { defaultBytes, hold } = saved ?? {};
   if (bytes === undefined) return { defaultBytes, hold };
-  const [sinceMs, maxBytes] = [hold?.sinceMs ?? wallMs, Math.max(bytes, hold?.maxBytes ?? 0)];
+  const sinceMs = hold?.sinceMs ?? wallMs;
+  const maxBytes = Math.max(bytes, hold?.maxBytes ?? 0);
   const isHeld = bytes < (defaultBytes ?? 0) && Math.abs(wallMs - sinceMs) < subject.periodMs;
   if (isHeld) return { defaultBytes, hold: { sinceMs, maxBytes } };
   return { defaultBytes: maxBytes, hold: undefined };

@@ -1,6 +1,7 @@
 /** The snapshots in a file system's history. Their names are `_KIND-TIME`, by the OSDs' clock. */
 import { randomUUID } from "node:crypto";
 import type { ConnectionOptions } from "../../client/service-connection.ts";
+import { assert } from "../../cluster/base/assert.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
@@ -9,7 +10,8 @@ import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { listChangedShards, measureReleased } from "../../fs/core/snapshot-changes.ts";
 import { type SnapshotRequest, sendSnapshotRequest } from "../../fs/daemon/admin-requests.ts";
 import { isBackupSnapshot, isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
-import type { HistoryAdapter } from "./scheduler.ts";
+import type { IdleSpan } from "./idle-spans.ts";
+import type { HistoryAdapter, RunInput, ScheduledSubject } from "./scheduler.ts";
 import { planHistory } from "./timeline.ts";
 import { listUnfinishedRestores } from "./unfinished-restores.ts";
 
@@ -57,13 +59,18 @@ export async function openTimeline(
     if (snapshot !== undefined) return snapshot;
     throw new OperationError("FAILED", `snapshot ${name} was purged meanwhile`);
   };
-  const drop = async ({ snapshot }: (typeof points)[number]) =>
-    snapshot && (await send({ type: "deleteSnapshot", fileSystem, id: snapshot.id }));
+  const drop = async ({ snapshot }: (typeof points)[number]): Promise<void> => {
+    if (snapshot === undefined) return;
+    assert(isHistorySnapshot(snapshot), "history must not delete a user's snapshot");
+    await send({ type: "deleteSnapshot", fileSystem, id: snapshot.id });
+  };
   return { record, source, all, periodMs, removedAtMs, points, send, take, drop };
 }
 
 export async function isUnchangedSince({ source }: FileTimeline, snapshot: Snapshot | undefined) {
-  return snapshot !== undefined && (await listChangedShards(source, snapshot).next()).done === true;
+  if (snapshot === undefined) return false;
+  const firstChange = await listChangedShards(source, snapshot).next();
+  return firstChange.done === true;
 }
 
 /** Measures what a purge frees. That takes a scan if it keeps snapshots, such as the named ones. */
@@ -86,41 +93,58 @@ export async function measureFileHistory(
 export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
   const connection = new FileSystemConnection(options);
   const { fileSystems } = connection;
-  const maintain: HistoryAdapter["maintain"] = async (subject, { signal, ...input }) => {
-    const record = await fileSystems.catalog.find(subject);
-    if (!record?.isInitialized || record.isCloning || record.isRemoving) return undefined;
-    // The timeline must show every change up to this time.
-    const time = await fileSystems.catalog.readTime();
-    const timeline = await openTimeline(options.zookeeper, fileSystems, record);
-    const { isDue, dropped: expired } = planHistory(timeline, { time, ...input });
-    const restores = record.historyMs ? await listUnfinishedRestores(options.zookeeper) : [];
-    const own = restores?.filter(({ subject }) => subject === `fs:${formerNameOf(record)}`);
-    // The source of an unfinished restore is neither thinned nor expired (invariant H16).
-    const dropped = expired.filter(({ atMs }) => !own?.some(({ usedMs }) => usedMs === atMs));
-    if (record.removedAtMs && dropped.length === timeline.points.length) {
-      await fileSystems.erase(record, signal);
-      return undefined;
-    }
-    for (const point of dropped) {
-      signal.throwIfAborted();
-      await timeline.drop(point).catch((error: unknown) => {
-        if (!isOperationError(error, "BUSY")) throw error;
-      });
-    }
-    if (record.historyMs === 0 && dropped.length === 0)
-      await fileSystems.catalog.update(record, (current) =>
-        current.historyMs ? current : { ...current, historyMs: undefined },
-      );
-    if (record.removedAtMs || !record.historyMs) return undefined;
-    if (await isUnchangedSince(timeline, timeline.points.at(-1)?.snapshot))
-      return { points: timeline.points, untilMs: time.wallMs };
-    if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
-    return undefined;
-  };
+  const maintain: HistoryAdapter["maintain"] = (subject, input) =>
+    maintainFileSystem(options.zookeeper, fileSystems, subject, input);
   const measure: HistoryAdapter["measure"] = async (subject, signal) => {
     const record = await fileSystems.catalog.find(subject);
-    if (record?.isRemoving !== false) return undefined;
+    if (record === undefined || record.isRemoving) return undefined;
     return await measureFileHistory(fileSystems, record, signal);
   };
   return { connection, maintain, measure };
+}
+
+async function maintainFileSystem(
+  client: ZooKeeperClient,
+  fileSystems: FileSystems,
+  subject: ScheduledSubject,
+  { signal, ...input }: RunInput,
+): Promise<IdleSpan | undefined> {
+  const record = await fileSystems.catalog.find(subject);
+  if (!record?.isInitialized || record.isCloning || record.isRemoving) return undefined;
+  // The timeline must show every change up to this time.
+  const time = await fileSystems.catalog.readTime();
+  const timeline = await openTimeline(client, fileSystems, record);
+  const { isDue, dropped: expired } = planHistory(timeline, { time, ...input });
+  // The source of an unfinished restore is neither thinned nor expired (invariant H16).
+  const restores = await listOwnRestores(client, record);
+  const dropped = expired.filter(({ atMs }) => !restores.some(({ usedMs }) => usedMs === atMs));
+
+  if (record.removedAtMs && dropped.length === timeline.points.length) {
+    await fileSystems.erase(record, signal);
+    return undefined;
+  }
+  for (const point of dropped) {
+    signal.throwIfAborted();
+    await timeline.drop(point).catch((error: unknown) => {
+      if (!isOperationError(error, "BUSY")) throw error;
+    });
+  }
+  // A period of 0 keeps this job running until all snapshots are gone. Clearing it ends the job.
+  if (record.historyMs === 0 && dropped.length === 0)
+    await fileSystems.catalog.update(record, (current) =>
+      current.historyMs ? current : { ...current, historyMs: undefined },
+    );
+  if (record.removedAtMs || !record.historyMs) return undefined;
+
+  const isIdle = await isUnchangedSince(timeline, timeline.points.at(-1)?.snapshot);
+  if (isIdle) return { points: timeline.points, untilMs: time.wallMs };
+  if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
+  return undefined;
+}
+
+/** Returns the unfinished restores from a file system, unless its history has been turned off. */
+async function listOwnRestores(client: ZooKeeperClient, record: FileSystemRecord) {
+  if (!record.historyMs) return [];
+  const restores = (await listUnfinishedRestores(client)) ?? [];
+  return restores.filter(({ subject }) => subject === `fs:${formerNameOf(record)}`);
 }

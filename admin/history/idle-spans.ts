@@ -32,7 +32,8 @@ export class IdleSpans {
   /** A missing or damaged record proves nothing, so the span then ends with the snapshot. */
   async readEnd(id: string, pointMs: number): Promise<number> {
     const node = await readNode(this.#client, `${this.#path}/${id}`);
-    return (node && tryDecode(idleSpans, node.data))?.ends.get(pointMs) ?? pointMs;
+    const spans = node && tryDecode(idleSpans, node.data);
+    return spans?.ends.get(pointMs) ?? pointMs;
   }
 
   async record(id: string, { points, untilMs }: IdleSpan): Promise<void> {

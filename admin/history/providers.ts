@@ -9,7 +9,7 @@ import {
 } from "../view/history.ts";
 import { type HistoryProvider, type HistorySubject, toProblem } from "./provider.ts";
 import { computeCurrentInterval } from "./timeline.ts";
-import { readSavedUsage } from "./usage.ts";
+import { readSavedUsage, type SavedUsage } from "./usage.ts";
 
 export async function openProvider(
   context: OperationContext,
@@ -38,17 +38,27 @@ export async function listAllSubjects(
   return subjects;
 }
 
-/** Scans a subject only if the controller has no recent measurement of it. */
 async function describe({ session }: OperationContext, kind: HistoryKind, found: HistorySubject) {
   const { id, name, measure, budgetBytes, ...subject } = found;
   const saved = id ? await readSavedUsage(session.client, kind, id) : undefined;
-  const { bytes, atMs = 0 } = saved?.measured ?? {};
-  // If every snapshot is newer than the measurement, the measured ones have expired or been purged.
-  const isOutdated = bytes !== 0 && (subject.sinceMs ?? Infinity) > atMs;
-  const recent = bytes === undefined || isOutdated ? undefined : { bytes };
-  const size = measure && (recent ?? (await measure().catch(toProblem)));
+  const size = measure === undefined ? undefined : await readSize(measure, saved, subject.sinceMs);
   const view = { target: formatTarget({ kind, name }), ...subject, ...size };
   if (subject.removedAtMs) return view;
   const intervalMs = saved && computeCurrentInterval(subject.periodMs, saved);
   return { ...view, budgetBytes: budgetBytes ?? saved?.defaultBytes, intervalMs };
+}
+
+/** Scans a subject only if the controller has no recent measurement of it. */
+async function readSize(
+  measure: NonNullable<HistorySubject["measure"]>,
+  saved: SavedUsage | undefined,
+  sinceMs = Infinity,
+) {
+  if (saved?.measured !== undefined) {
+    const { bytes, atMs } = saved.measured;
+    // If every snapshot is newer than the measurement, the measured ones have expired or been purged.
+    const isOutdated = bytes !== 0 && sinceMs > atMs;
+    if (!isOutdated) return { bytes };
+  }
+  return await measure().catch(toProblem);
 }

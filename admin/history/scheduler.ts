@@ -96,17 +96,23 @@ export class HistoryScheduler {
     if (backup === undefined || backup === this.#backup) return;
     let startedCount = 0;
     for (const name of new Set([...this.#partitions.keys(), ...backup.partitions.keys()])) {
-      const [data, old] = [backup.partitions.get(name), this.#partitions.get(name)];
+      const data = backup.partitions.get(name);
+      const old = this.#partitions.get(name);
       if (data === old?.data) continue;
       await yieldTurn(this.#client.clock);
       const subjects = decodePartition(data).flatMap(({ value }) => this.#kind.parse(value) ?? []);
-      if (subjects.length > 0) this.#opened ??= await this.#open();
+      if (subjects.length > 0 && this.#opened === undefined) this.#opened = await this.#open();
       if (signal.aborted) return this.stop();
       const jobs: Partition["jobs"] = new Map();
       for (const subject of subjects) {
         const key = `${subject.id} ${subject.name} ${subject.periodMs}`;
-        if (!jobs.has(key))
-          jobs.set(key, old?.jobs.get(key) ?? this.#startJob(subject, startedCount++));
+        if (jobs.has(key)) continue;
+        let job = old?.jobs.get(key);
+        if (job === undefined) {
+          job = this.#startJob(subject, startedCount);
+          startedCount += 1;
+        }
+        jobs.set(key, job);
       }
       for (const [key, job] of old?.jobs ?? []) {
         if (jobs.has(key)) continue;
@@ -167,6 +173,7 @@ export class HistoryScheduler {
       if (idle && !signal.aborted) await this.#idleSpans.record(subject.id, idle);
     };
     await this.#slots.acquire();
+    // The slot is released when the run ends, or earlier if the run is slow.
     const ended = new AbortController();
     void pause(this.#client.clock, SLOW_RUN_MS, ended.signal).then(() => this.#slots.release());
     await maintain().finally(() => ended.abort());

@@ -1,4 +1,5 @@
 /** Decides which snapshots of a volume or file system to take, keep and restore (invariant H7). */
+import { assert } from "../../cluster/base/assert.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
 import { findHorizon, type HistoryClock } from "../../cluster/coordination/history-clock.ts";
@@ -73,32 +74,54 @@ export function planHistory<Point extends HistoryPoint>(
 ): { isDue: boolean; dropped: readonly Point[] } {
   const horizonOf = (ageMs: number) =>
     Math.min(findHorizon(historyClock, ageMs), time.earliestMs - ageMs);
-  const [horizonMs, intervalMs] = [horizonOf(periodMs), computeInterval(periodMs)];
-  if (periodMs === 0 || (removedAtMs ?? Infinity) < horizonMs)
-    return { isDue: false, dropped: points };
+  const horizonMs = horizonOf(periodMs);
+  const hasRemovalExpired = removedAtMs !== undefined && removedAtMs < horizonMs;
+  if (periodMs === 0 || hasRemovalExpired) return { isDue: false, dropped: points };
+
+  // The last point before the horizon stays, because it stands for the start of the period.
   const base = points.findLastIndex(({ atMs }) => atMs < horizonMs);
   const isInPeriod = ({ atMs }: Point) => atMs >= horizonMs && atMs <= time.wallMs;
   let kept = points.filter((point, index) => index >= base || isInPeriod(point));
-  // Each slot keeps its last snapshot, whose data may have stayed current for much longer.
-  for (const slotMs of listSlots(periodMs)) {
-    const tierMs = horizonOf(slotMs * POINTS_PER_TIER);
-    const slotOf = (atMs: number) => Math.floor(atMs / slotMs);
-    const thinned = listThinnable(kept).filter(
-      ({ point, untilMs }) => untilMs < tierMs && slotOf(point.atMs) === slotOf(untilMs),
-    );
-    kept = kept.filter((each) => !thinned.some(({ point }) => point === each));
-  }
-  // Nothing ages while the clocks are wrong, so the shortest-lived states give way instead.
-  while (kept.filter(({ isScheduled }) => isScheduled).length >= MAX_SCHEDULED_POINTS) {
-    const [shortest] = listThinnable(kept).sort((left, right) => left.spanMs - right.spanMs);
-    kept = kept.filter((each) => each !== shortest?.point);
-  }
-  const waitMs = computeCurrentInterval(periodMs, slowdown) - intervalMs / 2;
-  const isRecent = Math.abs(time.wallMs - (points.at(-1)?.atMs ?? -Infinity)) < waitMs;
+  for (const slotMs of listSlots(periodMs))
+    kept = thinTier(kept, slotMs, horizonOf(slotMs * POINTS_PER_TIER));
+  kept = limitScheduled(kept);
+  assert(kept.at(-1) === points.at(-1), "the latest snapshot must not be dropped");
+
+  // Runs are one usual interval apart, so half of that allows for their jitter.
+  const waitMs = computeCurrentInterval(periodMs, slowdown) - computeInterval(periodMs) / 2;
+  const latest = points.at(-1);
+  const isRecent = latest !== undefined && Math.abs(time.wallMs - latest.atMs) < waitMs;
   const isDue = removedAtMs === undefined && !isRecent;
   return { isDue, dropped: points.filter((each) => !kept.includes(each)) };
 }
 
+/**
+ * Before `tierMs`, each slot keeps only its last snapshot, whose data may have stayed current for
+ * much longer than the slot.
+ */
+function thinTier<Point extends HistoryPoint>(
+  points: Point[],
+  slotMs: number,
+  tierMs: number,
+): Point[] {
+  const slotOf = (atMs: number) => Math.floor(atMs / slotMs);
+  const thinned = listThinnable(points).filter(
+    ({ point, untilMs }) => untilMs < tierMs && slotOf(point.atMs) === slotOf(untilMs),
+  );
+  return points.filter((each) => !thinned.some(({ point }) => point === each));
+}
+
+/** Drops the shortest-lived states beyond the limit. Nothing ages while the clocks are wrong. */
+function limitScheduled<Point extends HistoryPoint>(points: Point[]): Point[] {
+  let kept = points;
+  while (kept.filter(({ isScheduled }) => isScheduled).length >= MAX_SCHEDULED_POINTS) {
+    const [shortest] = listThinnable(kept).sort((left, right) => left.spanMs - right.spanMs);
+    kept = kept.filter((each) => each !== shortest?.point);
+  }
+  return kept;
+}
+
+/** Returns the scheduled points between the first and the last, with the time that each covers. */
 function listThinnable<Point extends HistoryPoint>(points: readonly Point[]) {
   return points.flatMap((point, index) => {
     const untilMs = points[index + 1]?.atMs;

@@ -52,7 +52,8 @@ export async function beginRestore(
   await requirePathSpace(context, restore).catch(async (error: unknown) => {
     if (!isOperationError(error, "FULL")) throw error;
     if (isDryRun) await add();
-    error.message += `\n  Do not purge the history of ${subject}, which has the data.\n  It can expire after ${formatTime(expiresMs ?? client.clock.wallMs() + ABANDON_MS)} UTC.`;
+    const keptUntilMs = expiresMs ?? client.clock.wallMs() + ABANDON_MS;
+    error.message += `\n  Do not purge the history of ${subject}, which has the data.\n  It can expire after ${formatTime(keptUntilMs)} UTC.`;
     throw error;
   });
 }
@@ -86,11 +87,14 @@ function decodeEntries({ clock }: ZooKeeperClient, data: Uint8Array | undefined)
   return entries?.filter(({ untilMs }) => untilMs > clock.wallMs());
 }
 
+/** Replaces a damaged record. `change` returns undefined to write nothing. */
 function update(client: ZooKeeperClient, change: (entries: Entry[]) => Entry[] | undefined) {
   // Any user can add entries for buckets, so those are evicted first.
   const rank = ({ subject }: Entry) => Number(subject.startsWith("fs:"));
   return updateNode(client, UNFINISHED_RESTORES_PATH, (data) => {
-    const entries = change(decodeEntries(client, data) ?? [])?.sort((a, b) => rank(a) - rank(b));
-    return entries && encode(unfinishedRestores, entries.slice(-MAX_UNFINISHED_RESTORES));
+    const entries = change(decodeEntries(client, data) ?? []);
+    if (entries === undefined) return undefined;
+    const ranked = entries.toSorted((left, right) => rank(left) - rank(right));
+    return encode(unfinishedRestores, ranked.slice(-MAX_UNFINISHED_RESTORES));
   });
 }

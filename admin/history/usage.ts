@@ -70,7 +70,8 @@ export async function readServiceUsage(
   rows: readonly PoolDfRow[],
   kind: "volume" | "fs",
 ) {
-  const [{ poolSettings }, { client }] = [await context.map(), context.session];
+  const { poolSettings } = await context.map();
+  const { client } = context.session;
   const application = APPLICATIONS[kind];
   const pools = rows.filter(({ pool }) => poolSettings.get(pool)?.application === application);
   const storedBytes = pools.reduce((sum, row) => sum + row.storedBytes, 0);

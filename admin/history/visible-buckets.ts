@@ -57,8 +57,11 @@ export class VisibleBuckets {
   async findHolder(name: BucketName): Promise<Bucket | undefined> {
     const get = () => this.store.buckets.get(name).catch(ignoreMissingBucket);
     const cached = await get();
-    // If the cached bucket has been deleted, another one may have taken its name.
-    return cached && ((await findLive(this.store, cached)) ?? (await get()));
+    if (cached === undefined) return undefined;
+    const live = await findLive(this.store, cached);
+    if (live !== undefined) return live;
+    // The cached bucket has been deleted, and another one may have taken its name.
+    return await get();
   }
 
   async *list(name?: string): AsyncGenerator<Bucket> {
@@ -96,7 +99,8 @@ export class VisibleBuckets {
         );
       if (!this.has(source, atMs)) continue;
       try {
-        if (await hasAny(listPast(source, rangeOfPath(target.path), atMs))) return { source, atMs };
+        const hasObjects = await hasAny(listPast(source, rangeOfPath(target.path), atMs));
+        if (hasObjects) return { source, atMs };
         const { deletedAtMs = Infinity } = readHistory(source);
         if (atMs < deletedAtMs) empty ??= { source, atMs, isEmpty: true };
       } catch (error) {

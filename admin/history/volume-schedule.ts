@@ -22,7 +22,8 @@ export async function maintainVolume(
   run: RunInput,
 ) {
   const { signal } = run;
-  if ((await volumes.catalog.find(ref)) === undefined) return undefined;
+  const found = await volumes.catalog.find(ref);
+  if (found === undefined) return undefined;
   const input = { ...run, time: await volumes.catalog.readTime() };
   const thinned = await volumes.catalog.update(ref, (volume) => {
     signal.throwIfAborted();
@@ -33,7 +34,16 @@ export async function maintainVolume(
       const isRetained = isUnchangedSince(volume, timelineOf(volume).points.at(-1));
       return isRetained || isRemoved(volume) ? volume : addPoint(volume, "scheduled", atMs);
     });
-  const [stop, deadlineMs] = [new AbortController(), clock.nowMs() + MAX_COLLECTION_MS];
+  await collectGarbage(volumes, clock, ref, signal);
+  const { points } = timelineOf(thinned);
+  const isIdle = !isRemoved(thinned) && isUnchangedSince(thinned, points.at(-1));
+  return isIdle ? { points, untilMs: input.time.wallMs } : undefined;
+}
+
+/** Returns without an error if `signal` aborts or the time is up. */
+async function collectGarbage(volumes: Volumes, clock: Clock, ref: VolumeRef, signal: AbortSignal) {
+  const stop = new AbortController();
+  const deadlineMs = clock.nowMs() + MAX_COLLECTION_MS;
   const onProgress = () => {
     if (signal.aborted || clock.nowMs() > deadlineMs) stop.abort();
   };
@@ -41,9 +51,6 @@ export async function maintainVolume(
   await volumes.finishPendingWork(ref, options).catch((error: unknown) => {
     if (error !== stop.signal.reason) throw error;
   });
-  const { points } = timelineOf(thinned);
-  const isIdle = !isRemoved(thinned) && isUnchangedSince(thinned, points.at(-1));
-  return isIdle ? { points, untilMs: input.time.wallMs } : undefined;
 }
 
 export function openVolumeAdapter(options: ConnectionOptions): HistoryAdapter {

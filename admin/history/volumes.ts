@@ -9,6 +9,7 @@ import {
 import {
   checkName,
   checkNotRemoving,
+  isHistoryPoint,
   isRemoved,
   type Snapshot,
   type VolumeRecord,
@@ -16,6 +17,7 @@ import {
 } from "../../block/volume/record.ts";
 import { hideSnapshots } from "../../block/volume/removal.ts";
 import { rollBack, type Volumes } from "../../block/volume/volumes.ts";
+import { assert } from "../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import {
   errorWithHint,
@@ -55,14 +57,16 @@ export class VolumeHistory implements HistoryProvider {
   async *listSubjects(name?: string) {
     for (const { volume, points, ...setting } of await this.#list(name)) {
       const { id, historyBudgetBytes: budgetBytes } = volume;
-      const [sinceMs, measure] = [points[0]?.atMs, () => this.#measure(volume)];
+      const sinceMs = points[0]?.atMs;
+      const measure = () => this.#measure(volume);
       yield { ...setting, id, name: visibleNameOf(volume), sinceMs, budgetBytes, measure };
     }
   }
 
   async *listEntries(target: HistoryTarget) {
     const points = (await this.#require(target)).flatMap((each) => each.points);
-    for (const [index, { atMs, size }] of points.sort((a, b) => a.atMs - b.atMs).entries())
+    points.sort((a, b) => a.atMs - b.atMs);
+    for (const [index, { atMs, size }] of points.entries())
       yield { path: "", fromMs: atMs, untilMs: points[index + 1]?.atMs, size };
   }
 
@@ -99,7 +103,8 @@ export class VolumeHistory implements HistoryProvider {
     const timelines = await this.#require(input);
     const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, input.atMs);
     const problem = input.checksData ? await this.#findLoss(timeline.volume, point) : undefined;
-    if (problem && !input.to && !isUnchangedSince(timeline.volume, point)) input.confirm?.(problem);
+    const replacesData = input.to === undefined && !isUnchangedSince(timeline.volume, point);
+    if (problem !== undefined && replacesData) input.confirm?.(problem);
     const report = await this.#restorePoint(timeline.volume, point, input);
     if (problem === undefined) return report;
     const items = [{ path: "", outcome: "failed", bytes: 0, problem } as const];
@@ -130,24 +135,30 @@ export class VolumeHistory implements HistoryProvider {
     const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: point.size };
     const report = { ...counts, usedMs: point.createdMs, items, notes: [] };
     if (name !== volume.name) {
-      if ((await this.#volumes.catalog.find({ name }))?.isRemoving === false)
+      const holder = await this.#volumes.catalog.find({ name });
+      if (holder !== undefined && !holder.isRemoving)
         throw errorWithHint("EXISTS", `another volume is named ${name}`, "Restore to a new name.");
-      const { historyMs, rateLimit } = volume;
-      const options = { signal, isRestore: true, historyMs, rateLimit };
-      if (!isDryRun) await this.#volumes.clone(volume, point.name, name, options);
-      if (!isDryRun && volume.historyBudgetBytes)
-        await this.setBudget(name, volume.historyBudgetBytes);
+      if (!isDryRun) await this.#clonePoint(volume, point, name);
       return { ...report, notes: [CLONE_NOTE] };
     }
     if (isUnchangedSince(volume, point) && volume.transfer === undefined)
       return { ...report, restored: 0, unchanged: 1, bytes: 0, items: [] };
     let undoMs: number | undefined;
     await this.#volumes.changeDated({ ...volume, signal }, (current, nowMs) => {
+      // A dry run also calls this, because it throws if the restore would be refused.
       const restored = returnToPoint(current, point, nowMs);
-      if (!isDryRun) undoMs = current.transfer ? findUndoTime(current) : nowMs;
-      return isDryRun ? current : restored;
+      if (isDryRun) return current;
+      undoMs = current.transfer ? findUndoTime(current) : nowMs;
+      return restored;
     });
     return { ...report, undoMs };
+  }
+
+  async #clonePoint(volume: VolumeRecord, point: Snapshot, name: string): Promise<void> {
+    const { historyMs, rateLimit, historyBudgetBytes } = volume;
+    const options = { signal: this.#signal, isRestore: true, historyMs, rateLimit };
+    await this.#volumes.clone(volume, point.name, name, options);
+    if (historyBudgetBytes) await this.setBudget(name, historyBudgetBytes);
   }
 
   async previewPurge(target: HistoryTarget, untilMs: number) {
@@ -166,6 +177,7 @@ export class VolumeHistory implements HistoryProvider {
   async purge(target: HistoryTarget, untilMs: number): Promise<void> {
     for (const { volume, ...timeline } of await this.#require(target)) {
       const purged = selectPurged(timeline, untilMs);
+      assert(purged.every(isHistoryPoint), "a purge must not remove a user's snapshot");
       await this.#volumes.catalog.update(volume, (current) => hideSnapshots(current, purged));
       await this.#volumes.finishPendingWork(volume, { signal: this.#signal, skipsFlatten: true });
     }
@@ -177,6 +189,7 @@ export class VolumeHistory implements HistoryProvider {
 
   async #require({ name }: HistoryTarget) {
     const timelines = await this.#list(checkName("volume", name));
+    // This throws if the volume does not exist. It may also exist without history.
     if (timelines.length === 0) await this.#volumes.catalog.require({ name });
     return timelines;
   }
