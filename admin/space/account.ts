@@ -1,4 +1,4 @@
-/** The account of space. It reads counters, and scans only within a small budget. */
+/** Breaks the disk usage down by purpose. It reads counters, and scans only within a small budget. */
 import { coalesce, waitForAll } from "../../cluster/base/concurrency.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { type OsdDfRow, poolDfRow } from "../../cluster/message/query.ts";
@@ -18,8 +18,10 @@ import { Tally } from "./tally.ts";
 
 /** How long the account waits for the OSDs. The controller's figures do not need them. */
 const READ_TIMEOUT_MS = 10_000;
-/** The shares of that time after which scans are cancelled, and no more counters are read. */
-const [SCAN_SHARE, COUNTER_SHARE] = [0.5, 0.8];
+/** Scans are cancelled after this share of the timeout. */
+const SCAN_SHARE = 0.5;
+/** No more counters are read after this share of the timeout. */
+const COUNTER_SHARE = 0.8;
 /** Limits the scans of buckets, volumes and file systems separately. */
 const MAX_READS = 2_000;
 
@@ -83,19 +85,21 @@ async function divideStoredData(context: OperationContext) {
   const isEstimate = isHistoryPartial || sampledBytes > 0;
   // The index pool also holds small objects, which already count for their buckets.
   const indexPoolBytes = pools.find(({ pool }) => pool === buckets?.indexPool)?.storedBytes ?? 0;
-  const indexBytes =
-    buckets && garbageBytes !== undefined
-      ? Math.min(indexPoolBytes, s3Bytes - buckets.bytes - buckets.historyBytes - garbageBytes)
-      : undefined;
+  let indexBytes: number | undefined;
+  if (buckets !== undefined && garbageBytes !== undefined) {
+    const unexplainedBytes = s3Bytes - buckets.bytes - buckets.historyBytes - garbageBytes;
+    indexBytes = Math.max(0, Math.min(indexPoolBytes, unexplainedBytes));
+  }
+  const isHistoryUnknown = isHistoryPartial && historyBytes === 0;
   const redundantBytes = Math.round(sumBy(pools, (pool) => pool.usedBytes - pool.storedBytes));
   const parts: SpacePart[] = [
     { name: "buckets", bytes: buckets && Math.max(0, buckets.bytes - (uploadBytes ?? 0)) },
     { name: "volumes", bytes: volumes.storedBytes - volumes.historyBytes, isEstimate: true },
     { name: "fileSystems", bytes: files.storedBytes - files.historyBytes, isEstimate: true },
-    { name: "history", bytes: historyBytes || (isHistoryPartial ? undefined : 0), isEstimate },
+    { name: "history", bytes: isHistoryUnknown ? undefined : historyBytes, isEstimate },
     { name: "uploads", bytes: uploadBytes },
     { name: "garbage", bytes: garbageBytes },
-    { name: "indexes", bytes: indexBytes && Math.max(0, indexBytes), isEstimate: true },
+    { name: "indexes", bytes: indexBytes, isEstimate: true },
     { name: "otherPools", bytes: nonS3Bytes - volumes.storedBytes - files.storedBytes },
     { name: "redundancy", bytes: redundantBytes, isEstimate: true },
   ];
@@ -161,7 +165,8 @@ const readGarbage = shareRead("the garbage", async (context) => {
 
 const readSubjects = shareRead("the largest users of space", async ({ session, caller, clock }) => {
   const { timeoutMs = READ_TIMEOUT_MS } = session;
-  const [tally, scans] = [new Tally(), new AbortController()];
+  const tally = new Tally();
+  const scans = new AbortController();
   const context = new OperationContext(session, { ...caller, signal: scans.signal });
   const timer = clock.after(timeoutMs * SCAN_SHARE, () => scans.abort());
   const endMs = clock.nowMs() + timeoutMs * COUNTER_SHARE;

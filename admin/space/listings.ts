@@ -49,7 +49,8 @@ export async function* listUploads(
 }
 
 async function sumParts({ index }: Bucket, key: string, upload: string): Promise<number> {
-  let [bytes, after] = [0, 0];
+  let bytes = 0;
+  let after = 0;
   try {
     for (;;) {
       const query = { upload, after, limit: MAX_PAGE_ITEMS };
@@ -105,14 +106,16 @@ export async function* listFiles(
   const stack = [{ prefix, entries: listEntries(files, directory) }];
   for (let top = stack.at(-1); top !== undefined; top = stack.at(-1)) {
     const { done, value } = await top.entries.next();
-    if (done) stack.pop();
-    else if (value.inode !== undefined) {
-      const { name, inode } = value;
-      const path = checkPathSize(top.prefix + escapePath(name));
-      yield { path, kind: "liveBytes", bytes: Math.round(inode.usedBytes / (inode.nlink || 1)) };
-      if (inode.type === "directory")
-        stack.push({ prefix: `${path}/`, entries: listEntries(files, inode.ino) });
+    if (done) {
+      stack.pop();
+      continue;
     }
+    const { name, inode } = value;
+    if (inode === undefined) continue;
+    const path = checkPathSize(top.prefix + escapePath(name));
+    yield { path, kind: "liveBytes", bytes: Math.round(inode.usedBytes / (inode.nlink || 1)) };
+    if (inode.type === "directory")
+      stack.push({ prefix: `${path}/`, entries: listEntries(files, inode.ino) });
   }
 }
 

@@ -7,6 +7,7 @@ import { estimateUsageReads } from "../../block/volume/usage.ts";
 import { formerNameOf } from "../../fs/catalog/record.ts";
 import { OBJECT_SIZE } from "../../fs/store/schema.ts";
 import { readHistory } from "../../gateway/store/bucket-history.ts";
+import type { Bucket, Buckets } from "../../gateway/store/buckets.ts";
 import type { OperationContext } from "../core/context.ts";
 import { openFileSystems } from "../files/file-systems.ts";
 import { measureFileHistory } from "../history/file-timeline.ts";
@@ -68,25 +69,41 @@ async function* listBuckets(context: OperationContext, trySpend: TrySpend) {
       const { bytes, objects, historyBytes = 0 } = await buckets.usage(bucket);
       if (isDeleted) return report({ ...NO_SIZES, historyBytes, totalBytes: historyBytes });
       report({ snapshotBytes: 0, historyBytes, totalBytes: bytes + historyBytes });
-      let [uploadBytes, versionBytes] = [0, 0];
-      for await (const upload of listUploads(buckets, bucket, "")) {
-        if (!trySpend(1)) return;
-        uploadBytes += upload.bytes;
-      }
+      const uploadBytes = await sumUploads(buckets, bucket, trySpend);
+      if (uploadBytes === undefined) return;
       report({ uploadBytes });
-      if (bucket.versioning !== "off") {
-        if (!trySpend(objects / VERSIONS_PER_READ)) return;
-        let count = 0;
-        for await (const version of listVersions(bucket, "")) {
-          // The count of objects omits delete markers.
-          if (!trySpend(++count > objects ? 1 / VERSIONS_PER_READ : 0)) return;
-          if (version.kind === "versionBytes") versionBytes += version.bytes;
-        }
-      }
+      const versionBytes = await sumNoncurrent(bucket, objects, trySpend);
+      if (versionBytes === undefined) return;
       report({ liveBytes: Math.max(0, bytes - uploadBytes - versionBytes), versionBytes });
     };
     yield { name: formatBucketName(bucket), isRemoved: isDeleted, measure };
   }
+}
+
+/** Returns undefined if the budget runs out. */
+async function sumUploads(buckets: Buckets, bucket: Bucket, trySpend: TrySpend) {
+  let bytes = 0;
+  for await (const upload of listUploads(buckets, bucket, "")) {
+    if (!trySpend(1)) return undefined;
+    bytes += upload.bytes;
+  }
+  return bytes;
+}
+
+/** Returns the size of the noncurrent versions, or undefined if the budget runs out. */
+async function sumNoncurrent(bucket: Bucket, objectCount: number, trySpend: TrySpend) {
+  if (bucket.versioning === "off") return 0;
+  if (!trySpend(objectCount / VERSIONS_PER_READ)) return undefined;
+  let bytes = 0;
+  let listedCount = 0;
+  for await (const version of listVersions(bucket, "")) {
+    listedCount += 1;
+    // `objectCount` omits delete markers, so further versions have not been paid for.
+    const reads = listedCount > objectCount ? 1 / VERSIONS_PER_READ : 0;
+    if (!trySpend(reads)) return undefined;
+    if (version.kind === "versionBytes") bytes += version.bytes;
+  }
+  return bytes;
 }
 
 async function* listVolumes(context: OperationContext, trySpend: TrySpend) {
