@@ -46,6 +46,7 @@ export const listFileSystems = defineOperation({
     const describe = await createDescriber(context);
     const { records, next } = await fileSystems.catalog.listPage(prefix, after, PAGE_SIZE);
     const entries = await Promise.all(records.filter((each) => !each.removedAtMs).map(describe));
+    // The names of removed file systems start with "~", and sort after all others.
     return { fileSystems: entries, next: next?.startsWith("~") ? undefined : next };
   },
   audit: "read-only",
@@ -94,13 +95,10 @@ export const grantFileSystem = defineOperation({
   allow,
   input: { name, host: name, addresses: json.array(text) },
   output: "internal",
-  run: async (context, { name, host, addresses }) =>
-    await (await openFileSystems(context)).fileSystems.grant(
-      name,
-      host,
-      addresses,
-      context.caller.signal,
-    ),
+  async run(context, { name, host, addresses }) {
+    const { fileSystems } = await openFileSystems(context);
+    return await fileSystems.grant(name, host, addresses, context.caller.signal);
+  },
   audit: ({ name, host, addresses }) =>
     `gave ${host} access to file system ${name} from ${addresses.join(", ")}`,
 });
@@ -111,13 +109,10 @@ export const revokeFileSystem = defineOperation({
   allow,
   input: { name, host: name },
   output: "internal",
-  run: async (context, { name, host }) => ({
-    hadGrant: await (await openFileSystems(context)).fileSystems.revoke(
-      name,
-      host,
-      context.caller.signal,
-    ),
-  }),
+  async run(context, { name, host }) {
+    const { fileSystems } = await openFileSystems(context);
+    return { hadGrant: await fileSystems.revoke(name, host, context.caller.signal) };
+  },
   audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
 });
 
