@@ -26,12 +26,12 @@ const QUERY_TIMEOUT_MS = 5_000;
 const DISK_POLL_MS = 4_000;
 const JOB_POLL_MS = 30_000;
 
-const PROBLEMS: Readonly<Partial<Record<DiskState, readonly [DiskCode, string]>>> = {
-  failed: ["DISK_FAILED", "returns I/O errors"],
-  hung: ["DISK_FAILED", "does not respond"],
-  "read-only": ["DISK_FAILED", "has become read-only"],
-  unmounted: ["DISK_UNMOUNTED", "is not mounted, or lacks the OSD's files"],
-  failing: ["DISK_FAILING", "is failing"],
+const PROBLEMS: Readonly<Partial<Record<DiskState, { code: DiskCode; text: string }>>> = {
+  failed: { code: "DISK_FAILED", text: "returns I/O errors" },
+  hung: { code: "DISK_FAILED", text: "does not respond" },
+  "read-only": { code: "DISK_FAILED", text: "has become read-only" },
+  unmounted: { code: "DISK_UNMOUNTED", text: "is not mounted, or lacks the OSD's files" },
+  failing: { code: "DISK_FAILING", text: "is failing" },
 };
 
 type Context = Omit<LeaderJobContext, "settings" | "controller">;
@@ -110,12 +110,15 @@ export class DiskChecks {
       if (nowMs - atMs > REPORT_LIFETIME_MS) this.#reports.delete(host);
     const all = [...this.#reports].flatMap(([host, { disks }]) => selectOwnDisks(map, host, disks));
     this.agents = agents;
-    this.faults = all.flatMap((disk) => {
-      const [code] = PROBLEMS[disk.state] ?? [];
-      if (code === undefined) return [];
-      alerts.raise(code, describe(map, disk));
-      return { ...disk, code, detail: describe(map, disk) };
-    });
+    const faults: Fault[] = [];
+    for (const disk of all) {
+      const problem = PROBLEMS[disk.state];
+      if (problem === undefined) continue;
+      const detail = describe(map, disk, problem.text);
+      alerts.raise(problem.code, detail);
+      faults.push({ ...disk, code: problem.code, detail });
+    }
+    this.faults = faults;
   }
 
   async #checkJobs(alerts: JobAlerts): Promise<void> {
@@ -130,10 +133,14 @@ export class DiskChecks {
   }
 }
 
-function describe(map: OsdMap, disk: DiskReport & { readonly host: string }): string {
+function describe(
+  map: OsdMap,
+  disk: DiskReport & { readonly host: string },
+  problem: string,
+): string {
   const { osd, host, role, state, smart } = disk;
   const subject = `${role === "metadata" ? "metadata disk " : ""}${describeDisk(disk)}`;
-  const problem = `${PROBLEMS[state]?.[1]}${state === "failing" ? `: ${smart}` : ""}`;
-  const text = whyWrongDisk(map, disk) ?? `${subject} ${problem}`;
+  const evidence = state === "failing" ? `: ${smart}` : "";
+  const text = whyWrongDisk(map, disk) ?? `${subject} ${problem}${evidence}`;
   return `osd.${osd} on ${host}: ${text}`;
 }

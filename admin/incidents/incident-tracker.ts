@@ -22,7 +22,7 @@ import {
 import { checkForecast, UsageSurvey } from "./capacity-checks.ts";
 import type { DiskChecks } from "./disk-checks.ts";
 import { findOtherFiles, OTHER_FILES_ID } from "./other-files.ts";
-import { type Fault, findOutages } from "./outages.ts";
+import { type Facts, type Fault, findOutages } from "./outages.ts";
 import type { ServerChecks } from "./server-checks.ts";
 
 /** A new controller raises most checks within this time. */
@@ -87,11 +87,12 @@ export class IncidentTracker {
 
   readonly #update = async (): Promise<void> => {
     const { client, controller } = this.#context;
-    const [{ leader }, term, agents] = [controller.state, controller.termPath, this.#disks.agents];
+    const { leader } = controller.state;
+    const term = controller.termPath;
+    const { agents } = this.#disks;
     if (leader === undefined || term === undefined || agents === undefined) return;
-    const stored = this.#published ? undefined : await readNode(client, INCIDENTS_PATH);
-    const { causes: earlier = [] } =
-      this.#published ?? (stored && tryDecode(findingsRecord, stored.data)) ?? {};
+    const previous = this.#published ?? (await this.#readStoredFindings());
+    const earlier = previous?.causes ?? [];
     const faults = [...this.#listFaults(leader)];
     const { pipeline, membership } = leader;
     const map = pipeline.published;
@@ -99,20 +100,12 @@ export class IncidentTracker {
     // A healthy cluster needs no further reads from the coordinator.
     const lacksSpace = codesOf("capacity").some((code) => codes.includes(code));
     const isQuiet = faults.length + earlier.length === 0 && !lacksSpace;
-    const restart = isQuiet ? undefined : await readNode(client, RESTART_PATH);
+    const restartMarker = isQuiet ? undefined : await readNode(client, RESTART_PATH);
     const wallMs = client.clock.wallMs();
-    const isRecent = restart && Math.abs(wallMs - restart.stat.mtime) < MAX_RESTART_MS;
-    const [daemon, host = ""] = isRecent ? decodeUtf8Lossy(restart.data).split(" ") : [];
-    const facts = {
-      map,
-      faults,
-      agents,
-      wallMs,
-      codes,
-      markOuts: forecastMarkOuts(membership, baseMapOf(pipeline), client.clock.nowMs()),
-      isLocal: !isQuiet && agents.size === 0 && !!(await client.exists(PATHS.agent))?.numChildren,
-      restart: daemon ? { daemon, host: agents.has(host) ? host : undefined } : undefined,
-    };
+    const restart = parseRestart(restartMarker, wallMs, agents);
+    const markOuts = forecastMarkOuts(membership, baseMapOf(pipeline), client.clock.nowMs());
+    const isLocal = isQuiet ? false : await this.#isLocal(agents);
+    const facts = { map, faults, agents, wallMs, codes, markOuts, isLocal, restart };
     const disklessCount = faults.filter(
       ({ code, osd }) =>
         osd !== undefined && DISKLESS_CODES.includes(code) && map.osds.get(osd)?.up,
@@ -132,6 +125,19 @@ export class IncidentTracker {
     this.#published = findings;
   };
 
+  /** Returns what the previous controller has published. */
+  async #readStoredFindings(): Promise<Findings | undefined> {
+    const node = await readNode(this.#context.client, INCIDENTS_PATH);
+    return node && tryDecode(findingsRecord, node.data);
+  }
+
+  /** A cluster that `kelp up` runs has a registered agent, but no joined hosts. */
+  async #isLocal(agents: Facts["agents"]): Promise<boolean> {
+    if (agents.size > 0) return false;
+    const stat = await this.#context.client.exists(PATHS.agent);
+    return (stat?.numChildren ?? 0) > 0;
+  }
+
   *#listFaults({ pipeline: { published: map }, osds, membership }: LeaderState): Generator<Fault> {
     yield* this.#disks.faults;
     yield* this.#servers.listFaults(this.#context.controller.state.monitors);
@@ -145,4 +151,18 @@ export class IncidentTracker {
       else if (map.slowOsds.has(osd)) yield { code: "OSD_SLOW_DISK", osd, detail };
     }
   }
+}
+
+/** The marker of a restart holds "DAEMON HOST". */
+function parseRestart(
+  marker: Awaited<ReturnType<typeof readNode>>,
+  wallMs: number,
+  agents: Facts["agents"],
+): Facts["restart"] {
+  if (marker === undefined) return undefined;
+  const isRecent = Math.abs(wallMs - marker.stat.mtime) < MAX_RESTART_MS;
+  if (!isRecent) return undefined;
+  const [daemon, host = ""] = decodeUtf8Lossy(marker.data).split(" ");
+  if (!daemon) return undefined;
+  return { daemon, host: agents.has(host) ? host : undefined };
 }

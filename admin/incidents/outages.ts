@@ -73,7 +73,7 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   const down = [...facts.map.osds.keys()].filter(
     (osd) => !onBadDisks.has(osd) && isInOutage(facts, osd),
   );
-  // An OSD that failed well before its host has a cause of its own.
+  // An OSD that failed well before its host keeps a cause of its own, which `settle` has marked.
   const recent = down.filter((osd) => {
     const own = previous.get(`osd:${osd}`);
     return !own || own.sinceMs !== undefined;
@@ -81,6 +81,7 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   const hosts = findHosts(facts, previous, recent);
   const onHosts = new Set(hosts.flatMap(({ osds }) => osds));
   const osds = down.filter((osd) => !onHosts.has(osd)).map((osd) => describeDownOsd(facts, osd));
+  // Known outages come first, so that new ones cannot push them beyond the limit.
   const rank = ({ id }: Outage) => Number(!previous.has(id));
   const outages = [...hosts, ...disks, ...osds].sort((left, right) => rank(left) - rank(right));
   const rest = outages.splice(MAX_OUTAGES).flatMap(({ osds }) => osds);
@@ -128,7 +129,7 @@ function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
 
 /** The hosts explain a check of monitors or servers only if all of its faults are on them. */
 function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Outage[] {
-  const { map, agents, isLocal, restart } = facts;
+  const { map, restart } = facts;
   const hostOf = (osd: OsdId) => map.osds.get(osd)?.host ?? "";
   const faults = facts.faults.filter(({ osd }) => osd === undefined);
   const running = new Set([...map.osds.values()].flatMap(({ up, host }) => (up ? host : [])));
@@ -139,20 +140,10 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
   ];
   const outages = new Map<string | undefined, Outage>();
   for (const host of new Set(suspects)) {
-    const [id, osds] = [`host:${host}`, down.filter((osd) => hostOf(osd) === host)];
-    const before = previous.get(id);
-    // Without an agent, the failure of a host's only OSD may as well be that of its disk.
-    const isSilent = agents.has(host) ? !agents.get(host) : !isLocal && osds.length > 1;
+    const osds = down.filter((osd) => hostOf(osd) === host);
     const codes = faults.filter((fault) => fault.host === host).map(({ code }) => code);
-    // A joining host is silent too, but its servers start before their checks are raised.
-    const hasFailed = before || osds.length > 0 || codes.some((code) => facts.codes.includes(code));
-    const isOverdue = before?.isRepaired === false && ageOf(before, facts) >= MAX_MAINTENANCE_MS;
-    if (map.maintenance.has(host))
-      outages.set(host, { id, osds, ...describeMaintenance(host, isOverdue) });
-    else if (hasFailed && isSilent && !running.has(host))
-      outages.set(host, { id, osds, ...describeDownHost(host, agents.has(host)) });
-    else if (before && (!before.isRepaired || ageOf(before, facts) < SETTLING_MS))
-      outages.set(host, { ...toRepaired(facts, before), osds });
+    const outage = assessHost(facts, previous, { host, osds, codes, hasUpOsd: running.has(host) });
+    if (outage !== undefined) outages.set(host, outage);
   }
   if (restart && !outages.has(restart.host)) {
     const osds = down.filter((osd) => `osd.${osd}` === restart.daemon);
@@ -165,6 +156,37 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
     const codes = new Set([...(outage.codes ?? []), ...here]);
     return { ...outage, codes: [...codes].filter((code) => !elsewhere.includes(code)) };
   });
+}
+
+interface SuspectHost {
+  readonly host: string;
+  /** The down OSDs that a failure of the host would explain. */
+  readonly osds: OsdId[];
+  /** The faults of its monitors and servers. */
+  readonly codes: readonly string[];
+  readonly hasUpOsd: boolean;
+}
+
+/** Returns an outage if the host is in maintenance, is down, or has just returned. */
+function assessHost(facts: Facts, previous: Previous, suspect: SuspectHost): Outage | undefined {
+  const { map, agents, isLocal } = facts;
+  const { host, osds, codes, hasUpOsd } = suspect;
+  const id = `host:${host}`;
+  const before = previous.get(id);
+  if (map.maintenance.has(host)) {
+    const isOverdue = before?.isRepaired === false && ageOf(before, facts) >= MAX_MAINTENANCE_MS;
+    return { id, osds, ...describeMaintenance(host, isOverdue) };
+  }
+  const isJoined = agents.has(host);
+  // Without an agent, the failure of a host's only OSD may as well be that of its disk.
+  const isSilent = isJoined ? !agents.get(host) : !isLocal && osds.length > 1;
+  // A joining host is silent too, but its servers start before their checks are raised.
+  const hasRaisedCheck = codes.some((code) => facts.codes.includes(code));
+  const hasFailed = before !== undefined || osds.length > 0 || hasRaisedCheck;
+  if (hasFailed && isSilent && !hasUpOsd) return { id, osds, ...describeDownHost(host, isJoined) };
+  if (before === undefined) return undefined;
+  const hasSettled = before.isRepaired && ageOf(before, facts) >= SETTLING_MS;
+  return hasSettled ? undefined : { ...toRepaired(facts, before), osds };
 }
 
 const describeMaintenance = (host: string, isOverdue: boolean) => ({
@@ -202,13 +224,11 @@ function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cau
   const { details = [], codes = [], isExpected = false, isRepaired = false } = outage;
   const down = osds.filter((osd) => !map.osds.get(osd)?.up);
   const isRebuilt = down.every((osd) => map.rebuiltOsds.has(osd));
-  const isStillRecovering = before?.consequences.length && isRecovering(facts);
+  const hadConsequences = before !== undefined && before.consequences.length > 0;
+  const isStillRecovering = hadConsequences && isRecovering(facts);
   const affectsData = !isRebuilt || isExpected || isRepaired || isStillRecovering;
-  const { dueInMs, obstacle } = markOuts.find(({ osd }) => down.includes(osd)) ?? {};
-  let activity = down.length > 0 && isRebuilt ? "Its data is rebuilt on other disks." : undefined;
-  if (obstacle) activity = `Kelp is not rebuilding its data, because ${obstacle}.`;
-  else if (dueInMs !== undefined)
-    activity = `Unless it returns, rebuilding starts within ${formatCountdown(dueInMs, 60_000)}.`;
+  const markOut = markOuts.find(({ osd }) => down.includes(osd));
+  const activity = describeActivity(markOut, down.length > 0 && isRebuilt);
   return {
     ...outage,
     headline: toLogText(outage.headline, MAX_TEXT_LENGTH),
@@ -221,6 +241,13 @@ function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cau
     isRepaired,
     sinceMs: before?.isRepaired === isRepaired ? settle(facts, before, osds) : facts.wallMs,
   };
+}
+
+function describeActivity(markOut: PendingMarkOut | undefined, isRebuilt: boolean) {
+  if (markOut?.obstacle) return `Kelp is not rebuilding its data, because ${markOut.obstacle}.`;
+  if (markOut?.dueInMs !== undefined)
+    return `Unless it returns, rebuilding starts within ${formatCountdown(markOut.dueInMs, 60_000)}.`;
+  return isRebuilt ? "Its data is rebuilt on other disks." : undefined;
 }
 
 /**
@@ -236,12 +263,13 @@ function settle(facts: Facts, cause: Cause, osds: readonly OsdId[]): number | un
 /** A side effect counts only if it begins during the outage. Jobs fail only on unavailable data. */
 function listConsequences({ codes }: Facts, before: Cause | undefined): string[] {
   const isBlocked = codes.includes("PG_AVAILABILITY") || codes.includes("PG_READ_ONLY");
-  const effects = [...SIDE_EFFECTS, ...codesOf("jobs"), "FS_FAILED", "SLOW_OPS"].filter((code) =>
-    codes.includes(code)
-      ? before?.consequences.includes(code)
-      : isBlocked || SIDE_EFFECTS.includes(code),
-  );
-  return [...OUTAGE_CODES, ...effects];
+  const isConsequence = (code: string): boolean => {
+    // A check that is already raised counts only if it was expected before.
+    if (codes.includes(code)) return before?.consequences.includes(code) ?? false;
+    return isBlocked || SIDE_EFFECTS.includes(code);
+  };
+  const candidates = [...SIDE_EFFECTS, ...codesOf("jobs"), "FS_FAILED", "SLOW_OPS"];
+  return [...OUTAGE_CODES, ...candidates.filter(isConsequence)];
 }
 
 /** A repaired cause explains the remaining recovery, unless a current cause does. */
@@ -254,18 +282,24 @@ function findRepaired(facts: Facts, previous: Previous, current: readonly Cause[
     const ageMs = ageOf(cause, facts);
     const hasChecks = before.consequences.some((code) => facts.codes.includes(code));
     const isHealing = isRecovering(facts) && !facts.codes.includes("RECOVERY_BLOCKED");
-    if (ageMs >= (hasChecks ? SETTLING_MS : REPORTING_MS) && !isHealing) return [];
+    const lifetimeMs = hasChecks ? SETTLING_MS : REPORTING_MS;
+    if (ageMs >= lifetimeMs && !isHealing) return [];
     const codes = cause.codes.filter((code) => ageMs < REPORTING_MS && !taken.includes(code));
     return { ...cause, codes };
   });
 }
 
+/** The ID of a cause is "osd:ID", "host:NAME", or a single word if it covers several daemons. */
+function describeSubject({ id }: Cause): string {
+  const [kind, name] = id.split(":");
+  if (name === undefined) return "some daemons";
+  return kind === "osd" ? `osd.${name}` : name;
+}
+
 function toRepaired(facts: Facts, before: Cause): Cause {
-  const [kind, name] = before.id.split(":");
-  const subject = name === undefined ? "some daemons" : kind === "osd" ? `osd.${name}` : name;
   return {
     ...before,
-    headline: `Recovering from the outage of ${subject}`,
+    headline: `Recovering from the outage of ${describeSubject(before)}`,
     details: [],
     activity: undefined,
     nextStep: NO_ACTION,

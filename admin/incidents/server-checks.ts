@@ -35,7 +35,14 @@ import type { Fault } from "./outages.ts";
 export const SERVER_GRACE_MS = 15_000;
 
 type Context = Pick<LeaderJobContext, "client" | "log" | "map">;
-type Problem = [code: JobHealthCode, text: string, host?: string | undefined, role?: ServiceRole];
+
+interface Problem {
+  readonly code: JobHealthCode;
+  readonly text: string;
+  readonly host?: string | undefined;
+  /** The role of the server that is down. */
+  readonly role?: ServiceRole;
+}
 
 export class ServerChecks {
   readonly #context: Context;
@@ -67,7 +74,7 @@ export class ServerChecks {
     const nowMs = this.#context.client.clock.nowMs();
     const previous = this.#firstSeenMs;
     this.#firstSeenMs = new Map();
-    for (const [code, text] of this.#findProblems()) {
+    for (const { code, text } of this.#findProblems()) {
       const sinceMs = previous.get(text) ?? nowMs;
       this.#firstSeenMs.set(text, sinceMs);
       if (nowMs - sinceMs >= SERVER_GRACE_MS) alerts.raise(code, text);
@@ -76,7 +83,7 @@ export class ServerChecks {
 
   /** Includes the problems that are still within their grace period. */
   *listFaults(monitors: readonly MonitorStatus[]): Generator<Fault> {
-    for (const [code, , host] of this.#findProblems()) yield { code, host };
+    for (const { code, host } of this.#findProblems()) yield { code, host };
     for (const { name } of monitors.filter(({ isInQuorum }) => !isInQuorum)) {
       const { host: ip } = parseAddress(name);
       const [host] = [...this.listHosts()].find(([, { address }]) => address === ip) ?? [];
@@ -93,14 +100,15 @@ export class ServerChecks {
   *#findProblems(): Generator<Problem> {
     const down = [...this.#findDownServers()];
     yield* down;
-    const [, , nfsHost] = down.find(([, , , role]) => role === "nfs") ?? [];
+    const nfsHost = down.find(({ role }) => role === "nfs")?.host;
     if (this.#endpoint.current?.address) yield* this.#checkAddress(this.#endpoint.current.address);
     if (findPool(FS_SERVICE, this.#context.map()) === undefined) return;
     const groups = [...this.#servers.nfs.daemons.values()].map(({ group }) => group);
     const served = new Set(groups.flatMap((group) => (group?.isActive ? group.name : [])));
     for (const { name, isRemoving, removedAtMs, settings } of this.#fileSystems) {
-      if (!isRemoving && !removedAtMs && !served.has(settings.group))
-        yield ["FS_OFFLINE", `${name} has no active server in group ${settings.group}`, nfsHost];
+      if (isRemoving || removedAtMs || served.has(settings.group)) continue;
+      const text = `${name} has no active server in group ${settings.group}`;
+      yield { code: "FS_OFFLINE", text, host: nfsHost };
     }
   }
 
@@ -109,13 +117,18 @@ export class ServerChecks {
     const candidates = describeCandidates(address, this.listHosts(), reports);
     for (const { host, problem } of candidates) {
       if (problem && !this.#context.map()?.maintenance.has(host))
-        yield ["ADDRESS_DEGRADED", `${host} cannot hold ${address}: ${problem}`, host];
+        yield {
+          code: "ADDRESS_DEGRADED",
+          text: `${host} cannot hold ${address}: ${problem}`,
+          host,
+        };
     }
     for (const each of addressesOf(this.#endpoint.current)) {
       const holders = listHolders(each, candidates);
-      if (holders.length === 0) yield ["ADDRESS_UNAVAILABLE", `no host holds ${each}`];
+      if (holders.length === 0)
+        yield { code: "ADDRESS_UNAVAILABLE", text: `no host holds ${each}` };
       if (holders.length > 1)
-        yield ["ADDRESS_DEGRADED", `${each} is held by ${holders.join(" and ")}`];
+        yield { code: "ADDRESS_DEGRADED", text: `${each} is held by ${holders.join(" and ")}` };
     }
   }
 
@@ -149,19 +162,22 @@ export class ServerChecks {
       if (host.isLeaving || map?.maintenance.has(name)) continue;
       for (const [role, addresses] of running) {
         if (host.roles.includes(role) && !addresses.has(host.address))
-          yield ["SERVER_DOWN", `${role}.${name} is down`, name, role];
+          yield { code: "SERVER_DOWN", text: `${role}.${name} is down`, host: name, role };
       }
     }
     for (const { host, busyPortal } of this.#servers.nbd.daemons.values())
       if (busyPortal)
-        yield ["SERVER_DOWN", `iSCSI on ${host} is down: stop the program that uses ${busyPortal}`];
+        yield {
+          code: "SERVER_DOWN",
+          text: `iSCSI on ${host} is down: stop the program that uses ${busyPortal}`,
+        };
     // Without agents, as on Kubernetes, a credential is the only record of a block server.
     if (this.#servers.nbd.daemons.size > 0 || findPool(BLOCK_SERVICE, map) === undefined) return;
-    const [name] =
-      [...this.#credentials.members].find(
-        ([, data]) => tryDecode(credentialRecord, data)?.role === "nbd",
-      ) ?? [];
-    if (name !== undefined)
-      yield ["SERVER_DOWN", `no block server is running, although credential "${name}" exists`];
+    for (const [name, data] of this.#credentials.members) {
+      if (tryDecode(credentialRecord, data)?.role !== "nbd") continue;
+      const text = `no block server is running, although credential "${name}" exists`;
+      yield { code: "SERVER_DOWN", text };
+      return;
+    }
   }
 }
