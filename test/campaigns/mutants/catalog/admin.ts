@@ -107,8 +107,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/backup-checksum-ignored",
     invariant: "C13: a missing or outdated partition is detected.",
     file: "admin/recovery/catalog-backup.ts",
-    find: " || (expected.checksum ?? checksum) !== checksum",
-    replace: "",
+    find: "expected.checksum === undefined || expected.checksum === checksum",
+    replace: "checksum === checksum",
     killedBy: { test: "test/admin/recovery/catalog-copier.test.ts", title: "is outdated" },
   },
   {
@@ -137,8 +137,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/damaged-backup-unreported",
     invariant: "C13: the use of a damaged backup is recorded as a loss.",
     file: "admin/check/check.ts",
-    find: "stored.isDamaged &&",
-    replace: "!stored.isDamaged &&",
+    find: "if (!stored.isDamaged) return",
+    replace: "if (stored.isDamaged) return",
     killedBy: { test: "test/admin/check/check.test.ts", title: "a damaged backup" },
   },
   {
