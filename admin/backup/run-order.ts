@@ -4,6 +4,7 @@
  * A *round* holds the subjects that are due, and queues a task for each. Small tasks run concurrently
  * to their end. The others take turns of one slice, and a task stays *open* between its turns.
  */
+import type { SeriesKind } from "../repository/series.ts";
 
 /** Smaller trees mostly wait for round trips, so several are backed up at once. */
 const SMALL_BYTES = 16 << 20;
@@ -17,11 +18,11 @@ const MIN_ROUND_SPACING = 0.1;
 const MAX_INCREMENTAL_LEAD = 0.5;
 
 export interface QueuedTask {
-  /** The name of the series. */
-  readonly name: string;
+  readonly kind: SeriesKind;
   readonly bytes: number;
   /** The subject has no backup yet. */
   readonly isFirst: boolean;
+  /** The task has had a turn. */
   readonly isOpen: boolean;
 }
 
@@ -42,34 +43,43 @@ export interface RunState<Task extends QueuedTask> {
 export type Step<Task> =
   | { readonly type: "small"; readonly tasks: readonly Task[] }
   | { readonly type: "turn"; readonly task: Task }
-  | { readonly type: "round" | "report" | "end" };
+  | { readonly type: "round" }
+  | { readonly type: "report" }
+  | { readonly type: "end" };
 
 /** Volumes are never small, because they advance one timeline marker without coordination. */
-export function isSmall({ name, bytes }: Pick<QueuedTask, "name" | "bytes">): boolean {
-  return name.includes(":") && bytes < SMALL_BYTES;
+export function isSmall({ kind, bytes }: Pick<QueuedTask, "kind" | "bytes">): boolean {
+  const isTree = kind === "bucket" || kind === "fs";
+  return isTree && bytes < SMALL_BYTES;
 }
 
 export function chooseNext<Task extends QueuedTask>(state: RunState<Task>): Step<Task> {
   const { queue, intervalMs, turnsMs, leadMs, hasOverdue, needsReport } = state;
   const tasks = queue.filter(isSmall);
   if (tasks.length > 0) return { type: "small", tasks };
+
   const first = findRunnable(queue.filter(({ isFirst }) => isFirst));
   const incremental = findRunnable(queue.filter(({ isFirst }) => !isFirst));
-  const task =
-    leadMs < MAX_INCREMENTAL_LEAD * intervalMs ? (incremental ?? first) : (first ?? incremental);
+  const prefersIncremental = leadMs < MAX_INCREMENTAL_LEAD * intervalMs;
+  const task = prefersIncremental ? (incremental ?? first) : (first ?? incremental);
   if (task === undefined) return { type: "end" };
-  const isRoundDue = turnsMs >= (hasOverdue ? MIN_ROUND_SPACING : 1) * intervalMs;
-  if (needsReport && (isRoundDue || incremental === undefined)) return { type: "report" };
-  return isRoundDue ? { type: "round" } : { type: "turn", task };
+
+  const roundMs = hasOverdue ? MIN_ROUND_SPACING * intervalMs : intervalMs;
+  const isRoundDue = turnsMs >= roundMs;
+  // A report does not wait for first backups, which can take weeks.
+  const isReportDue = isRoundDue || incremental === undefined;
+  if (needsReport && isReportDue) return { type: "report" };
+  if (isRoundDue) return { type: "round" };
+  return { type: "turn", task };
 }
 
 /** Returns the first task that is open or may be opened. */
 function findRunnable<Task extends QueuedTask>(tasks: readonly Task[]): Task | undefined {
   const open = tasks.filter(({ isOpen }) => isOpen);
   const freeSlots = MAX_OPEN_TASKS - open.length;
-  const fitsLastSlot = ({ bytes }: Task) =>
-    open.every((other) => bytes * LAST_SLOT_RATIO <= other.bytes);
-  return tasks.find(
-    (task) => task.isOpen || freeSlots > 1 || (freeSlots === 1 && fitsLastSlot(task)),
-  );
+  const mayOpen = ({ bytes }: Task) => {
+    if (freeSlots !== 1) return freeSlots > 1;
+    return open.every((other) => bytes * LAST_SLOT_RATIO <= other.bytes);
+  };
+  return tasks.find((task) => task.isOpen || mayOpen(task));
 }

@@ -1,11 +1,18 @@
-/** One run of the off-site backups, by the scheduler or by `kelp backup run`. See run-order.ts. */
+/**
+ * One run of the off-site backups, by the scheduler or by `kelp backup run`.
+ *
+ * This file performs the steps. run-order.ts chooses the next step, run-queue.ts keeps the state for
+ * that choice, and run-plan.ts decides which subjects are backed up and which series are retired.
+ * Steps never overlap: an open backup is a coroutine that runs only during its turn.
+ */
+import { unreachable } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { pause, Semaphore } from "../../cluster/base/waiters.ts";
-import { readLosses } from "../../cluster/coordination/loss-list.ts";
+import { type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
 import { BACKUP_LOCK_PATH } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
@@ -16,14 +23,15 @@ import { guardBackupRetention } from "../core/safeguards.ts";
 import { sourceFromBytes } from "../repository/image-writer.ts";
 import { ageOf, readPlan, readResults } from "../repository/plan.ts";
 import { backupInventory, type Repository } from "../repository/repository.ts";
-import { Series, STATE } from "../repository/series.ts";
+import { kindOfSeries, Series, STATE } from "../repository/series.ts";
 import { listUnusedShared } from "../repository/shared-series.ts";
 import { optionalFlag } from "../view/json-schema.ts";
 import { notEnabledError } from "./access.ts";
 import { Coroutine } from "./coroutine.ts";
 import { createRunEnvironment, type OpenRemote, type RunEnvironment } from "./run-environment.ts";
 import { RunLedger, type RunOptions } from "./run-ledger.ts";
-import { chooseNext, type QueuedTask } from "./run-order.ts";
+import { type Cleanup, judgeSubject, planInventory } from "./run-plan.ts";
+import { type Round, type RoundTask, RunQueue } from "./run-queue.ts";
 import { type Job, SeriesUpdater } from "./series-updater.ts";
 import { describeSeries, type ListedSubject, listKinds, NOUNS } from "./subjects.ts";
 
@@ -39,12 +47,11 @@ export const runBackups = defineOperation({
   output: "internal",
   run: (context, options) => lockAndRun(context, createRunEnvironment(context), options),
   audit(_, { backups }) {
+    if (backups.length === 0) return undefined;
+    const stored = `stored ${formatQuantity(backups.length, "off-site backup")}`;
     const repaired = backups.reduce((sum, { repairedObjects }) => sum + repairedObjects, 0);
-    const also =
-      repaired > 0 ? `, and replaced ${formatQuantity(repaired, "missing or damaged object")}` : "";
-    return backups.length > 0
-      ? `stored ${formatQuantity(backups.length, "off-site backup")}${also}`
-      : undefined;
+    if (repaired === 0) return stored;
+    return `${stored}, and replaced ${formatQuantity(repaired, "missing or damaged object")}`;
   },
 });
 
@@ -59,7 +66,9 @@ export async function lockAndRun(
   for (let attempt = 0; ; attempt++) {
     const report = await tryWithLock(client, lock, async () => {
       const plan = await readPlan(client);
-      if (!plan || !(plan.isEnabled || options.onlyIfDue)) throw notEnabledError();
+      if (plan === undefined) throw notEnabledError();
+      // The scheduler also runs a disabled plan, to release its snapshots and holds.
+      if (!plan.isEnabled && !options.onlyIfDue) throw notEnabledError();
       if (options.shortensRetention) await context.audit("shortened the retention of backups");
       const ledger = new RunLedger(context, plan, { ...options, lockId: lock.id });
       return await new BackupRun(ledger, environment).run();
@@ -86,9 +95,8 @@ export async function listRetiredSeries(
   return (await Series.list(repository)).filter(({ directory }) => !present.has(directory));
 }
 
-interface Task extends ListedSubject, QueuedTask {
+interface Task extends ListedSubject, RoundTask {
   isOpen: boolean;
-  readonly round: number;
   readonly coroutine: Coroutine;
 }
 
@@ -99,18 +107,16 @@ function forEach<T>(items: Iterable<T>, task: (item: T) => Promise<void>): Promi
 class BackupRun {
   readonly #ledger: RunLedger;
   readonly #environment: RunEnvironment;
-  /** The subjects that are held until their backups end. The one that has waited longest is first. */
-  readonly #queue = new Set<Task>();
-  /** The IDs of the subjects whose backups have lasted into another round. */
-  readonly #lateIds = new Set<string>();
-  readonly #state = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
-  #round = 0;
+  /** The subjects that are held until their backups end. */
+  readonly #queue: RunQueue<Task>;
+  /** `#runOn` sets the remote and the updater before the first step. */
   #remote!: OpenRemote;
   #updater!: SeriesUpdater;
 
   constructor(ledger: RunLedger, environment: RunEnvironment) {
     this.#ledger = ledger;
     this.#environment = environment;
+    this.#queue = new RunQueue(ledger.plan.intervalMs);
   }
 
   async run() {
@@ -118,7 +124,9 @@ class BackupRun {
     const { context, plan } = ledger;
     await ledger.showActivity("starting");
     if (plan.isEnabled) ledger.results = await readResults(context.session.client, plan);
-    await forEach((await this.#list()).all, (each) => this.#release(each));
+    // An abandoned run may have left snapshots and holds.
+    const { all } = await this.#list();
+    await forEach(all, (each) => this.#release(each));
     const ended = new AbortController();
     const renewal = this.#renewHolds(ended.signal);
     try {
@@ -130,7 +138,7 @@ class BackupRun {
       ended.abort();
       await renewal;
     }
-    await forEach(this.#queue, (task) => this.#release(task));
+    await forEach(this.#queue.list(), (task) => this.#release(task));
     const problems = await ledger.publish([], { planMs: plan.changedMs, activity: undefined });
     return { backups: [...ledger.backups.values()], problems };
   }
@@ -138,41 +146,49 @@ class BackupRun {
   async #runOn(remote: OpenRemote): Promise<void> {
     this.#remote = remote;
     this.#updater = new SeriesUpdater(this.#ledger, this.#environment, remote);
-    const { intervalMs } = this.#ledger.plan;
     try {
       await this.#beginRound();
       for (;;) {
-        const step = chooseNext({ queue: [...this.#queue], intervalMs, ...this.#state });
-        if (step.type === "small") await this.#runSmall(step.tasks);
-        else if (step.type === "turn") await this.#takeTurn(step.task);
-        else if (step.type === "round") await this.#beginRound();
-        else if (step.type === "report") await this.#report();
-        else return await this.#finishRound();
+        const step = this.#queue.chooseNext();
+        switch (step.type) {
+          case "small":
+            await this.#runSmall(step.tasks);
+            break;
+          case "turn":
+            await this.#takeTurn(step.task);
+            break;
+          case "round":
+            await this.#beginRound();
+            break;
+          case "report":
+            await this.#report();
+            break;
+          case "end":
+            return await this.#finishRound();
+          default:
+            unreachable(step, "step of a backup run");
+        }
       }
     } catch (error) {
-      await forEach(this.#queue, ({ coroutine }) => coroutine.cancel(error));
+      await forEach(this.#queue.list(), ({ coroutine }) => coroutine.cancel(error));
       throw error;
     }
   }
 
   async #beginRound(): Promise<void> {
     const ledger = this.#ledger;
-    this.#round += 1;
-    this.#state.turnsMs = 0;
-    // A run that needs only one round reports when it ends.
-    this.#state.needsReport = this.#round > 1;
+    const round = this.#queue.beginRound();
     await ledger.issueId(0);
-    if (this.#needsBackup(STATE, STATE))
-      await ledger.attempt("pinned backups", () => this.#lockPinned());
-    const tasks = await this.#holdDue();
+    if (this.#isStateDue()) await ledger.attempt("pinned backups", () => this.#lockPinned());
+    const tasks = await this.#queueDue(round);
     this.#updater.expireTimeline();
-    const isNew = ({ subject }: Task) => subject.createdMs > ledger.timeOf(STATE);
-    await this.#backUpState(this.#needsBackup(STATE, STATE) || tasks.some(isNew));
+    const hasNewSubject = tasks.some(({ subject }) => subject.createdMs > ledger.timeOf(STATE));
+    await this.#backUpState({ isDue: this.#isStateDue() || hasNewSubject });
   }
 
   async #runSmall(tasks: readonly Task[]): Promise<void> {
     await this.#ledger.showActivity("buckets and file systems");
-    const total = this.#queue.size;
+    const total = this.#queue.list().length;
     await forEach(tasks.entries(), async ([index, task]) => {
       this.#ledger.context.caller.progress?.showFraction("Backing up", index / total);
       while (this.#queue.has(task)) await this.#resume(task);
@@ -180,86 +196,99 @@ class BackupRun {
   }
 
   async #takeTurn(task: Task): Promise<void> {
-    const [{ clock }, state] = [this.#ledger.context, this.#state];
+    const { clock } = this.#ledger.context;
     const startMs = clock.nowMs();
     await this.#resume(task);
     const durationMs = clock.nowMs() - startMs;
-    state.turnsMs += durationMs;
-    state.hasOverdue = this.#queue.has(task) && this.#hasOverdue();
-    const leadMs = state.leadMs + (task.isFirst ? -durationMs : durationMs);
-    state.leadMs = [...this.#queue].some(({ isFirst }) => isFirst) ? Math.max(0, leadMs) : 0;
+    const isPaused = this.#queue.has(task);
+    this.#queue.recordTurn(task, durationMs, isPaused && this.#hasOverdue());
   }
 
+  /** Runs a task until it pauses or ends. */
   async #resume(task: Task): Promise<void> {
     task.isOpen = true;
     const outcome = await task.coroutine.resume();
-    this.#queue.delete(task);
-    if (outcome === "paused") this.#queue.add(task);
-    else await this.#release(task);
+    if (outcome === "paused") {
+      this.#queue.moveToBack(task);
+      return;
+    }
+    this.#queue.remove(task);
+    await this.#release(task);
   }
 
-  /** A failure here does not interrupt the open backups. */
+  /** Publishes the outcome of a round. A failure does not interrupt the open backups. */
   async #report(): Promise<void> {
-    this.#state.needsReport = false;
+    this.#queue.recordReport();
     await this.#ledger.attempt(this.#ledger.plan.target, () => this.#finishRound());
-    await this.#ledger.publish([...this.#queue].flatMap((task) => (task.isOpen ? task.name : [])));
+    const open = this.#queue.list().filter(({ isOpen }) => isOpen);
+    await this.#ledger.publish(open.map(({ name }) => name));
   }
 
   async #finishRound(): Promise<void> {
-    await this.#backUpState(false);
+    await this.#backUpState({ isDue: false });
     await this.#takeInventory();
   }
 
   /** Also covers the series whose new backups fail, as those of a damaged volume do (invariant B26). */
   async #lockPinned(): Promise<void> {
-    const [{ context, results }, { repository, locks }] = [this.#ledger, this.#remote];
-    const [map, losses] = [await context.map(), await readLosses(context.session.client)];
+    const { context, results } = this.#ledger;
+    const { repository, locks } = this.#remote;
+    const map = await context.map();
+    const losses = await readLosses(context.session.client);
+    if (locks === undefined) return;
+    const hasLosses = map.lostPgs.size > 0 || losses.length > 0;
     const hasFailures = [...results.values()].some((result) => result?.error);
-    if (!locks || (map.lostPgs.size + losses.length === 0 && !hasFailures)) return;
+    if (!hasLosses && !hasFailures) return;
     await forEach(await Series.list(repository), (series) =>
       this.#updater.lockPinned(series, map, losses),
     );
   }
 
-  /** Holds the subjects that are due and queues them, smallest first. Returns the new tasks. */
-  async #holdDue(): Promise<Task[]> {
-    const [ledger, queued] = [this.#ledger, [...this.#queue]];
+  /** Holds and queues the subjects that are due. Returns the new tasks. */
+  async #queueDue(round: Round): Promise<Task[]> {
+    const ledger = this.#ledger;
     const stateMs = ledger.timeOf(STATE);
-    // A new subject needs a new backup of the state, which a mere retry does not make.
-    const isRetry = !this.#needsBackup(STATE, STATE) && ledger.plan.changedMs <= stateMs;
-    // A new subject may have the name, and so the series, of a queued one (invariant B29).
-    const busyNames = new Set(queued.map(({ name }) => name));
-    for (const { id } of queued) this.#lateIds.add(id);
-    // Backups that each outlast a round could otherwise keep the run from ending (invariant B30).
-    const isEnding = !queued.some(({ round, isFirst }) => round === 1 || isFirst);
-    const skippedIds = isEnding ? this.#lateIds : new Set(queued.map(({ id }) => id));
-    const tasks: Task[] = [];
+    const isRetry = !this.#isStateDue() && ledger.plan.changedMs <= stateMs;
+    const facts = { ...round, stateMs, isRetry };
     const losses = await readLosses(ledger.context.session.client);
-    await forEach((await this.#list(this.#remote.repository)).all, async (listed) => {
-      const { id, name, exclusion, subject } = listed;
-      if (exclusion || subject.isUnfinished || (isRetry && subject.createdMs > stateMs)) return;
-      if (busyNames.has(name) || skippedIds.has(id) || !this.#needsBackup(id, name)) return;
-      const error = await ledger.catch(async () => {
-        if (listed.error !== undefined) throw new OperationError("IO", listed.error);
-        // The size only affects the order and the progress, so an unknown one counts as large.
-        const bytes = await subject.measure().catch(() => Number.MAX_VALUE);
-        await subject.hold?.();
-        const job = { ...listed, bytes, losses };
-        const coroutine = new Coroutine((pause) => this.#updater.backUp({ ...job, pause }));
-        const isFirst = ledger.timeOf(id) === 0;
-        tasks.push({ ...job, isFirst, isOpen: false, round: this.#round, coroutine });
+    const { all } = await this.#list(this.#remote.repository);
+    const tasks: Task[] = [];
+    try {
+      await forEach(all, async (listed) => {
+        const { id, name } = listed;
+        if (judgeSubject(facts, listed, this.#needsBackup(id, name)) !== "due") return;
+        const error = await ledger.catch(async () => {
+          tasks.push(await this.#hold(listed, round, losses));
+        });
+        if (error !== undefined) await ledger.record(id, { error, retriedMs: undefined });
       });
-      if (error !== undefined) await ledger.record(id, { error, retriedMs: undefined });
-    }).finally(() => {
+    } finally {
       // After a failure, the queue tells which holds to release.
-      tasks.sort((left, right) => left.bytes - right.bytes);
-      for (const task of tasks) this.#queue.add(task);
-    });
+      this.#queue.add(tasks);
+    }
     return tasks;
   }
 
+  async #hold(listed: ListedSubject, round: Round, losses: readonly Loss[]): Promise<Task> {
+    const { id, name, error, subject } = listed;
+    if (error !== undefined) throw new OperationError("IO", error);
+    // The size only affects the order and the progress, so an unknown one counts as large.
+    const bytes = await subject.measure().catch(() => Number.MAX_VALUE);
+    await subject.hold?.();
+    const job = { id, name, subject, bytes, losses };
+    return {
+      ...listed,
+      kind: kindOfSeries(name),
+      bytes,
+      isFirst: this.#ledger.timeOf(id) === 0,
+      isOpen: false,
+      round: round.number,
+      coroutine: new Coroutine((pause) => this.#updater.backUp({ ...job, pause })),
+    };
+  }
+
   /** The state is also due if the master keys have changed, because objects stay encrypted. */
-  async #backUpState(isDue: boolean): Promise<void> {
+  async #backUpState({ isDue }: { readonly isDue: boolean }): Promise<void> {
     const ledger = this.#ledger;
     // Unreadable keys count as changed, so that the export saves them or reports the error.
     const keys = await this.#environment
@@ -267,7 +296,9 @@ class BackupRun {
       .catch(() => toHex(ledger.context.session.machine.randomBytes(16)));
     const keyDigest = ledger.plan.coversAll ? this.#remote.repository.digest(keys) : undefined;
     const last = ledger.results.get(STATE);
-    if (!isDue && (last?.error || keyDigest === last?.keyDigest)) return;
+    // After a failure, changed keys wait until the state is due again.
+    const needsNewKeys = keyDigest !== last?.keyDigest && !last?.error;
+    if (!isDue && !needsNewKeys) return;
     const withSource: Job["subject"]["withSource"] = async (_, body) => {
       const createdMs = ledger.wallMs();
       const { data, omissions } = await this.#environment.exportState();
@@ -282,25 +313,29 @@ class BackupRun {
 
   /** Records what a restore must find, and forgets the subjects that were removed or excluded. */
   async #takeInventory(): Promise<void> {
-    const [ledger, { repository }] = [this.#ledger, this.#remote];
+    const ledger = this.#ledger;
+    const { repository } = this.#remote;
     const { all, isComplete } = await this.#list();
-    const covered = all.filter(({ exclusion }) => !exclusion);
-    const old = isComplete ? undefined : await repository.read(repository.inventoryPath);
-    const inventory = new Map(old && tryDecode(backupInventory, old));
-    inventory.set(STATE, ledger.timeOf(STATE));
-    for (const { name, id, subject } of covered)
-      if (!subject.isUnfinished) inventory.set(name, ledger.timeOf(id));
+    const stored = isComplete ? undefined : await repository.read(repository.inventoryPath);
+    const { inventory, cleanup } = planInventory({
+      listed: all,
+      isComplete,
+      previous: stored && tryDecode(backupInventory, stored),
+      queued: this.#queue.list(),
+      newestMs: new Map([...ledger.results.keys()].map((id) => [id, ledger.timeOf(id)])),
+    });
     await ledger.checkLock();
     await repository.write(repository.inventoryPath, encode(backupInventory, inventory));
-    if (!isComplete) return;
-    const names = new Map(covered.map(({ id, name }) => [id, name])).set(STATE, STATE);
-    for (const id of ledger.results.keys()) if (!names.has(id)) await ledger.forget(id);
-    // A retirement would be a second writer in the series of an open backup (invariant B29).
-    const present = [...names.values(), ...[...this.#queue].map(({ name }) => name)];
-    for (const series of await listRetiredSeries(repository, present, await ledger.context.map()))
+    if (cleanup !== undefined) await this.#cleanUp(cleanup);
+  }
+
+  async #cleanUp({ forgottenIds, keptNames, keptShared }: Cleanup): Promise<void> {
+    const { repository } = this.#remote;
+    for (const id of forgottenIds) await this.#ledger.forget(id);
+    const map = await this.#ledger.context.map();
+    for (const series of await listRetiredSeries(repository, keptNames, map))
       await this.#updater.retire(series);
-    const wanted = [...covered, ...this.#queue].flatMap(({ subject }) => subject.shared ?? []);
-    for (const series of await listUnusedShared(repository, wanted))
+    for (const series of await listUnusedShared(repository, keptShared))
       await this.#updater.retire(series);
   }
 
@@ -313,7 +348,7 @@ class BackupRun {
       const error = await ledger.attempt(`the list of ${NOUNS[kind]}s`, async () => {
         all = all.concat(await this.#environment.listSubjects(kind, scope, repository));
       });
-      isComplete &&= error === undefined;
+      if (error !== undefined) isComplete = false;
     }
     for (const { id, name } of all) ledger.names.set(id, name);
     return { all, isComplete };
@@ -328,24 +363,35 @@ class BackupRun {
     const { client, log } = this.#ledger.context.session;
     const warn = (error: unknown) => log.warn("cannot renew a hold for the backup", { error });
     while (!signal.aborted) {
-      for (const task of [...this.#queue])
+      for (const task of this.#queue.list()) {
+        // The task may have ended, and released its hold, during an earlier renewal.
         if (this.#queue.has(task)) await task.subject.hold?.().catch(warn);
+      }
       await pause(client.clock, HOLD_RENEWAL_MS, signal);
     }
   }
 
-  #needsBackup(id: string, name: string): boolean {
-    const { newestMs, retriedMs, error } = this.#ledger.results.get(id) ?? {};
-    const isForced = !this.#ledger.options.onlyIfDue && !this.#ledger.backups.has(name);
-    return isForced || this.#ledger.isDue(error === undefined ? newestMs : retriedMs);
+  #isStateDue(): boolean {
+    return this.#needsBackup(STATE, STATE);
   }
 
+  #needsBackup(id: string, name: string): boolean {
+    const ledger = this.#ledger;
+    // A manual run makes one backup of every subject, whether or not it is due.
+    if (!ledger.options.onlyIfDue && !ledger.backups.has(name)) return true;
+    const { newestMs, retriedMs, error } = ledger.results.get(id) ?? {};
+    // A failed backup is retried at once, unless a retry has already stored a backup and failed.
+    return ledger.isDue(error === undefined ? newestMs : retriedMs);
+  }
+
+  /** Whether a subject that has not failed and is not queued is a whole interval behind. */
   #hasOverdue(): boolean {
-    const [{ results, plan }, wallMs] = [this.#ledger, this.#ledger.wallMs()];
-    const queuedIds = new Set([...this.#queue].map(({ id }) => id));
-    return [...results].some(
-      ([id, result]) =>
-        !queuedIds.has(id) && !result?.error && ageOf(result?.newestMs, wallMs) >= plan.intervalMs,
-    );
+    const { results, plan } = this.#ledger;
+    const wallMs = this.#ledger.wallMs();
+    const queuedIds = new Set(this.#queue.list().map(({ id }) => id));
+    return [...results].some(([id, result]) => {
+      if (queuedIds.has(id) || result?.error) return false;
+      return ageOf(result?.newestMs, wallMs) >= plan.intervalMs;
+    });
   }
 }

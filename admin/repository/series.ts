@@ -47,6 +47,15 @@ export const SHARED_DIRECTORY = "shared/";
 /** The name of the cluster state's series, which is not a valid name for a volume. */
 export const STATE = "@state";
 
+export type SeriesKind = "state" | "volume" | "bucket" | "fs";
+
+/** A series is named `s3://BUCKET`, `fs:NAME`, STATE, or after a volume, whose name has no colon. */
+export function kindOfSeries(name: string): SeriesKind {
+  if (name === STATE) return "state";
+  if (!name.includes(":")) return "volume";
+  return name.startsWith("fs:") ? "fs" : "bucket";
+}
+
 const backupSummary = record({
   id: u53,
   createdMs: u53,

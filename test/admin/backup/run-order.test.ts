@@ -7,12 +7,20 @@ import {
   type RunState,
 } from "../../../admin/backup/run-order.ts";
 import { ProgressEstimate } from "../../../admin/core/progress-estimate.ts";
+import { kindOfSeries } from "../../../admin/repository/series.ts";
 
 const [GIB, MINUTE_MS, INTERVAL_MS] = [2 ** 30, 60_000, 1_000];
 const IDLE = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
 
-function createTask(name: string, fields?: Partial<QueuedTask>): QueuedTask {
-  return { name, bytes: 100 * GIB, isFirst: false, isOpen: false, ...fields };
+function createTask(name: string, fields?: Partial<QueuedTask>): QueuedTask & { name: string } {
+  return {
+    name,
+    kind: kindOfSeries(name),
+    bytes: 100 * GIB,
+    isFirst: false,
+    isOpen: false,
+    ...fields,
+  };
 }
 const choose = (queue: QueuedTask[], state?: Partial<RunState<QueuedTask>>) =>
   chooseNext({ queue, intervalMs: INTERVAL_MS, ...IDLE, ...state });

@@ -1,0 +1,84 @@
+/** Decides which subjects a round backs up, and what its inventory keeps. run.ts performs the I/O. */
+import { STATE } from "../repository/series.ts";
+import type { BackupSubject } from "./subjects/provider.ts";
+import type { Round } from "./run-queue.ts";
+import type { ListedSubject } from "./subjects.ts";
+
+type Candidate = Pick<ListedSubject, "id" | "name" | "exclusion"> & {
+  readonly subject: Pick<BackupSubject, "createdMs" | "isUnfinished" | "shared">;
+};
+
+export interface RoundFacts extends Round {
+  /** The time of the newest backup of the cluster state, or 0. */
+  readonly stateMs: number;
+  /** The state is not due and the plan is unchanged, so the round only catches up on its subjects. */
+  readonly isRetry: boolean;
+}
+
+/** A round backs up the subjects that are "due". The other values are reasons to skip one. */
+export type Verdict =
+  | "due"
+  | "excluded"
+  | "unfinished"
+  | "newerThanState"
+  | "queued"
+  | "seriesInUse"
+  | "postponed"
+  | "upToDate";
+
+export function judgeSubject(round: RoundFacts, listed: Candidate, needsBackup: boolean): Verdict {
+  const { id, name, exclusion, subject } = listed;
+  if (exclusion) return "excluded";
+  if (subject.isUnfinished) return "unfinished";
+  // A new subject needs a new backup of the state, which a mere retry does not make.
+  if (round.isRetry && subject.createdMs > round.stateMs) return "newerThanState";
+  if (round.queuedIds.has(id)) return "queued";
+  // A new subject may have the name, and so the series, of a queued one (invariant B29).
+  if (round.queuedNames.has(name)) return "seriesInUse";
+  if (round.postponedIds.has(id)) return "postponed";
+  return needsBackup ? "due" : "upToDate";
+}
+
+export interface InventoryFacts {
+  readonly listed: readonly Candidate[];
+  /** False if the subjects of some kind could not be listed. */
+  readonly isComplete: boolean;
+  /** The inventory on the remote. It is needed only if the listing is incomplete. */
+  readonly previous: ReadonlyMap<string, number> | undefined;
+  /** The subjects whose backups are waiting or open. They may have been removed meanwhile. */
+  readonly queued: readonly Candidate[];
+  /** The time of the newest backup, or 0, by the ID of each subject that has a result. */
+  readonly newestMs: ReadonlyMap<string, number>;
+}
+
+export interface Cleanup {
+  /** The subjects that were removed or excluded, whose results are deleted. */
+  readonly forgottenIds: readonly string[];
+  /** All other series are retired. */
+  readonly keptNames: readonly string[];
+  /** All other shared series are retired, unless a backup refers to them. */
+  readonly keptShared: readonly string[];
+}
+
+export interface InventoryPlan {
+  readonly inventory: Map<string, number>;
+  /** Undefined after an incomplete listing, in which a live subject can look like a removed one. */
+  readonly cleanup: Cleanup | undefined;
+}
+
+export function planInventory(facts: InventoryFacts): InventoryPlan {
+  const { listed, isComplete, previous, queued, newestMs } = facts;
+  const covered = listed.filter(({ exclusion }) => !exclusion);
+  const inventory = new Map(isComplete ? undefined : previous);
+  inventory.set(STATE, newestMs.get(STATE) ?? 0);
+  for (const { name, id, subject } of covered)
+    if (!subject.isUnfinished) inventory.set(name, newestMs.get(id) ?? 0);
+  if (!isComplete) return { inventory, cleanup: undefined };
+
+  const namesById = new Map(covered.map(({ id, name }) => [id, name])).set(STATE, STATE);
+  const forgottenIds = [...newestMs.keys()].filter((id) => !namesById.has(id));
+  // A retirement would be a second writer in the series of an open backup (invariant B29).
+  const keptNames = [...namesById.values(), ...queued.map(({ name }) => name)];
+  const keptShared = [...covered, ...queued].flatMap(({ subject }) => subject.shared ?? []);
+  return { inventory, cleanup: { forgottenIds, keptNames, keptShared } };
+}

@@ -1,0 +1,101 @@
+/**
+ * The subjects that a run holds, and the counters from which run-order.ts chooses the next step
+ * (invariant B30). Performs no I/O.
+ *
+ * A task is *waiting* until its first turn, then *open* until its backup ends, and then leaves the queue.
+ */
+import { chooseNext, type QueuedTask, type Step } from "./run-order.ts";
+
+export interface RoundTask extends QueuedTask {
+  /** The ID of the subject. */
+  readonly id: string;
+  /** The name of the series. */
+  readonly name: string;
+  /** The number of the round that queued the task. */
+  readonly round: number;
+}
+
+/** The queue as it was at the start of a round. */
+export interface Round {
+  /** Starts at 1. */
+  readonly number: number;
+  readonly queuedIds: ReadonlySet<string>;
+  readonly queuedNames: ReadonlySet<string>;
+  /** The subjects that must wait for the next run. */
+  readonly postponedIds: ReadonlySet<string>;
+}
+
+export class RunQueue<Task extends RoundTask> {
+  readonly #intervalMs: number;
+  /** The task that has waited longest is first. */
+  readonly #tasks = new Set<Task>();
+  /** The IDs of the subjects whose backups have lasted into another round. */
+  readonly #lateIds = new Set<string>();
+  /** `RunState` describes these fields. */
+  readonly #state = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
+  #round = 0;
+
+  constructor(intervalMs: number) {
+    this.#intervalMs = intervalMs;
+  }
+
+  list(): Task[] {
+    return [...this.#tasks];
+  }
+
+  has(task: Task): boolean {
+    return this.#tasks.has(task);
+  }
+
+  /** Appends the tasks of a round, smallest first. */
+  add(tasks: readonly Task[]): void {
+    for (const task of tasks.toSorted((left, right) => left.bytes - right.bytes))
+      this.#tasks.add(task);
+  }
+
+  moveToBack(task: Task): void {
+    this.#tasks.delete(task);
+    this.#tasks.add(task);
+  }
+
+  remove(task: Task): void {
+    this.#tasks.delete(task);
+  }
+
+  chooseNext(): Step<Task> {
+    return chooseNext({ queue: this.list(), intervalMs: this.#intervalMs, ...this.#state });
+  }
+
+  beginRound(): Round {
+    this.#round += 1;
+    this.#state.turnsMs = 0;
+    // A run that needs only one round reports when it ends.
+    this.#state.needsReport = this.#round > 1;
+
+    const tasks = this.list();
+    for (const { id } of tasks) this.#lateIds.add(id);
+    // Backups that each outlast a round would keep the run from ending. They are therefore queued
+    // again only while a task of the first round, or a first backup, keeps the run going anyway.
+    const mustContinue = tasks.some(({ round, isFirst }) => round === 1 || isFirst);
+    return {
+      number: this.#round,
+      queuedIds: new Set(tasks.map(({ id }) => id)),
+      queuedNames: new Set(tasks.map(({ name }) => name)),
+      postponedIds: new Set(mustContinue ? [] : this.#lateIds),
+    };
+  }
+
+  /** Call this after the task has been moved to the back or removed. */
+  recordTurn(task: Task, durationMs: number, hasOverdue: boolean): void {
+    const state = this.#state;
+    state.turnsMs += durationMs;
+    state.hasOverdue = hasOverdue;
+    const gainMs = task.isFirst ? -durationMs : durationMs;
+    const hasFirstBackups = this.list().some(({ isFirst }) => isFirst);
+    state.leadMs = hasFirstBackups ? Math.max(0, state.leadMs + gainMs) : 0;
+  }
+
+  recordReport(): void {
+    this.#state.needsReport = false;
+  }
+}

@@ -1,0 +1,60 @@
+import { expect, test } from "vitest";
+import {
+  judgeSubject,
+  planInventory,
+  type RoundFacts,
+  type Verdict,
+} from "../../../admin/backup/run-plan.ts";
+import { type RoundTask, RunQueue } from "../../../admin/backup/run-queue.ts";
+import { STATE } from "../../../admin/repository/series.ts";
+
+const createSubject = (name: string) => ({
+  id: `${name}-id`,
+  name,
+  subject: { createdMs: 20, shared: [`${name}-snapshot`] },
+});
+const ROUND: RoundFacts = { ...new RunQueue(1).beginRound(), stateMs: 10, isRetry: false };
+
+test.each<[Verdict, Partial<RoundFacts>]>([
+  ["due", {}],
+  ["due", { isRetry: true, stateMs: 20 }],
+  ["newerThanState", { isRetry: true }],
+  ["queued", { queuedIds: new Set(["a-id"]) }],
+  ["seriesInUse", { queuedNames: new Set(["a"]) }],
+  ["postponed", { postponedIds: new Set(["a-id"]) }],
+])("a subject that needs a backup is %s in round %#", (verdict, facts) => {
+  expect(judgeSubject({ ...ROUND, ...facts }, createSubject("a"), true)).toBe(verdict);
+});
+
+test("B30: a late subject is postponed once the tasks of the first round have ended", () => {
+  const queue = new RunQueue<RoundTask>(1);
+  const fields = { kind: "fs", bytes: 1, isFirst: false, isOpen: true } as const;
+  const task = { ...createSubject("a"), ...fields, round: queue.beginRound().number };
+  queue.add([task]);
+  expect(queue.beginRound().postponedIds).toEqual(new Set());
+  queue.remove(task);
+  expect(queue.beginRound().postponedIds).toEqual(new Set([task.id]));
+});
+
+const FACTS = {
+  listed: [createSubject("a"), { ...createSubject("excluded"), exclusion: "by the schedule" }],
+  previous: new Map([["unlisted", 1]]),
+  queued: [createSubject("removed")],
+  newestMs: new Map(Object.entries({ [STATE]: 5, "a-id": 6, "excluded-id": 7 })),
+};
+
+test("B29: the inventory omits a removed subject, but keeps its series while it is queued", () => {
+  const { inventory, cleanup } = planInventory({ ...FACTS, isComplete: true });
+  expect(Object.fromEntries(inventory)).toEqual({ [STATE]: 5, a: 6 });
+  expect(cleanup).toEqual({
+    forgottenIds: ["excluded-id"],
+    keptNames: ["a", STATE, "removed"],
+    keptShared: ["a-snapshot", "removed-snapshot"],
+  });
+});
+
+test("an incomplete listing removes nothing", () => {
+  const { inventory, cleanup } = planInventory({ ...FACTS, isComplete: false });
+  expect(Object.fromEntries(inventory)).toEqual({ [STATE]: 5, a: 6, unlisted: 1 });
+  expect(cleanup).toBeUndefined();
+});
