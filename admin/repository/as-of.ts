@@ -22,6 +22,8 @@ const MAX_CACHED_VERSIONS = 1 << 17;
 const MAX_DIRECTORIES = 1 << 14;
 /** The first characters of the names that a restore reads. */
 const INITIALS = "0123456789abcdefi";
+/** MinIO lists only the object if one has the name of a series' directory, so the slash is optional. */
+const SERIES_DIRECTORY = /^[\da-f]{32}\/?$/;
 
 export class AsOfStore implements ObjectStore {
   readonly #store: S3Store;
@@ -69,29 +71,33 @@ export class AsOfStore implements ObjectStore {
   }
 
   #select(directory: string) {
-    return this.#directories.get(directory, async () => {
-      const selected = new Map<string, StoredVersion>();
-      const refusesConflicts = directory.endsWith("/manifest/") && !this.#allowsConflicts;
-      let newer: StoredVersion | undefined;
-      for await (const version of scanRevealing(this.#store, directory)) {
-        const { name, modifiedMs } = version;
-        const isEarlier = modifiedMs < this.#timeMs;
-        if (refusesConflicts && isEarlier && !version.isDeleteMarker) {
-          if (newer && (await isOverwritten(this.#store, directory, version, newer)))
-            throw conflictError(version, newer);
-          newer = version;
-        }
-        // MinIO lists only the object if it has the name of a series' directory.
-        const series = /^[\da-f]{32}\/?$/.test(name) && `${name.slice(0, 32)}/`;
-        if (series) {
-          if (selected.size < MAX_DIRECTORIES)
-            selected.set(series, { ...version, name: series, isDeleteMarker: false });
-        } else if (isEarlier && modifiedMs > (selected.get(name)?.modifiedMs ?? 0))
-          selected.set(name, version);
-        if (selected.size > MAX_LISTED_OBJECTS) throw tooManyObjects(directory);
+    return this.#directories.get(directory, () => this.#selectVersions(directory));
+  }
+
+  /** Returns the version that each name in the directory had at the time. */
+  async #selectVersions(directory: string): Promise<Map<string, StoredVersion>> {
+    const selected = new Map<string, StoredVersion>();
+    const refusesConflicts = directory.endsWith("/manifest/") && !this.#allowsConflicts;
+    let newer: StoredVersion | undefined;
+    for await (const version of scanRevealing(this.#store, directory)) {
+      const { name, modifiedMs } = version;
+      const isEarlier = modifiedMs < this.#timeMs;
+      if (refusesConflicts && isEarlier && !version.isDeleteMarker) {
+        if (newer && (await isOverwritten(this.#store, directory, version, newer)))
+          throw conflictError(version, newer);
+        newer = version;
       }
-      return new Map([...selected].filter(([, { isDeleteMarker }]) => !isDeleteMarker));
-    });
+      if (SERIES_DIRECTORY.test(name)) {
+        const series = name.endsWith("/") ? name : `${name}/`;
+        if (selected.size < MAX_DIRECTORIES)
+          selected.set(series, { ...version, name: series, isDeleteMarker: false });
+      } else {
+        const isNewest = modifiedMs > (selected.get(name)?.modifiedMs ?? 0);
+        if (isEarlier && isNewest) selected.set(name, version);
+      }
+      if (selected.size > MAX_LISTED_OBJECTS) throw tooManyObjects(directory);
+    }
+    return new Map([...selected].filter(([, { isDeleteMarker }]) => !isDeleteMarker));
   }
 }
 
@@ -116,7 +122,8 @@ async function isOverwritten(
   const [left, right] = await Promise.all(
     [older, newer].map((each) => readVersion(store, directory, each)),
   );
-  return !(left && right && equalBytes(left, right));
+  if (left === undefined || right === undefined) return true;
+  return !equalBytes(left, right);
 }
 
 function conflictError(older: StoredVersion, newer: StoredVersion): Error {
@@ -143,7 +150,9 @@ export async function isMinio(store: S3Store): Promise<boolean> {
  * longer prefixes if the object `a/` also exists, so this creates that empty object.
  */
 async function* scanRevealing(store: S3Store, directory: string): AsyncGenerator<StoredVersion> {
-  if ((yield* scanAll(store, directory)) > 0 || !(await isMinio(store))) return;
+  const listedCount = yield* scanAll(store, directory);
+  if (listedCount > 0) return;
+  if (!(await isMinio(store))) return;
   const marker = await ignoreStatus(store.put(directory, EMPTY_BYTES), ...REFUSALS);
   let count = 0;
   for (const initial of INITIALS) count += yield* scanAll(store, directory, initial);
@@ -159,20 +168,33 @@ export async function findTampering(store: S3Store, { directory }: Repository) {
   if (!(await store.isVersioned())) return { isTampered: false, suggestedMs: undefined };
   let firstMs = Infinity;
   for (const { name } of await new AsOfStore(store, 0).list(directory)) {
-    let newer: StoredVersion | undefined;
-    const manifests = `${directory}${name}manifest/`;
-    for await (const version of scanRevealing(store, manifests)) {
-      if (version.isDeleteMarker) continue;
-      if (newer && (await isOverwritten(store, manifests, version, newer)))
-        firstMs = Math.min(firstMs, newer.modifiedMs);
-      newer = version;
-    }
+    const overwrittenMs = await findFirstOverwrite(store, `${directory}${name}manifest/`);
+    firstMs = Math.min(firstMs, overwrittenMs);
   }
   let suggestedMs: number | undefined;
+  // Each run ends with a new version of the inventory. The newest version comes first.
   for await (const { name, modifiedMs, isDeleteMarker } of scanRevealing(store, directory)) {
-    if (name !== "inventory" || !(modifiedMs < firstMs)) continue;
-    if (isDeleteMarker) [firstMs, suggestedMs] = [modifiedMs, undefined];
-    else suggestedMs ??= modifiedMs + 1;
+    const isEarlier = modifiedMs < firstMs;
+    if (name !== "inventory" || !isEarlier) continue;
+    if (isDeleteMarker) {
+      firstMs = modifiedMs;
+      suggestedMs = undefined;
+    } else {
+      suggestedMs ??= modifiedMs + 1;
+    }
   }
   return { isTampered: firstMs !== Infinity, suggestedMs };
+}
+
+/** Returns when an object in the directory was first overwritten with other data, or Infinity. */
+async function findFirstOverwrite(store: S3Store, directory: string): Promise<number> {
+  let firstMs = Infinity;
+  let newer: StoredVersion | undefined;
+  for await (const version of scanRevealing(store, directory)) {
+    if (version.isDeleteMarker) continue;
+    if (newer && (await isOverwritten(store, directory, version, newer)))
+      firstMs = Math.min(firstMs, newer.modifiedMs);
+    newer = version;
+  }
+  return firstMs;
 }

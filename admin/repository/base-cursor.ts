@@ -57,13 +57,14 @@ export class BaseCursor {
     this.#at += 1;
   }
 
-  /** Call this once before the first leaf, too. */
+  /** Advances `nextLeaf`. The first call loads the first leaf. */
   async skipLeaf(): Promise<void> {
     if (this.nextLeaf !== undefined) {
       await this.#prefetched.get(this.nextLeaf);
       this.#prefetched.delete(this.nextLeaf);
     }
-    this.nextLeaf = this.#upcoming.shift() ?? (await this.#leaves?.next())?.value;
+    if (this.#upcoming.length > 0) this.nextLeaf = this.#upcoming.shift();
+    else this.nextLeaf = (await this.#leaves?.next())?.value;
   }
 
   /** Starts to download the later leaves, except those that will probably be skipped. */
@@ -92,23 +93,27 @@ export class BaseCursor {
     const items = await (this.#prefetched.get(leaf) ?? this.#base?.readLeaf(leaf));
     if (items && leaf.item?.blob) this.nodes.set(leaf.item.blob.digest, leaf.item.blob);
     this.#items = (items ?? [createGap(leaf.from ?? "")]).map((item) => this.#markFlaw(item));
-    [this.#scattered, this.#at] = [findScatteredPacks(summarizeLeaf(this.#items)), 0];
+    this.#scattered = findScatteredPacks(summarizeLeaf(this.#items));
+    this.#at = 0;
     await this.skipLeaf();
   }
 
   /** Keeps the children of an item that is removed or replaced from being taken over unread. */
   replace(key: ByteString): void {
-    if (this.#replacedKey === undefined || !key.startsWith(this.#replacedKey))
-      this.#replacedKey = key;
+    if (!this.isReplaced(key)) this.#replacedKey = key;
   }
 
   /** Returns the leaf if a new tree can refer to it as it is. */
   findIntactLeaf({ item }: Leaf): IntactLeaf | undefined {
-    const { key = "", value = EMPTY_BYTES, blob } = item ?? {};
-    if (this.#trust !== "unchanged" || blob === undefined || value.length === 0) return undefined;
+    if (this.#trust !== "unchanged") return undefined;
+    if (item?.blob === undefined) return undefined;
+    const { key, value, blob } = item;
+    // Earlier builds wrote no summary.
+    if (value.length === 0) return undefined;
     const summary = tryDecode(leafSummary, value);
-    const rating = summary && this.#heap.rateLeaf(blob, summary);
-    if (summary === undefined || rating === "lost") return undefined;
+    if (summary === undefined) return undefined;
+    const rating = this.#heap.rateLeaf(blob, summary);
+    if (rating === "lost") return undefined;
     const needsRepacking = rating === "sparse" || findScatteredPacks(summary).size > 0;
     return { item: { key, value, blob }, summary, needsRepacking };
   }
@@ -118,7 +123,8 @@ export class BaseCursor {
   }
 
   isReusable({ blob, flaw }: TreeItem): boolean {
-    if (flaw !== undefined || blob === undefined) return flaw === undefined;
+    if (flaw !== undefined) return false;
+    if (blob === undefined) return true;
     return this.#heap.rate(blob.position) === "intact" && !this.#scattered.has(blob.position);
   }
 

@@ -33,7 +33,7 @@ class Page {
 }
 
 export class ChunkHeap {
-  /** These count the current slice. */
+  /** The uploads of the current slice. */
   addedChunks = 0;
   addedBytes = 0;
   readonly #series: Series;
@@ -49,7 +49,10 @@ export class ChunkHeap {
 
   /** The base must be the tree of the previous slice, if there was one. */
   startSlice(id: number): void {
-    [this.#id, this.#nextPosition, this.addedChunks, this.addedBytes] = [id, 0, 0, 0];
+    this.#id = id;
+    this.#nextPosition = 0;
+    this.addedChunks = 0;
+    this.addedBytes = 0;
   }
 
   /** Sets the base's chunks in a page. `intact` omits those of the index that are lost. */
@@ -80,7 +83,8 @@ export class ChunkHeap {
       for (let position = first; position < end; position++)
         if (this.rate(position) === "lost") return "lost";
     const ratings = [leaf.position, ...packs.keys()].map((position) => this.rate(position));
-    return ratings.includes("lost") ? "lost" : ratings.includes("sparse") ? "sparse" : "intact";
+    if (ratings.includes("lost")) return "lost";
+    return ratings.includes("sparse") ? "sparse" : "intact";
   }
 
   /** Call this for every reference in the new tree, except those in the leaves that it takes over. */
@@ -148,7 +152,8 @@ export class ChunkHeap {
 
   /** Returns undefined if the tree uses no chunk of the page. */
   async #writeIndex(number: number, page: Page): Promise<string | undefined> {
-    const [{ baseIndex, baseUsed, used, added }, series] = [page, this.#series];
+    const { baseIndex, baseUsed, used, added } = page;
+    const series = this.#series;
     if (used.every((bytes) => bytes === 0)) return undefined;
     const isSame = Buffer.from(used.buffer).equals(Buffer.from(baseUsed.buffer));
     if (isSame && added.length === 0 && !page.hasLostChunks) {
@@ -157,7 +162,8 @@ export class ChunkHeap {
     }
     const old = await series.readIndex(number, baseIndex);
     if (old === undefined) throw damagedBackup(`the index ${baseIndex}`);
-    const chunks = [...old.filter(({ position }) => baseUsed[position % PAGE_CHUNKS]), ...added]
+    const intact = old.filter(({ position }) => baseUsed[position % PAGE_CHUNKS]);
+    const chunks = [...intact, ...added]
       .map((entry) => ({ ...entry, usedBytes: used[entry.position % PAGE_CHUNKS] }))
       .filter(({ usedBytes }) => usedBytes !== 0);
     const index = encode(backupIndex, { chunks });
@@ -188,6 +194,7 @@ export class ChunkHeap {
     this.addedBytes += size;
   }
 
+  /** Returns the next position at which the base has no intact chunk. */
   #allocate(): number {
     while (this.rate(this.#nextPosition) !== "lost") this.#nextPosition += 1;
     if (this.#nextPosition < MAX_PAGES * PAGE_CHUNKS) return this.#nextPosition++;

@@ -37,7 +37,8 @@ export type LeafSummary = TypeOf<typeof leafSummary>;
 export function summarizeLeaf(items: readonly TreeItem[], count = 0): LeafSummary {
   const runs: { first: number; end: number }[] = [];
   const packs = new Map<number, number>();
-  let [size, flawCount] = [0, 0];
+  let size = 0;
+  let flawCount = 0;
   for (const { blob, flaw } of items) {
     if (flaw !== undefined) flawCount += 1;
     if (blob === undefined) continue;

@@ -45,8 +45,8 @@ export async function readHistories(
       expectedMs: inventory?.get(fallbackName),
     });
   };
-  for (const name of [...names, ...(listed && inventory ? inventory.keys() : [])])
-    await add(Series.named(repository, name), name);
+  const expectedNames = listed && inventory ? inventory.keys() : [];
+  for (const name of [...names, ...expectedNames]) await add(Series.named(repository, name), name);
   for (const series of listed ?? []) await add(series, series.directory);
   const histories = [...found.values()].sort((left, right) => left.name.localeCompare(right.name));
   return { histories, hasInventory: inventory !== undefined };
@@ -64,8 +64,9 @@ export function findLoss({ backups, expectedMs }: History): string | undefined {
   // A series that ends with "absent" holds the backups of an earlier subject with the same name.
   const isStarted = expectedMs === 0 || backups.at(-1)?.kind === "partial";
   if (isStarted && findFinished(backups)?.kind !== "complete") return "no backup was completed";
+  if (!expectedMs) return undefined;
   const finished = backups.filter(({ kind }) => kind !== "partial");
-  if (!expectedMs || finished.some(({ createdMs }) => createdMs >= expectedMs)) return undefined;
+  if (finished.some(({ createdMs }) => createdMs >= expectedMs)) return undefined;
   return `the remote has lost the backup of ${formatTime(expectedMs)}`;
 }
 
@@ -83,7 +84,9 @@ export async function selectBackup(
     const problem = `backup ${id} has expired since its restore began; remove the volume and restore again`;
     throw new OperationError("NOT_FOUND", problem);
   }
-  if (name !== STATE && !isNamed && last?.kind !== "complete") return undefined;
+  const isRequired = name === STATE || isNamed;
+  if (!isRequired && last?.kind !== "complete") return undefined;
+  // A partial backup of the state is used only if its ID was given.
   const isChosen = (each: KeptBackup) =>
     each.kind === "complete" || (name === STATE && each.id === id);
   const backup = candidates.findLast(isChosen);

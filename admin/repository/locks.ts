@@ -17,7 +17,11 @@ import { forEachPage, LOCK_RECEIPT, type Manifest, PAGE_CHUNKS, type Series } fr
 import { damagedBackup } from "./tree.ts";
 
 /** In retentions. The first lock is shorter, because much data is replaced soon after its upload. */
-const [FIRST_LOCK, EXTENDED_LOCK] = [1.25, 2];
+const FIRST_LOCK = 1.25;
+/** In retentions. */
+const EXTENDED_LOCK = 2;
+/** The objects that are locked by their upload. `lockBackup` locks the manifests. */
+const LOCKED_AT_UPLOAD = /-chunk-|-index-|\/inventory$/;
 /** The remote refuses a lock that has ended when the request arrives. */
 const MIN_RETENTION_MS = 10_000;
 const MAX_REMEMBERED_LOCKS = 1 << 16;
@@ -45,7 +49,7 @@ export class LockingStore implements ObjectStore {
   readonly remove: ObjectStore["remove"] = (names) => this.#store.remove(names);
 
   async put(name: string, data: Uint8Array): Promise<string> {
-    if (!/-chunk-|-index-|\/inventory$/.test(name)) return await this.#store.put(name, data);
+    if (!LOCKED_AT_UPLOAD.test(name)) return await this.#store.put(name, data);
     const untilMs = await this.#timeAfter(FIRST_LOCK);
     const version = await this.#store.putVersion(name, data, lockHeaders(untilMs));
     if (this.#uploads.size < MAX_REMEMBERED_LOCKS) this.#uploads.set(identify(version), untilMs);
@@ -58,8 +62,9 @@ export class LockingStore implements ObjectStore {
     { backup, earlier, pages }: Manifest,
     isPinned = false,
   ): Promise<void> {
+    if (backup.kind === "partial") return;
     // The last manifest of a retired series must be deletable, or the series would never end.
-    if (backup.kind === "partial" || (backup.kind === "absent" && earlier.length === 0)) return;
+    if (backup.kind === "absent" && earlier.length === 0) return;
     // A pinned backup has its own receipts, which are pruned with it.
     const receiptName = isPinned ? `${backup.id}-${LOCK_RECEIPT}` : LOCK_RECEIPT;
     await forEachPage(pages, ([page, index]) => this.#lockPage(series, page, index, receiptName));
@@ -71,12 +76,13 @@ export class LockingStore implements ObjectStore {
     const { needed, receipt } = await this.#findVersions(series, page, index, receiptName);
     const data = receipt && (await series.repository.read(path));
     const known = data && tryDecode(lockReceipt, data);
-    const [minMs, maxMs] = [await this.#timeAfter(1), await this.#timeAfter(EXTENDED_LOCK)];
+    const minMs = await this.#timeAfter(1);
+    const maxMs = await this.#timeAfter(EXTENDED_LOCK);
     const locks = new Map<string, number>();
     await forEachConcurrently(needed, this.#slots, async (version) => {
       const id = identify(version);
-      const untilMs =
-        this.#uploads.get(id) ?? Math.max(this.#shared.get(id) ?? 0, known?.get(id) ?? 0);
+      const recordedMs = Math.max(this.#shared.get(id) ?? 0, known?.get(id) ?? 0);
+      const untilMs = this.#uploads.get(id) ?? recordedMs;
       this.#uploads.delete(id);
       // The upper limit keeps a forged receipt from suspending the locks for ever.
       const isLocked = untilMs > minMs && untilMs <= maxMs + MIN_RETENTION_MS;
@@ -84,10 +90,12 @@ export class LockingStore implements ObjectStore {
       const endMs = isLocked ? untilMs : maxMs;
       locks.set(id, endMs);
       const isShared = !version.name.startsWith(series.directory);
-      if (isShared && endMs !== known?.get(id) && this.#shared.size < MAX_REMEMBERED_LOCKS)
-        this.#shared.set(id, endMs);
+      const isNew = endMs !== known?.get(id);
+      const hasRoom = this.#shared.size < MAX_REMEMBERED_LOCKS;
+      if (isShared && isNew && hasRoom) this.#shared.set(id, endMs);
     });
-    if ([...locks].every(([id, untilMs]) => known?.get(id) === untilMs)) return;
+    const isReceiptCurrent = [...locks].every(([id, untilMs]) => known?.get(id) === untilMs);
+    if (isReceiptCurrent) return;
     if (receipt) await this.remove([path]);
     await series.repository.write(path, encode(lockReceipt, locks));
   }
@@ -96,31 +104,39 @@ export class LockingStore implements ObjectStore {
   async #findVersions(series: Series, page: number, index: string, receiptName: string) {
     const entries = await series.readIndex(page, index);
     if (entries === undefined) throw damagedBackup(`the index ${index}`);
-    const etags = new Map<string, string | undefined>([[series.pathOf(page, index), undefined]]);
+    /** The ETags of the objects that have yet to be found, by path. The index has no recorded ETag. */
+    const missing = new Map<string, string | undefined>([[series.pathOf(page, index), undefined]]);
     const directories = new Set([series.pathOf(page)]);
     for (const { object, shared } of entries) {
       const directory = series.holderOf({ shared }).pathOf(page);
       directories.add(directory);
-      if (object) etags.set(directory + object.name, object.etag);
+      if (object) missing.set(directory + object.name, object.etag);
     }
+    const isPinned = receiptName !== LOCK_RECEIPT;
     const needed: StoredVersion[] = [];
     let receipt: StoredVersion | undefined;
-    for (const directory of directories)
+    for (const directory of directories) {
       for await (const version of this.#store.scan(directory)) {
-        const [name, { etag, isCurrent }] = [directory + version.name, version];
+        const name = directory + version.name;
         if (name === series.pathOf(page, receiptName)) receipt = version;
+        if (!missing.has(name) || version.isDeleteMarker) continue;
         // A later backup may have uploaded an object of a pinned one again.
-        const isEligible = isCurrent || (receiptName !== LOCK_RECEIPT && !version.isDeleteMarker);
-        if (isEligible && (etags.get(name) ?? etag) === etag && etags.delete(name))
-          needed.push({ ...version, name });
+        if (!version.isCurrent && !isPinned) continue;
+        const recordedEtag = missing.get(name);
+        if (recordedEtag !== undefined && recordedEtag !== version.etag) continue;
+        missing.delete(name);
+        needed.push({ ...version, name });
       }
-    for (const name of etags.keys()) throw damagedBackup(`the object ${name}`);
+    }
+    const [lostName] = missing.keys();
+    if (lostName !== undefined) throw damagedBackup(`the object ${lostName}`);
     return { needed, receipt };
   }
 
   /** The remote refuses to shorten a lock, as from a longer retention or the bucket's default. */
   async #extend(name: string, untilMs: number, versionId?: string): Promise<void> {
-    if (await ignoreStatus(this.#store.putLock(name, untilMs, versionId), 400, 403)) return;
+    const response = await ignoreStatus(this.#store.putLock(name, untilMs, versionId), 400, 403);
+    if (response) return;
     if ((await this.#store.readLock(name, versionId)) >= untilMs) return;
     const advice = "allow its key s3:PutObjectRetention, or run kelp backup enable --no-lock";
     throw new OperationError("REJECTED", `the remote refuses to lock ${name}; ${advice}`);
@@ -138,12 +154,13 @@ function identify({ etag, versionId }: Pick<StoredVersion, "etag" | "versionId">
   return `${etag} ${versionId}`;
 }
 
-/** Deletes old versions of what each run overwrites. Restores need those of the inventory for `keepMs`. */
+/** Deletes old versions of the objects that each run overwrites. Restores need those of the inventory for `keepMs`. */
 export async function removeSuperseded(store: S3Store, { directory }: Repository, keepMs: number) {
   if (!(await store.isVersioned())) return;
   const expiredMs = (await store.readClock()) - keepMs;
   let previous: StoredVersion | undefined;
   await store.removeVersions(directory, (version) => {
+    // The versions of a name come newest first.
     const successor = previous;
     previous = version;
     if (successor?.name !== version.name || version.isCurrent) return false;

@@ -23,19 +23,32 @@ export function listPinCauses(
   const { backup, tree } = manifest;
   const loss = findLatestLoss(manifest, losses);
   const epoch = [...pgEntries(lostPgs)].reduce((max, [, pg]) => Math.max(max, pg.epoch), 0);
-  const causes = backup.kind === "complete" && tree?.missingCount ? [FLAWED] : [];
+  const causes: string[] = [];
+  if (backup.kind === "complete" && tree?.missingCount) causes.push(FLAWED);
   if (epoch > 0) causes.push(`epoch ${epoch}`);
-  if (loss) causes.push(`loss ${loss.recordedMs}`);
+  if (loss) causes.push(formatLossCause(loss));
   return causes;
+}
+
+function formatLossCause({ recordedMs }: Loss): string {
+  return `loss ${recordedMs}`;
+}
+
+/** Returns the loss's `recordedMs`, or undefined for another kind of cause. */
+function parseLossCause(cause: string): number | undefined {
+  const digits = /^loss (\d+)$/.exec(cause)?.[1];
+  return digits === undefined ? undefined : Number(digits);
 }
 
 function findLatestLoss({ name, backup }: Manifest, losses: readonly Loss[]) {
   // The loss of a catalog concerns the state, and any subject that seems to have been removed.
   const dependsOnCatalogs = name === STATE || backup.kind === "absent";
-  return losses.findLast(
-    (each) =>
-      concerns(each, seriesToTarget(name)) || (dependsOnCatalogs && !each.target.includes(":")),
-  );
+  return losses.findLast((loss) => {
+    if (concerns(loss, seriesToTarget(name))) return true;
+    // The targets of buckets, volumes and file systems have a scheme.
+    const isCatalog = !loss.target.includes(":");
+    return dependsOnCatalogs && isCatalog;
+  });
 }
 
 /** Records a pin's loss again if it has vanished without ending, as in a recovery of the monitors. */
@@ -46,8 +59,8 @@ export async function reopenForgottenLosses(client: ZooKeeperClient, newest: Man
   const range = target.startsWith("s3:") ? { from: "" } : undefined;
   const message = "its backups show a loss that was neither restored nor accepted";
   for (const { cause } of newest.pins ?? []) {
-    const recordedMs = Number(/^loss (\d+)$/.exec(cause)?.[1]);
-    if (recordedMs >= 0 && !ended.includes(recordedMs))
+    const recordedMs = parseLossCause(cause);
+    if (recordedMs !== undefined && !ended.includes(recordedMs))
       await addLoss(client, { target, message, range, recordedMs });
   }
 }

@@ -77,7 +77,8 @@ export async function needsBackup(catalog: Catalog, volume: VolumeRecord): Promi
   const { name, owner, parent, pages, isRemoving } = volume;
   if (isRemoving) return false;
   const isSnapshot = owner !== undefined && name.startsWith(SNAPSHOT_PREFIX) && pages?.length === 0;
-  const source = isSnapshot && parent && (await catalog.find(parent));
+  if (!isSnapshot || !parent) return true;
+  const source = await catalog.find(parent);
   return !source || isRemoved(source);
 }
 

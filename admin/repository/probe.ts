@@ -22,23 +22,28 @@ interface RemoteSafety {
 export async function prepareLocks(store: S3Store, confirm: () => void): Promise<boolean> {
   await ignoreStatus(store.ensureBucket({ hasObjectLock: true }), ...REFUSALS);
   await store.ensureBucket();
-  const request = ignoreStatus(store.send({ method: "GET", query: { "object-lock": "" } }), 404);
-  const isEnabled = await ignoreStatus(
-    request.then((found) => found?.body.includes(">Enabled<") ?? false),
-    ...REFUSALS,
-  );
-  if (isEnabled === undefined) return false;
+  const setting = await readLockSetting(store);
+  if (setting === "refused") return false;
   confirm();
-  const configure = (setting: string, document: XmlNode) =>
+  const configure = (name: string, document: XmlNode) =>
     ignoreStatus(
-      store.send({ method: "PUT", query: { [setting]: "" } }, encodeXml(document)),
+      store.send({ method: "PUT", query: { [name]: "" } }, encodeXml(document)),
       ...REFUSALS,
     );
-  if (!isEnabled) {
+  if (setting === "disabled") {
     await configure("versioning", ["VersioningConfiguration", [["Status", "Enabled"]]]);
     await configure("object-lock", ["ObjectLockConfiguration", [["ObjectLockEnabled", "Enabled"]]]);
   }
   return (await probeRemote(store, true)).deletion === "locked";
+}
+
+async function readLockSetting(store: S3Store): Promise<"enabled" | "disabled" | "refused"> {
+  const read = async () => {
+    const request = store.send({ method: "GET", query: { "object-lock": "" } });
+    const response = await ignoreStatus(request, 404);
+    return response?.body.includes(">Enabled<") ? "enabled" : "disabled";
+  };
+  return (await ignoreStatus(read(), ...REFUSALS)) ?? "refused";
 }
 
 /** Throws if the key cannot write, read or delete objects. */
@@ -51,17 +56,7 @@ export async function probeRemote(store: S3Store, isLocked: boolean): Promise<Re
   const locked = isLocked ? await tryUpload(key, lockHeaders(untilMs)) : undefined;
   const { versionId } = locked ?? (await store.putVersion(key, EMPTY_BYTES));
   await store.get(key);
-  let deletion: RemoteSafety["deletion"] = "allowed";
-  if (versionId !== undefined && versionId !== "null") {
-    if (locked)
-      await ignoreStatus(store.putLock(key, untilMs - LOCK_MS / 2, versionId), ...REFUSALS);
-    const query = { versionId };
-    const request = store.send({ method: "DELETE", key, query, headers: BYPASS_HEADERS });
-    if (!(await ignoreStatus(request, ...REFUSALS))) {
-      const holds = locked && (await store.readLock(key, versionId)) > untilMs - LOCK_MS / 4;
-      deletion = holds && (await store.isVersioned()) ? "locked" : "denied";
-    }
-  }
+  const deletion = await probeDeletion(store, key, versionId, locked ? untilMs : undefined);
   const names = new Set([key]);
   let canBackdate = false;
   for await (const { name, modifiedMs } of store.scan(DIRECTORY)) {
@@ -70,4 +65,24 @@ export async function probeRemote(store: S3Store, isLocked: boolean): Promise<Re
   }
   await store.remove([...names]);
   return { deletion, canBackdate };
+}
+
+/** Tries to shorten the lock of a version, if it has one, and to delete the version. */
+async function probeDeletion(
+  store: S3Store,
+  key: string,
+  versionId: string | undefined,
+  lockedUntilMs: number | undefined,
+): Promise<RemoteSafety["deletion"]> {
+  if (versionId === undefined || versionId === "null") return "allowed";
+  if (lockedUntilMs !== undefined)
+    await ignoreStatus(store.putLock(key, lockedUntilMs - LOCK_MS / 2, versionId), ...REFUSALS);
+  const query = { versionId };
+  const request = store.send({ method: "DELETE", key, query, headers: BYPASS_HEADERS });
+  const response = await ignoreStatus(request, ...REFUSALS);
+  if (response) return "allowed";
+  if (lockedUntilMs === undefined) return "denied";
+  const isLockIntact = (await store.readLock(key, versionId)) > lockedUntilMs - LOCK_MS / 4;
+  if (!isLockIntact) return "denied";
+  return (await store.isVersioned()) ? "locked" : "denied";
 }

@@ -134,7 +134,9 @@ export class Repository {
       } catch (error) {
         if (!isOperationError(error, "TIMEOUT")) throw error;
         if (name === this.inventoryPath) break;
-        if (isFirst && !(await this.store.get(this.inventoryPath))) throw error;
+        if (!isFirst) break;
+        const inventory = await this.store.get(this.inventoryPath);
+        if (inventory === undefined) throw error;
       }
     }
     return undefined;

@@ -13,6 +13,7 @@ import type { Catalog } from "../../block/volume/catalog.ts";
 import { checkResult } from "../../block/volume/environment.ts";
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import { RECORDS_END } from "../../client/record-catalog.ts";
+import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { omapEntriesOf } from "../../gateway/store/operation.ts";
 import type { Repository } from "./repository.ts";
@@ -35,9 +36,8 @@ export async function advanceTimeline(
   // A top-level directory would count as a series, and be retired.
   const directory = `${Series.named(repository, STATE).directory}${name}/`;
   const remote = await repository.read(path);
-  const numbers = (await repository.store.list(directory)).flatMap(
-    (each) => numberOf(each.name) || [],
-  );
+  const listed = await repository.store.list(directory);
+  const numbers = listed.map((each) => numberOf(each.name)).filter((number) => number > 0);
   const stored = await object.operate([{ type: "getOmapValues", keys: [KEY, SEQUENCE_KEY] }]);
   const found = stored.type === "done" ? omapEntriesOf(stored.results.at(-1)) : [];
   const readValue = (key: Uint8Array) =>
@@ -57,7 +57,9 @@ export async function advanceTimeline(
   checkResult(await object.operate([{ type: "setOmapValues", entries }, ALLOW_WHEN_FULL]));
   await repository.write(directory + sequence, EMPTY_BYTES);
   await repository.write(path, marker);
-  if (sequence % CLEANUP_PERIOD === 0)
+  if (sequence % CLEANUP_PERIOD === 0) {
+    assert(!numbers.includes(sequence), "the highest sequence number must not be deleted");
     await repository.store.remove(numbers.map((each) => directory + each));
+  }
   return toHex(id);
 }

@@ -64,7 +64,8 @@ export class S3Store implements ObjectStore {
   }
 
   async ensureBucket(options?: { hasObjectLock: boolean }): Promise<void> {
-    if (await ignoreStatus(this.#listOne(), 404)) return;
+    const listing = await ignoreStatus(this.#listOne(), 404);
+    if (listing) return;
     await createBucket(this.client, this.#bucket, { declinesHistory: true, ...options });
   }
 
@@ -72,9 +73,11 @@ export class S3Store implements ObjectStore {
   async isVersioned(): Promise<boolean> {
     const check = async () => {
       const { body } = await this.send({ method: "GET", query: { versioning: "" } });
-      return body.includes("<Status>") && (await this.#listOne({ versions: "" }));
+      if (!body.includes("<Status>")) return false;
+      await this.#listOne({ versions: "" });
+      return true;
     };
-    this.#isVersioned ??= Boolean(await ignoreStatus(check(), ...REFUSALS));
+    this.#isVersioned ??= (await ignoreStatus(check(), ...REFUSALS)) ?? false;
     return this.#isVersioned;
   }
 
@@ -141,8 +144,10 @@ export class S3Store implements ObjectStore {
     directory: string,
     { includesDeleted = true, initial = "", isUnlimited = false } = {},
   ): AsyncGenerator<StoredVersion, number> {
-    const list = includesDeleted && (await this.isVersioned()) ? listVersionEntries : listEntries;
-    let [count, pageCount] = [0, 0];
+    const listsVersions = includesDeleted && (await this.isVersioned());
+    const list = listsVersions ? listVersionEntries : listEntries;
+    let count = 0;
+    let pageCount = 0;
     for await (const page of list(this.client, this.#locate(directory + initial), "/")) {
       // Empty pages always count, so that a faulty server cannot stall an unlimited scan.
       if (!isUnlimited || page.length === 0) pageCount += 1;
@@ -172,8 +177,9 @@ export class S3Store implements ObjectStore {
       let rest = names.filter((name) => directoryOf(name) === directory);
       const doomed = new Set(rest);
       if (await this.isVersioned()) {
-        if (await this.removeVersions(directory, ({ name }) => doomed.has(directory + name)))
-          continue;
+        const isDoomed = ({ name }: StoredVersion) => doomed.has(directory + name);
+        const isPermitted = await this.removeVersions(directory, isDoomed);
+        if (isPermitted) continue;
         rest = (await this.list(directory)).map(({ name }) => directory + name);
       }
       const pages = [rest.filter((name) => doomed.has(name)).map((name) => this.#locate(name))];
@@ -186,8 +192,10 @@ export class S3Store implements ObjectStore {
     const versions: ObjectVersion[] = [];
     for await (const version of this.scan(directory)) {
       const { name, versionId } = version;
-      if (selects(version) && versionId && versions.length < MAX_LISTED_OBJECTS)
-        versions.push({ ...this.#locate(directory + name), versionId });
+      // `selects` may keep state, so it must see every version.
+      const isSelected = selects(version);
+      if (!isSelected || !versionId || versions.length >= MAX_LISTED_OBJECTS) continue;
+      versions.push({ ...this.#locate(directory + name), versionId });
     }
     let isPermitted = true;
     await deleteObjects(this.client, this.#bucket, [versions], {

@@ -182,9 +182,9 @@ export class Series {
 
   static async list(repository: Repository, parent = ""): Promise<Series[]> {
     const entries = await repository.store.list(repository.directory + parent);
-    return entries.flatMap(({ name }) =>
-      name.endsWith("/") && name !== SHARED_DIRECTORY ? new Series(repository, parent + name) : [],
-    );
+    return entries
+      .filter(({ name }) => name.endsWith("/") && name !== SHARED_DIRECTORY)
+      .map(({ name }) => new Series(repository, parent + name));
   }
 
   private constructor(repository: Repository, subdirectory: string) {
@@ -244,12 +244,12 @@ export class Series {
     if (object === undefined) return undefined;
     if (shared !== undefined)
       return await this.holderOf({ shared }).readChunk(page, { position, object });
+    // Only the chunks of a tree record their size.
     if (size === undefined) return await this.#readHashed(page, object.name, this.pathOf(page));
-    return await this.repository.readMatching(this.pathOf(page, object.name), (data) =>
-      object.name.endsWith(
-        this.hashTreeChunk(position, this.repository.digest(data, this.directory)),
-      ),
-    );
+    return await this.repository.readMatching(this.pathOf(page, object.name), (data) => {
+      const digest = this.repository.digest(data, this.directory);
+      return object.name.endsWith(this.hashTreeChunk(position, digest));
+    });
   }
 
   /** Downloads the share of a page's chunks that is due after `base`, and yields the names of the damaged ones. */
@@ -263,9 +263,11 @@ export class Series {
     const share = (base?.scrubCount ?? 0) % scrubCycle;
     const due = entries.filter(({ position }) => position % scrubCycle === share);
     const byName = new Map(due.map((entry) => [entry.object?.name, entry]));
-    const results = readAhead(byName, async ([name, entry]) =>
-      name === undefined || (await this.readChunk(page, entry)) ? [] : [name],
-    );
+    const results = readAhead(byName, async ([name, entry]) => {
+      if (name === undefined) return [];
+      const data = await this.readChunk(page, entry);
+      return data === undefined ? [name] : [];
+    });
     for await (const damaged of results) yield* damaged;
   }
 
@@ -324,15 +326,16 @@ export class Series {
         const scope = this.holderOf({ shared }).pathOf(page);
         const isLocal = local && object.name.endsWith(this.repository.digest(local, scope));
         const data = isLocal ? local : await this.readChunk(page, { position, object, shared });
-        if (data === undefined) report(offset, CHUNK_SIZE);
-        return data === undefined ? [] : [{ offset, data, local }];
+        if (data !== undefined) return [{ offset, data, local }];
+        report(offset, CHUNK_SIZE);
+        return [];
       });
       for await (const chunks of results) yield* chunks;
     }
   }
 
   /**
-   * Deletes what only the backups before `id` need. A backup never refers to an older object that
+   * Deletes the objects that only the backups before `id` need. A backup never refers to an older object that
    * its predecessor has dropped, so manifest `id` alone decides this, and a deletion is harmless
    * however late it arrives (invariant B12). Data behind a damaged record stays until a later call.
    * A pinned backup refers to no later object, so all objects up to its ID stay (invariant B26).
@@ -351,6 +354,7 @@ export class Series {
     await this.removeUpTo(id - 1, "manifest", pinnedIds.map(String));
   }
 
+  /** Deletes the objects in a directory whose IDs are above `afterId` and at most `id`. */
   async removeUpTo(
     id: number,
     page: number | "manifest",
@@ -362,8 +366,10 @@ export class Series {
     const objects = await store.list(this.pathOf(page), true);
     const unpinned = objects.filter(({ name }) => numberOf(name) > afterId);
     const garbage = unpinned.filter(({ name }) => numberOf(name) <= id && !needed.has(name));
-    if (garbage.length === objects.length - 1)
-      garbage.push(...objects.filter(({ name }) => name === LOCK_RECEIPT));
+    const remainingCount = objects.length - garbage.length;
+    const receipt = objects.find(({ name }) => name === LOCK_RECEIPT);
+    // The receipt of the locks has no ID, and is deleted with the last object of its page.
+    if (receipt !== undefined && remainingCount === 1) garbage.push(receipt);
     await store.remove(garbage.map(({ name }) => this.pathOf(page, name)));
   }
 }

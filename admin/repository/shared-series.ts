@@ -29,9 +29,10 @@ export async function openShared(
   { id, base }: { readonly id: number; readonly base: Manifest | undefined },
   wanted: readonly string[],
 ): Promise<Map<string, SharedSeries>> {
-  const former = listShared(base).flatMap(({ name, bytes, peakBytes }) =>
-    wanted.includes(name) || bytes < MIN_USED_FRACTION * peakBytes ? [] : name,
-  );
+  const former = listShared(base)
+    .filter(({ name }) => !wanted.includes(name))
+    .filter(({ bytes, peakBytes }) => bytes >= MIN_USED_FRACTION * peakBytes)
+    .map(({ name }) => name);
   const opened = [...former, ...wanted].slice(0, MAX_SHARED_SERIES).map(async (name) => {
     const series = Series.shared(repository, name);
     const { newest: retirement, damaged } = await series.readNewest();

@@ -74,18 +74,20 @@ export class TreeBuilder {
     if (blob !== undefined) this.#options.heap.use(blob);
     this.#levels[level] ??= { items: [], bytes: 0 };
     const node = this.#levels[level];
-    const count = node.items.push(item);
+    node.items.push(item);
+    const count = node.items.length;
     node.bytes += key.length + value.byteLength;
     const isEnd = count >= MIN_NODE_ITEMS && hashKey(key) % MEAN_NODE_ITEMS === 0;
-    if (isEnd || count === MAX_NODE_ITEMS || node.bytes >= MAX_NODE_BYTES)
-      await this.#closeNode(level);
+    const isFull = count === MAX_NODE_ITEMS || node.bytes >= MAX_NODE_BYTES;
+    if (isEnd || isFull) await this.#closeNode(level);
   }
 
   async #closeNode(level: number): Promise<void> {
     const items = this.#levels[level]?.items ?? [];
     this.#levels[level] = { items: [], bytes: 0 };
     if (items[0] === undefined) return;
-    const [{ key }, blob] = [items[0], await this.#storeNode(items)];
+    const { key } = items[0];
+    const blob = await this.#storeNode(items);
     if (level > 0) return await this.#addToNode(level + 1, { key, value: EMPTY_BYTES, blob });
     const counted = items.filter((item) => this.#options.isCounted(item.key));
     this.#lastLeaf = { key, blob, summary: summarizeLeaf(items, counted.length) };

@@ -144,8 +144,11 @@ export class TreeWriter {
   async #mergeChanges(from: ByteString): Promise<ByteString | undefined> {
     let stop: Stop | undefined = (await this.#skipUnchanged()) ?? { key: from };
     const source = this.#source;
-    while (stop?.key !== undefined && !stop.endsSlice)
-      stop = await this.#merge(source.listItems(stop.key), stop.key, source.isChild?.(stop.key));
+    // The listing starts again after each run of leaves that was taken over.
+    while (stop?.key !== undefined && !stop.endsSlice) {
+      const key: ByteString = stop.key;
+      stop = await this.#merge(source.listItems(key), key, source.isChild?.(key));
+    }
     return stop?.key;
   }
 
@@ -160,13 +163,12 @@ export class TreeWriter {
   ): Promise<Stop | undefined> {
     for await (const batch of items) {
       for (const item of batch) {
-        const isResumed = item.listChildren !== undefined && from.startsWith(item.key);
-        if (item.key < from && !isResumed) continue;
-        if (needsParent && !isResumed) await this.#enqueue({ item: createGap(from) });
+        const isParent = item.listChildren !== undefined && from.startsWith(item.key);
+        const isWritten = item.key < from;
+        if (isWritten && !isParent) continue;
+        if (needsParent && !isParent) await this.#enqueue({ item: createGap(from) });
         needsParent = false;
-        const stop = await (item.key < from
-          ? this.#keepChildren(item, from)
-          : this.#mergeItem(item));
+        const stop = isWritten ? await this.#keepChildren(item, from) : await this.#mergeItem(item);
         if (stop !== undefined) return stop;
       }
     }
@@ -175,13 +177,16 @@ export class TreeWriter {
   }
 
   async #mergeItem(item: SourceItem): Promise<Stop | undefined> {
-    const [{ key, value, read, size = 0 }, base] = [item, this.#base];
+    const { key, value, read, size = 0 } = item;
+    const base = this.#base;
     const stop = await this.#dropBefore(key);
     if (stop !== undefined) return stop;
     const old = base.item?.key === key ? base.item : undefined;
     if (old !== undefined) base.advance();
     const isFull = this.#heap.addedChunks >= MAX_SLICE_CHUNKS;
-    if ((this.#slice.isOver(this.#builder.totals.size) || isFull) && key > this.#slice.from) {
+    const isOver = this.#slice.isOver(this.#builder.totals.size);
+    const hasAdvanced = key > this.#slice.from;
+    if ((isOver || isFull) && hasAdvanced) {
       // This item also keeps an unfinished list of children from being reused (invariant B20).
       this.#resumeKey = key;
       await this.#enqueue({ item: { ...(old ?? createGap(key)), flaw: "stale" } });
@@ -189,24 +194,31 @@ export class TreeWriter {
     }
     if (old !== undefined && base.isReusable(old) && equalBytes(old.value, value)) {
       await this.#enqueue({ item: old });
-      return item.listChildren && (await this.#keepChildren(item, key));
+      if (item.listChildren === undefined) return undefined;
+      return await this.#keepChildren(item, key);
     }
     const data = read?.();
     data?.catch(() => {}); // Rethrown when the item leaves the queue.
     await this.#enqueue({ item: { key, value }, load: data && { data, size, old } });
     base.replace(key);
-    return item.listChildren && (await this.#merge(item.listChildren(key), key));
+    if (item.listChildren === undefined) return undefined;
+    return await this.#merge(item.listChildren(key), key);
   }
 
   /** Takes over the children of an unchanged item, and lists them from the first that is not reusable. */
   async #keepChildren(parent: SourceItem, from: ByteString): Promise<Stop | undefined> {
     const base = this.#base;
-    for (; ; base.advance()) {
-      const startsWithChild = !base.item && base.nextLeaf?.from?.startsWith(parent.key);
-      const stop = startsWithChild ? await this.#skipUnchanged() : undefined;
-      if (stop !== undefined || !base.item?.key.startsWith(parent.key)) return stop;
-      if (!base.isReusable(base.item)) break;
-      await this.#enqueue({ item: base.item });
+    for (;;) {
+      const nextLeafHasChildren = base.nextLeaf?.from?.startsWith(parent.key);
+      if (base.item === undefined && nextLeafHasChildren) {
+        const stop = await this.#skipUnchanged();
+        if (stop !== undefined) return stop;
+      }
+      const child = base.item;
+      if (child === undefined || !child.key.startsWith(parent.key)) return undefined;
+      if (!base.isReusable(child)) break;
+      await this.#enqueue({ item: child });
+      base.advance();
     }
     base.replace(parent.key);
     const afterKept = `${this.#lastKey}\0`;
@@ -216,15 +228,18 @@ export class TreeWriter {
 
   /** Drops the base's items before `key`, which the source no longer has, or stops after unchanged leaves. */
   async #dropBefore(key: ByteString): Promise<Stop | undefined> {
-    for (const base = this.#base; ; ) {
-      if (base.item === undefined) {
-        if (base.nextLeaf === undefined || (base.nextLeaf.from ?? "") > key) return undefined;
-        const stop = await this.#skipUnchanged();
-        if (stop !== undefined) return stop;
-      } else if (base.item.key < key) {
-        base.replace(base.item.key);
+    const base = this.#base;
+    for (;;) {
+      const { item, nextLeaf } = base;
+      if (item !== undefined) {
+        if (item.key >= key) return undefined;
+        base.replace(item.key);
         base.advance();
-      } else return undefined;
+        continue;
+      }
+      if (nextLeaf === undefined || (nextLeaf.from ?? "") > key) return undefined;
+      const stop = await this.#skipUnchanged();
+      if (stop !== undefined) return stop;
     }
   }
 
@@ -238,12 +253,14 @@ export class TreeWriter {
       await base.prefetch(async (later) => (await this.#findUnchanged(later)) !== undefined);
       // A leaf that deletions have left small is merged with its successor.
       const followsSmall = this.#itemsSinceLeaf > 0 && this.#itemsSinceLeaf < MIN_NODE_ITEMS;
-      if (leaf !== undefined && !followsSmall) {
-        await this.#keepLeaf(leaf);
-        // This only reports progress and allows cancellation, because skipping is fast.
-        this.#slice.isOver(this.#builder.totals.size);
-        stop = { key: until };
-      } else await base.openLeaf();
+      if (leaf === undefined || followsSmall) {
+        await base.openLeaf();
+        continue;
+      }
+      await this.#keepLeaf(leaf);
+      // This only reports progress and allows cancellation, because skipping is fast.
+      this.#slice.isOver(this.#builder.totals.size);
+      stop = { key: until };
     }
     return stop;
   }
@@ -259,28 +276,35 @@ export class TreeWriter {
   }
 
   async #getToken(range: KeyRange): Promise<string | undefined> {
-    const [{ from, until }, resumeKey] = [range, this.#resumeKey];
+    const { from, until } = range;
+    const resumeKey = this.#resumeKey;
+    // The items from `resumeKey` onwards have not been compared with the source (invariant B28).
     if (resumeKey !== undefined && (until === undefined || until > resumeKey)) return undefined;
     const version = await this.#source.readVersion?.(range);
-    return version === undefined
-      ? undefined
-      : this.#heap.digest(JSON.stringify([from, until, version]));
+    if (version === undefined) return undefined;
+    return this.#heap.digest(JSON.stringify([from, until, version]));
   }
 
   /** Takes over the base's items before `until`, whether or not they have changed. */
   async #keepUntil(until: ByteString | undefined): Promise<void> {
     const isBefore = (key: ByteString) => until === undefined || key < until;
-    for (const base = this.#base; ; ) {
+    const endsInTime = (leaf: Leaf) => {
+      if (until === undefined) return true;
+      return leaf.until !== undefined && leaf.until <= until;
+    };
+    const base = this.#base;
+    for (;;) {
       const { item, nextLeaf } = base;
       if (item !== undefined) {
         if (!isBefore(item.key)) return;
         await this.#enqueue({ item });
         base.advance();
-      } else if (nextLeaf !== undefined && isBefore(nextLeaf.from ?? "")) {
-        const isWhole = until === undefined || (nextLeaf.until ?? `${until}\0`) <= until;
-        const leaf = isWhole ? base.findIntactLeaf(nextLeaf) : undefined;
-        await (leaf === undefined ? base.openLeaf() : this.#keepLeaf(leaf));
-      } else return;
+        continue;
+      }
+      if (nextLeaf === undefined || !isBefore(nextLeaf.from ?? "")) return;
+      const leaf = endsInTime(nextLeaf) ? base.findIntactLeaf(nextLeaf) : undefined;
+      if (leaf === undefined) await base.openLeaf();
+      else await this.#keepLeaf(leaf);
     }
   }
 
@@ -291,20 +315,22 @@ export class TreeWriter {
   }
 
   async #enqueue(queued: QueuedItem): Promise<void> {
-    const [{ item, load }, reads] = [queued, this.#reads];
+    const { item, load } = queued;
     assert(this.#lastKey === undefined || this.#lastKey < item.key, "items must be in order");
     this.#lastKey = item.key;
     this.#itemsSinceLeaf += 1;
     if (load === undefined && this.#queue.length === 0) return await this.#add(queued);
     this.#queue.push(queued);
-    reads.count += Number(load !== undefined);
-    reads.bytes += load?.size ?? 0;
-    while (
-      reads.count >= MAX_READS ||
-      reads.bytes >= MAX_READ_BYTES ||
-      this.#queue.length >= MAX_QUEUED_ITEMS
-    )
-      await this.#dequeue();
+    if (load !== undefined) {
+      this.#reads.count += 1;
+      this.#reads.bytes += load.size;
+    }
+    while (this.#isQueueFull()) await this.#dequeue();
+  }
+
+  #isQueueFull(): boolean {
+    const { count, bytes } = this.#reads;
+    return count >= MAX_READS || bytes >= MAX_READ_BYTES || this.#queue.length >= MAX_QUEUED_ITEMS;
   }
 
   #dequeue(): Promise<void> {
@@ -313,11 +339,13 @@ export class TreeWriter {
 
   async #add({ item, load, leaf }: QueuedItem): Promise<void> {
     if (leaf !== undefined) await this.#builder.addLeaf(leaf);
-    else await this.#builder.addItem(load === undefined ? item : await this.#storeBlob(item, load));
+    else if (load === undefined) await this.#builder.addItem(item);
+    else await this.#builder.addItem(await this.#storeBlob(item, load));
   }
 
   async #storeBlob({ key, value }: TreeItem, load: BlobLoad): Promise<TreeItem> {
-    const [data, old] = [await load.data, load.old];
+    const { old } = load;
+    const data = await load.data;
     this.#reads.count -= 1;
     this.#reads.bytes -= load.size;
     if (data === undefined) {
@@ -326,8 +354,8 @@ export class TreeWriter {
       return isKept ? { key, value, blob: old.blob } : { key, value, flaw: "missing" };
     }
     assert(data.byteLength > 0 && data.byteLength <= MAX_BLOB_BYTES, "invalid blob size");
-    const isSmall = data.byteLength < MIN_UNPACKED_BYTES;
-    const blob = await (isSmall ? this.#heap.pack(data) : this.#heap.store(data, () => old?.blob));
-    return { key, value, blob };
+    if (data.byteLength < MIN_UNPACKED_BYTES)
+      return { key, value, blob: await this.#heap.pack(data) };
+    return { key, value, blob: await this.#heap.store(data, () => old?.blob) };
   }
 }

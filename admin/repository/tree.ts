@@ -124,7 +124,8 @@ export class TreeReader {
   /** Returns the key at about this fraction of the items, for a sample. */
   async findKeyAt(fraction: number): Promise<ByteString> {
     let item: TreeItem | undefined;
-    for (let [height, rest] = [this.tree.height, fraction]; height >= 0; height--) {
+    let rest = fraction;
+    for (let { height } = this.tree; height >= 0; height--) {
       const items = (await this.#readNode(item?.blob?.position ?? this.tree.root)) ?? [];
       item = items[Math.floor(rest * items.length)] ?? item;
       rest = (rest * items.length) % 1;
@@ -146,10 +147,15 @@ export class TreeReader {
   }
 
   async *#listLeaves(node: Leaf, height: number, scan: Scan): AsyncGenerator<Leaf, undefined> {
-    if (height === 0) return void (yield node);
+    if (height === 0) {
+      yield node;
+      return;
+    }
     const items = await this.readLeaf(node);
-    if (items === undefined)
-      return void (yield { position: undefined, from: node.from, until: node.until });
+    if (items === undefined) {
+      yield { position: undefined, from: node.from, until: node.until };
+      return;
+    }
     if (node.item?.blob) scan.onNode?.(node.item.blob);
     for (let at = findStart(items, scan.from ?? ""); at < items.length; at++) {
       const item = items[at] as TreeItem;
@@ -185,7 +191,8 @@ export class TreeReader {
 /** This keeps a forged tree from repeating a node. Only the root has no `from`, and can be empty. */
 function fitsBounds(items: readonly TreeItem[], { from, until }: KeyRange): boolean {
   if (from === undefined) return true;
-  return items[0]?.key === from && (until === undefined || (items.at(-1) as TreeItem).key < until);
+  if (items[0]?.key !== from) return false;
+  return until === undefined || (items.at(-1) as TreeItem).key < until;
 }
 
 /** Returns the index of the last item at or before `key`, or 0. */
