@@ -106,9 +106,10 @@ export const getBackupStatus = defineOperation({
       const isExcluded = plan?.excluded.includes(name) ?? false;
       volumes.push({ name, size, isExcluded, ...outcomeOf(id) });
     }
+    const runner = await currentLeader(client, BACKUP_LOCK_PATH);
     return {
       schedule: plan?.isEnabled ? toScheduleView(plan) : undefined,
-      running: (await currentLeader(client, BACKUP_LOCK_PATH)) && progress.activity,
+      running: runner && progress.activity,
       problems: plan?.isEnabled ? listProblems(plan, progress, client.clock.wallMs()) : [],
       risks: plan?.isEnabled ? progress.risks : undefined,
       state: outcomeOf(STATE),
@@ -179,19 +180,15 @@ export async function withRepository<T>(
   const { client, keyring } = context.session;
   const plan = input.from && input.key ? undefined : await readPlan(client);
   const { from = plan?.target, atMs } = input;
-  const key =
-    input.key === undefined ? plan && openBackupKey(keyring, plan) : parseBackupKey(input.key);
+  let key: Uint8Array | undefined;
+  if (input.key !== undefined) key = parseBackupKey(input.key);
+  else if (plan !== undefined) key = openBackupKey(keyring, plan);
   if (from === undefined || key === undefined)
     throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
-  return await withStore(context, checkTarget(from), (store) =>
-    body(
-      new Repository(
-        atMs === undefined ? store : new AsOfStore(store, atMs, input.allowDamage),
-        key,
-      ),
-      store,
-    ),
-  );
+  return await withStore(context, checkTarget(from), (store) => {
+    const view = atMs === undefined ? store : new AsOfStore(store, atMs, input.allowDamage);
+    return body(new Repository(view, key), store);
+  });
 }
 
 export async function withStore<T>(

@@ -48,7 +48,8 @@ export async function readKeptBackups(store: Scanner, repository: Repository, na
   const history = histories[0] as History;
   const { series, backups: kept, damaged } = history;
   const newest = kept.at(-1);
-  const pins = (newest && (await series.readManifest(newest.id)))?.pins ?? [];
+  const manifest = newest && (await series.readManifest(newest.id));
+  const pins = manifest?.pins ?? [];
   const times = await listSelectingTimes(store, series.pathOf("manifest"));
   const backups = kept
     .filter(({ kind }) => kind === "complete")
@@ -59,17 +60,18 @@ export async function readKeptBackups(store: Scanner, repository: Repository, na
       const command = atMs === undefined ? undefined : composeCommand(name, atMs);
       return { id, createdMs, size, isPinned, followsLoss, doubt, command };
     });
-  const problems = [
-    damaged.length > 0 && `backup ${damaged[0]} is damaged`,
-    findLoss(history),
-    !hasInventory && !newest && NO_INVENTORY,
-  ];
-  return { backups: backups.reverse(), problems: problems.flatMap((each) => each || []) };
+  const problems: string[] = [];
+  if (damaged.length > 0) problems.push(`backup ${damaged[0]} is damaged`);
+  const loss = findLoss(history);
+  if (loss !== undefined) problems.push(loss);
+  if (!hasInventory && newest === undefined) problems.push(NO_INVENTORY);
+  return { backups: backups.reverse(), problems };
 }
 
 /**
  * A restore uses the highest ID that the remote dates before --at (invariant B23), so a backup's own
- * time would select its predecessor. No time selects one whose date is not before all its successors'.
+ * time would select its predecessor. A backup can be selected only if it is dated before all its
+ * successors.
  */
 async function listSelectingTimes(store: Scanner, directory: string) {
   const manifests: { id: number; modifiedMs: number }[] = [];

@@ -24,7 +24,15 @@ import {
 } from "../repository/listing.ts";
 import { findLossPin } from "../repository/pins.ts";
 import type { Repository } from "../repository/repository.ts";
-import { type KeptBackup, type Manifest, PAGE_SIZE, Series, STATE } from "../repository/series.ts";
+import {
+  type KeptBackup,
+  kindOfSeries,
+  type Manifest,
+  PAGE_SIZE,
+  type Pin,
+  Series,
+  STATE,
+} from "../repository/series.ts";
 import { formatInstant, type HistoryKind } from "../view/history.ts";
 import { count, json, optionalFlag, optionalText, type Shape } from "../view/json-schema.ts";
 import { seriesToTarget } from "../view/protection.ts";
@@ -54,6 +62,7 @@ const restoreInput = {
   allowDamage: optionalFlag,
 };
 type RestoreInput = Shape<typeof restoreInput>;
+type FoundHistories = { histories: History[]; lacksInventory: boolean; advice: string };
 type PlannedHistory = History & Pick<BackupRestoreInput, "parent"> & { readonly error?: unknown };
 type NamedBackup = KeptBackup & { readonly name: string };
 
@@ -102,9 +111,9 @@ export function findBackupTime(
   { name, atMs }: BackupRestoreInput,
 ): Promise<number> {
   const find = async (repository: Repository) => {
-    const [history] = (await readHistories(repository, [formatSeriesName(kind, name)])).histories;
-    if (!history?.damaged.length && !history?.backups.some((each) => each.kind === "complete"))
-      return 0;
+    const history = await readHistory(repository, kind, name);
+    const hasComplete = history.backups.some((each) => each.kind === "complete");
+    if (!hasComplete && history.damaged.length === 0) return 0;
     const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
     const { id, doubt, createdMs } = describeBackup(history, manifest);
     if (doubt === "suspect" || manifest.tree?.missingCount)
@@ -125,16 +134,13 @@ export async function restorePath(
   input: BackupRestoreInput,
 ) {
   return await withRepository(context, { atMs: input.atMs }, async (repository) => {
-    const [history] = (await readHistories(repository, [formatSeriesName(kind, input.name)]))
-      .histories;
-    if (!history?.damaged.length && !history?.backups.length) return undefined;
+    const history = await readHistory(repository, kind, input.name);
+    if (history.backups.length === 0 && history.damaged.length === 0) return undefined;
     const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
     const pin = findLossPin(manifest);
-    const advice = pin?.id
-      ? `\n  For an earlier one, use --at ${formatInstant(pin.supersededMs)}`
-      : "";
-    if (pin) input.confirm?.(AFTER_LOSS + advice);
-    const report = await (await PROVIDERS[kind](context)).restore(history.series, manifest, input);
+    if (pin) input.confirm?.(describeLossPin(pin));
+    const provider = await PROVIDERS[kind](context);
+    const report = await provider.restore(history.series, manifest, input);
     const { id, doubt } = describeBackup(history, manifest);
     const source = `The source is off-site backup ${id}${doubt ? `, which is ${doubt}` : ""}.`;
     const notes = [source, ...describeLoss(history), ...report.notes];
@@ -142,89 +148,177 @@ export async function restorePath(
   });
 }
 
+function describeLossPin({ id, supersededMs }: Pin): string {
+  if (!id) return AFTER_LOSS;
+  return `${AFTER_LOSS}\n  For an earlier one, use --at ${formatInstant(supersededMs)}`;
+}
+
+async function readHistory(repository: Repository, kind: HistoryKind, name: string) {
+  const { histories } = await readHistories(repository, [formatSeriesName(kind, name)]);
+  return histories[0] as History;
+}
+
 async function restore(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
-  const isNamed = input.name !== undefined;
-  if (input.as !== undefined && (!input.name || parseSeriesName(input.name).kind !== "volume"))
-    throw usageError("--as needs the name of a volume");
-  const to = input.as === undefined ? undefined : { name: checkName("volume", input.as), path: "" };
-  const [restored, deleted]: [NamedBackup[], NamedBackup[]] = [[], []];
-  const [existing, problems, notes]: [string[], string[], string[]] = [[], [], []];
-  // The restore of a single subject reads the state only to identify its users.
-  const mergesState = input.state || !isNamed;
-  const failedNames = new Set<string>();
-  let merge: Awaited<ReturnType<typeof restoreState>> | undefined;
+  if (input.as !== undefined) {
+    const namesVolume = input.name && parseSeriesName(input.name).kind === "volume";
+    if (!namesVolume) throw usageError("--as needs the name of a volume");
+    checkName("volume", input.as);
+  }
+  return await new RestoreRun(context, input, isDryRun).run();
+}
 
-  const mergeState = async (history: History, all: readonly History[]) => {
-    const manifest = await selectState(history, input.id, mergesState);
-    const data = await readArchive(history.series, manifest);
-    const deferred = all.flatMap(({ name, backups }) =>
-      name.startsWith("fs:") && findFinished(backups, input.id)?.kind === "complete"
-        ? parseSeriesName(name).name
-        : [],
-    );
-    merge = await restoreState(context, data, { isDryRun: isDryRun || !mergesState, deferred });
-    if (mergesState) restored.push(describeBackup(history, manifest));
+/** One run of `kelp backup restore`. The failure of one series does not stop the others. */
+class RestoreRun {
+  readonly #context: OperationContext;
+  readonly #input: RestoreInput;
+  readonly #isDryRun: boolean;
+  readonly #isNamed: boolean;
+  /** The restore of a single subject reads the state only to identify its users. */
+  readonly #mergesState: boolean;
+  readonly #report = {
+    restored: [] as NamedBackup[],
+    /** The subjects that are left alone, because the cluster has them. */
+    existing: [] as string[],
+    /** The last backups of the subjects that had been deleted at the selected time. */
+    deleted: [] as NamedBackup[],
+    notes: [] as string[],
+    problems: [] as string[],
   };
+  readonly #failedNames = new Set<string>();
+  /** The outcome for the cluster state. */
+  #merge: Awaited<ReturnType<typeof restoreState>> | undefined;
 
-  const restoreOne = async (history: PlannedHistory, fail: (problem: string) => void) => {
-    const { series, parent } = history;
-    const { volume, manifest } = await selectSource(context, input, history);
-    if (manifest === undefined) {
-      const last = history.backups.findLast(
-        ({ kind, id }) => kind === "complete" && id <= (input.id ?? id),
-      );
-      return void (last && deleted.push({ name: history.name, ...last }));
-    }
-    const { kind, name } = parseSeriesName(history.name);
-    if (kind === "bucket" && !merge) return fail("its owner and keys need the cluster state");
-    const exists = kind === "bucket" ? merge?.survivors.includes(name) : volume && !volume.transfer;
-    if (exists && !isNamed) return void existing.push(history.name);
-    if (parent && !volume && failedNames.has(parent.manifest.name))
-      throw errorWithHint("FAILED", `it needs volume ${parent.manifest.name} first`, CLONE_HINT);
-    const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
-    for (const doubt of listDoubts(backup, manifest)) fail(doubt);
-    if (isDryRun && mergesState && kind !== "volume") return void restored.push(backup);
-    const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
-      ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun, parent },
-      pool: input.pool,
-      confirm(...warnings) {
-        if (!isDryRun && warnings.length > 0) context.caller.confirm?.(warnings.join("\n  "));
-        notes.push(...warnings);
-      },
-      onDamage: input.allowDamage ? fail : undefined,
-      rebuild: { mapUserId: (id) => merge?.mapUserId(id) },
-    });
-    restored.push(backup);
-    notes.push(...report.notes.map((note) => `${history.name}: ${note}`));
-    const failed = report.items.filter(({ outcome }) => outcome === "failed");
-    for (const { path, problem } of failed) fail(`${path}: ${problem}`);
-    if (report.failed > failed.length) fail(`${report.failed - failed.length} more are missing`);
-  };
+  constructor(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
+    this.#context = context;
+    this.#input = input;
+    this.#isDryRun = isDryRun;
+    this.#isNamed = input.name !== undefined;
+    this.#mergesState = input.state || !this.#isNamed;
+  }
 
-  const selected = { ...input, state: input.state || (isNamed && !to) };
-  await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
+  async run() {
+    const input = this.#input;
+    const { restored, existing, problems } = this.#report;
+    // A copy of a volume has no owner, and so needs no users.
+    const needsUsers = this.#isNamed && input.as === undefined;
+    const selected = { ...input, state: input.state || needsUsers };
+    await withHistories(this.#context, selected, (found) => this.#restoreAll(found));
+    problems.push(...(await describeSkippedLosses(this.#context, existing)));
+    const merge = this.#mergesState ? this.#merge : undefined;
+    const state = merge && {
+      isDryRun: this.#isDryRun,
+      items: omitEmptyNotes(merge.items, restored),
+      omissions: merge.omissions,
+    };
+    return { state, ...this.#report };
+  }
+
+  async #restoreAll({ histories, lacksInventory, advice }: FoundHistories): Promise<void> {
+    const context = this.#context;
+    const { notes, problems } = this.#report;
     if (lacksInventory) problems.push(NO_INVENTORY);
-    const planned = isNamed ? histories : await planClones(context, input, histories);
-    if (mergesState) await requireTotalSpace(context, input, planned);
-    if (!isDryRun) await context.audit("started restoring off-site backups");
+    const planned = this.#isNamed ? histories : await planClones(context, this.#input, histories);
+    if (this.#mergesState) await requireTotalSpace(context, this.#input, planned);
+    if (!this.#isDryRun) await context.audit("started restoring off-site backups");
     for (const history of planned) {
-      const isState = history.name === STATE;
-      const list = isState && !mergesState ? notes : problems;
-      const fail = (problem: string) =>
-        void list.push(`${describeSeries(history.name)}: ${problem}`);
-      list.push(...describeLoss(history));
-      const step = isState ? mergeState(history, histories) : restoreOne(history, fail);
-      await step.catch((error: unknown) => {
-        failedNames.add(history.name);
-        fail(describeFailure(context, error));
-      });
+      const { name } = history;
+      this.#problemsOf(name).push(...describeLoss(history));
+      try {
+        if (name === STATE) await this.#mergeState(history, histories);
+        else await this.#restoreSubject(history);
+      } catch (error) {
+        this.#failedNames.add(name);
+        this.#addProblem(name, describeFailure(context, error));
+      }
     }
     if (problems.length > 0 && advice) notes.push(advice);
-  });
-  problems.push(...(await describeSkippedLosses(context, existing)));
-  const items = omitEmptyNotes(merge?.items ?? [], restored);
-  const state = mergesState && merge ? { isDryRun, items, omissions: merge.omissions } : undefined;
-  return { state, restored, existing, deleted, notes, problems };
+  }
+
+  async #mergeState(history: History, all: readonly History[]): Promise<void> {
+    const { id } = this.#input;
+    const manifest = await selectState(history, id, this.#mergesState);
+    const data = await readArchive(history.series, manifest);
+    const deferred = all
+      .filter(({ name }) => kindOfSeries(name) === "fs")
+      .filter(({ backups }) => findFinished(backups, id)?.kind === "complete")
+      .map(({ name }) => parseSeriesName(name).name);
+    const isDryRun = this.#isDryRun || !this.#mergesState;
+    this.#merge = await restoreState(this.#context, data, { isDryRun, deferred });
+    if (this.#mergesState) this.#report.restored.push(describeBackup(history, manifest));
+  }
+
+  async #restoreSubject(history: PlannedHistory): Promise<void> {
+    const { restored, existing, deleted } = this.#report;
+    const { volume, manifest } = await selectSource(this.#context, this.#input, history);
+    if (manifest === undefined) {
+      const maxId = this.#input.id ?? Infinity;
+      const last = history.backups.findLast(({ kind, id }) => kind === "complete" && id <= maxId);
+      if (last) deleted.push({ name: history.name, ...last });
+      return;
+    }
+    const { kind, name } = parseSeriesName(history.name);
+    if (kind === "bucket" && this.#merge === undefined) {
+      this.#addProblem(history.name, "its owner and keys need the cluster state");
+      return;
+    }
+    const exists =
+      kind === "bucket" ? this.#merge?.survivors.includes(name) : volume && !volume.transfer;
+    if (exists && !this.#isNamed) {
+      existing.push(history.name);
+      return;
+    }
+    const parentName = history.parent?.manifest.name;
+    const lacksParent = parentName !== undefined && this.#failedNames.has(parentName);
+    if (lacksParent && !volume)
+      throw errorWithHint("FAILED", `it needs volume ${parentName} first`, CLONE_HINT);
+
+    const backup = { ...describeBackup(history, manifest), name: this.#input.as ?? history.name };
+    for (const doubt of listDoubts(backup, manifest)) this.#addProblem(history.name, doubt);
+    // A bucket or file system needs the state, which a dry run has not merged.
+    const lacksState = this.#isDryRun && this.#mergesState && kind !== "volume";
+    if (!lacksState) await this.#restoreData(history, manifest);
+    restored.push(backup);
+  }
+
+  async #restoreData(history: PlannedHistory, manifest: Manifest): Promise<void> {
+    const { as, pool, allowDamage } = this.#input;
+    const { notes } = this.#report;
+    const isDryRun = this.#isDryRun;
+    const addProblem = (problem: string) => this.#addProblem(history.name, problem);
+    const { kind, name } = parseSeriesName(history.name);
+    const provider = await PROVIDERS[kind](this.#context);
+    const report = await provider.restore(history.series, manifest, {
+      name,
+      path: "",
+      to: as === undefined ? undefined : { name: as, path: "" },
+      atMs: manifest.backup.createdMs,
+      deletesNewer: false,
+      isDryRun,
+      parent: history.parent,
+      pool,
+      confirm: (...warnings) => {
+        if (!isDryRun && warnings.length > 0) this.#context.caller.confirm?.(warnings.join("\n  "));
+        notes.push(...warnings);
+      },
+      onDamage: allowDamage ? addProblem : undefined,
+      rebuild: { mapUserId: (id) => this.#merge?.mapUserId(id) },
+    });
+    notes.push(...report.notes.map((note) => `${history.name}: ${note}`));
+    const failed = report.items.filter(({ outcome }) => outcome === "failed");
+    for (const { path, problem } of failed) addProblem(`${path}: ${problem}`);
+    const unlistedCount = report.failed - failed.length;
+    if (unlistedCount > 0) addProblem(`${unlistedCount} more are missing`);
+  }
+
+  #addProblem(name: string, problem: string): void {
+    this.#problemsOf(name).push(`${describeSeries(name)}: ${problem}`);
+  }
+
+  /** The problems of a state that is only read are mere notes. */
+  #problemsOf(name: string): string[] {
+    const isOptional = name === STATE && !this.#mergesState;
+    return isOptional ? this.#report.notes : this.#report.problems;
+  }
 }
 
 /** Throws if the error must end the whole restore. */
@@ -242,9 +336,8 @@ async function selectSource(
 ) {
   if (history.error !== undefined) throw history.error;
   const { catalog } = (await openVolumes(context)).volumes;
-  const volume = history.name.includes(":")
-    ? undefined
-    : await catalog.read(input.as ?? history.name);
+  const isVolume = kindOfSeries(history.name) === "volume";
+  const volume = isVolume ? await catalog.read(input.as ?? history.name) : undefined;
   const resumedId = findResumableId(history.series, volume);
   const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed: !!input.name });
   return { volume, manifest };
@@ -252,13 +345,17 @@ async function selectSource(
 
 /** Gives each volume that shares data a parent, and moves it behind that parent. */
 async function planClones(context: OperationContext, input: RestoreInput, all: History[]) {
-  const volumes = all.filter(({ name }) => name !== STATE && !name.includes(":"));
+  const volumes = all.filter(({ name }) => kindOfSeries(name) === "volume");
   const errors = new Map<History, unknown>();
   const sources = readAhead(volumes, async (history) => {
-    // The error fails this volume's restore, which could otherwise turn a clone into a full copy.
-    const keepError = (error: unknown) => void errors.set(history, error);
-    const source = await selectSource(context, input, history).catch(keepError);
-    return source?.manifest?.shared ? [{ series: history.series, manifest: source.manifest }] : [];
+    try {
+      const { manifest } = await selectSource(context, input, history);
+      return manifest?.shared ? [{ series: history.series, manifest }] : [];
+    } catch (error) {
+      // The error fails this volume's restore, which could otherwise turn a clone into a full copy.
+      errors.set(history, error);
+      return [];
+    }
   });
   const saved: SavedVolume[] = [];
   for await (const source of sources) saved.push(...source);
@@ -283,7 +380,8 @@ async function requireTotalSpace(
     if (manifest === undefined || (volume && !volume.transfer)) return undefined;
     const { kind, name } = parseSeriesName(history.name);
     const options = { name: input.as ?? name, pool: input.pool, parent: history.parent };
-    return await (await PROVIDERS[kind](context)).estimate(history.series, manifest, options);
+    const provider = await PROVIDERS[kind](context);
+    return await provider.estimate(history.series, manifest, options);
   };
   const total = new Demand();
   const parts: { target: string; demand: Demand }[] = [];
@@ -347,7 +445,7 @@ function describeLoss(history: History): string[] {
 function withHistories<T>(
   context: OperationContext,
   input: Shape<typeof selection>,
-  body: (found: { histories: History[]; lacksInventory: boolean; advice: string }) => Promise<T>,
+  body: (found: FoundHistories) => Promise<T>,
 ): Promise<T> {
   const names = input.name === undefined ? [] : [parseSeriesName(input.name).series];
   if (input.state || names.length === 0) names.unshift(STATE);

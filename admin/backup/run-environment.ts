@@ -42,9 +42,12 @@ export function createRunEnvironment(context: OperationContext) {
         const locks = plan.isLocked ? new LockingStore(store, plan.keepMs) : undefined;
         const key = openBackupKey(context.session.keyring, plan);
         const repository = new Repository(locks ?? store, key);
-        const assess = () => assessRemote(context, store, plan).then(() => true);
+        const assess = () => assessRemote(context, store, plan);
         // A full remote fails the probe until the run has pruned it, so only a second failure counts.
-        const isAssessed = await assess().catch(() => false);
+        const isAssessed = await assess().then(
+          () => true,
+          () => false,
+        );
         await reportLoad(context, store, () => body({ repository, locks }));
         await removeSuperseded(store, repository, plan.keepMs);
         if (!isAssessed) await assess();
@@ -61,7 +64,10 @@ export function createRunEnvironment(context: OperationContext) {
     /** This client has used the OSDs of a held subject, so its map has any loss (invariant C24). */
     readHolderMap: async () => (await openIndex(context)).client.map ?? (await context.map()),
 
-    describeMasterKeys: async () => JSON.stringify(await (await openMasterKeys(context)).list()),
+    async describeMasterKeys() {
+      const keys = await openMasterKeys(context);
+      return JSON.stringify(await keys.list());
+    },
 
     async exportState() {
       const { data } = await exportState(context);

@@ -70,9 +70,11 @@ export class BackupScheduler {
     if (signal.aborted) return;
     const { isEnabled } = plan;
     this.protectedMs = isEnabled ? (progress.protectedMs ?? 0) : undefined;
-    for (const problem of isEnabled ? listProblems(plan, progress, clock.wallMs()) : [])
-      alerts.raise("BACKUP_STALE", problem);
-    if (isEnabled && !plan.isKeySaved) alerts.raise("BACKUP_KEY_UNSAVED", plan.target);
+    if (isEnabled) {
+      for (const problem of listProblems(plan, progress, clock.wallMs()))
+        alerts.raise("BACKUP_STALE", problem);
+      if (!plan.isKeySaved) alerts.raise("BACKUP_KEY_UNSAVED", plan.target);
+    }
     // The run of a disabled plan only releases snapshots and holds.
     const isDue =
       isAbandoned ||
@@ -81,16 +83,21 @@ export class BackupScheduler {
       (isEnabled && ageOf(progress.protectedMs, clock.wallMs()) >= plan.intervalMs);
     this.#isIdle = !isEnabled && !isDue;
 
-    const last = this.#last;
     if (isPaused) {
-      last?.child.kill();
+      this.#last?.child.kill();
       this.#last = undefined;
       return;
     }
-    if (last?.planMs !== plan.changedMs) last?.child.kill();
-    else if (clock.nowMs() - last.startMs < Math.min(RETRY_MS, plan.intervalMs)) return;
-    if (isDue && !last?.child.connected)
-      this.#last = { child: this.#startRunner(), planMs: plan.changedMs, startMs: clock.nowMs() };
+    if (this.#last !== undefined) {
+      const { child, planMs, startMs } = this.#last;
+      const isOutdated = planMs !== plan.changedMs;
+      const isRecent = clock.nowMs() - startMs < Math.min(RETRY_MS, plan.intervalMs);
+      if (isOutdated) child.kill();
+      else if (isRecent) return;
+      if (child.connected) return;
+    }
+    if (!isDue) return;
+    this.#last = { child: this.#startRunner(), planMs: plan.changedMs, startMs: clock.nowMs() };
   }
 
   #startRunner(): ChildProcess {
@@ -102,10 +109,9 @@ export class BackupScheduler {
       stdio: ["ignore", "ignore", "inherit", "ipc"],
     });
     child.on("error", (error) => log.error("cannot start the backup process", { error }));
-    child.on(
-      "exit",
-      (_, signal) => signal && log.warn("the backup process was killed", { signal }),
-    );
+    child.on("exit", (_, signal) => {
+      if (signal) log.warn("the backup process was killed", { signal });
+    });
     const tls: TlsSettings = { ...keyring.tls, ...(keyring.credential && { mode: "always" }) };
     child.send({
       name,

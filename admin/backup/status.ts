@@ -111,8 +111,11 @@ export function sumRestoreBytes(results: Iterable<Result | undefined>): number |
     if (result.space === undefined) return undefined;
     total = (total ?? 0) + result.space.ownBytes;
     for (const [name, bytes] of result.space.shared) {
-      total += Math.max(0, bytes - (shared.get(name) ?? 0));
-      shared.set(name, Math.max(bytes, shared.get(name) ?? 0));
+      // A shared series counts once, with the size that its largest user needs.
+      const countedBytes = shared.get(name) ?? 0;
+      if (bytes <= countedBytes) continue;
+      total += bytes - countedBytes;
+      shared.set(name, bytes);
     }
   }
   return total;
@@ -144,8 +147,8 @@ export function rateBackup(
   if (!schedule) return rate("unprotected", "backups are off");
   if (exclusion) return rate("excluded", exclusion);
   if (ageMs === undefined) return rate(error ? "unprotected" : "pending", error ?? "no backup yet");
-  if (error !== undefined || Math.max(ageMs, proofAgeMs ?? 0) > 2 * schedule.intervalMs)
-    return rate("behind", error ?? "overdue");
+  if (error !== undefined) return rate("behind", error);
+  if (Math.max(ageMs, proofAgeMs ?? 0) > 2 * schedule.intervalMs) return rate("behind", "overdue");
   if (!schedule.isKeySaved) return rate("unprotected", "the backup key is not saved");
   if (proofAgeMs === undefined) return rate("pending", "no restore test yet");
   return rate("protected", schedule.target);
@@ -181,14 +184,18 @@ async function listBuckets(context: OperationContext): Promise<ProtectionItem[]>
     const name = formatBucketName(bucket);
     const backup = backups.get(name);
     const replica = rateBucket(bucket, reports.get(bucket.id), nowMs);
-    const isBackedUp = backup?.state === "protected" || backup?.state === "behind";
-    const showsBackup =
-      replica.state === "unprotected" || (isBackedUp && replica.state !== "behind");
     // No restore has been tested from a replica.
     const state = replica.state === "protected" ? "replicated" : replica.state;
-    items.push(backup && showsBackup ? backup : { name, ...replica, state });
+    items.push(backup && showsBackup(backup, replica) ? backup : { name, ...replica, state });
   }
   return items;
+}
+
+/** Whether a bucket is listed with the rating of its backup instead of that of its replica. */
+function showsBackup(backup: Rating, replica: Rating): boolean {
+  if (replica.state === "unprotected") return true;
+  if (replica.state === "behind") return false;
+  return backup.state === "protected" || backup.state === "behind";
 }
 
 export function rateBucket(
@@ -208,7 +215,8 @@ export function rateBucket(
   const isFirstCopy = backfilledAtMs === undefined || (versions > 0 && oldestMs <= requeuedAtMs);
   const ageMs = isFirstCopy ? undefined : Math.max(0, nowMs - oldestMs);
   const pending = `${formatQuantity(failed || versions, "version")} ${failed ? "failed" : "pending"}`;
-  if (problem || failed || (ageMs ?? Infinity) > MAX_LAG_MS)
+  const isLagging = ageMs === undefined || ageMs > MAX_LAG_MS;
+  if (problem || failed || isLagging)
     return { state: "behind", ageMs, detail: problem?.message ?? pending };
   const isWhole = selectsAllObjects(replication);
   const detail = `${replication.remote.name}/${replication.bucket}${versions ? `, ${pending}` : ""}`;

@@ -6,7 +6,7 @@ import { usageError } from "../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../core/context.ts";
 import type { Plan, Result } from "../repository/plan.ts";
 import type { Repository } from "../repository/repository.ts";
-import { STATE } from "../repository/series.ts";
+import { kindOfSeries } from "../repository/series.ts";
 import { formatTarget, HISTORY_KINDS, type HistoryKind, parseTarget } from "../view/history.ts";
 import { openBucketBackups } from "./buckets/provider.ts";
 import { openFileBackups } from "./files/provider.ts";
@@ -79,6 +79,7 @@ export function parseSeriesName(text: string) {
 }
 
 export function describeSeries(name: string): string {
-  if (name === STATE) return "cluster state";
-  return name.includes(":") ? name : `volume ${name}`;
+  const kind = kindOfSeries(name);
+  if (kind === "state") return "cluster state";
+  return kind === "volume" ? `volume ${name}` : name;
 }

@@ -30,7 +30,8 @@ export async function* listVersionsAt(
   firstKey: string,
   stamps?: ShardStamps,
 ) {
-  let [from, live] = [positionOfKey(firstKey), [] as Entry[]];
+  let from = positionOfKey(firstKey);
+  let live: Entry[] = [];
   for (let next: IndexPosition | undefined = from; next !== undefined; ) {
     await stamps?.beforeListing(next);
     const page = await readPage(bucket, next, MAX_PAGE_ITEMS, true);
@@ -41,7 +42,8 @@ export async function* listVersionsAt(
     const isOneKey = page.end !== undefined && versions[0]?.key === versions.at(-1)?.key;
     if (isOneKey && live.length < MAX_BATCH_VERSIONS) continue;
     yield await undoChanges(bucket, atMs, { from, until: next }, live, stamps);
-    [from, live] = [next ?? from, []];
+    from = next ?? from;
+    live = [];
   }
 }
 
@@ -58,8 +60,10 @@ async function undoChanges(
     from: firstKey === undefined ? range.from : positionOfKey(firstKey),
     until: lastKey === undefined ? range.until : positionAfterKey(lastKey),
   };
-  /** For each key: where its later changes start, and the sequence number that was current before. */
-  const [starts, tops] = [new Map<string, number>(), new Map<string, number>()];
+  /** For each key, the sequence number at which its changes after `atMs` start. */
+  const starts = new Map<string, number>();
+  /** For each key whose current version has changed, the sequence number that was current at `atMs`. */
+  const tops = new Map<string, number>();
   const found = new Map<ByteString, PastVersion>();
   const seen = new Set<string>();
   const add = (key: string, version: IndexedVersion): void => {
@@ -71,11 +75,14 @@ async function undoChanges(
   // A shard whose clock is ahead dates the start of the hold after `atMs`.
   const changes = listChanges(bucket, wholeKeys, atMs + MAX_CLOCK_SKEW_MS);
   for await (const { key, sequence, change, isPostdated } of changes) {
-    if (!tops.has(key) && (change.atMs <= atMs || isPostdated)) starts.set(key, sequence + 1);
-    else {
-      if (change.wasCurrent && !tops.has(key)) tops.set(key, change.version?.sequence ?? 0);
-      if (change.version !== undefined) add(key, change.version);
+    const hasLaterChange = tops.has(key);
+    const isPast = change.atMs <= atMs || isPostdated;
+    if (isPast && !hasLaterChange) {
+      starts.set(key, sequence + 1);
+      continue;
     }
+    if (change.wasCurrent && !hasLaterChange) tops.set(key, change.version?.sequence ?? 0);
+    if (change.version !== undefined) add(key, change.version);
   }
   const from = toByteString(range.from);
   const until = range.until ? toByteString(range.until) : END_KEY;

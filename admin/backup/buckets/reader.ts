@@ -36,12 +36,14 @@ export async function* listKeys(reader: TreeReader, range?: KeyRange) {
   for await (const leaf of reader.scan({ from, until })) {
     for (const item of leaf) {
       const { key, version } = format.parseItemKey(item.key);
-      if (version !== item.key && item.value.byteLength > 0) continue;
-      if (group?.key === key) group.items.push(item);
-      else {
-        if (group !== undefined) yield group;
-        group = { key, items: [item] };
+      const isPiece = version !== item.key;
+      if (isPiece && !isGap(item)) continue;
+      if (group?.key === key) {
+        group.items.push(item);
+        continue;
       }
+      if (group !== undefined) yield group;
+      group = { key, items: [item] };
     }
   }
   if (group !== undefined) yield group;
@@ -57,8 +59,9 @@ export async function* listServed(
   let gap: TreeItem | undefined;
   for await (const { key, items } of listKeys(reader, range)) {
     const item = gap ?? items[0];
-    gap = items.find(({ value }) => value.byteLength === 0);
-    for (const each of new Set([item, gap ?? item])) {
+    gap = items.find(isGap);
+    const served = gap === undefined || gap === item ? [item] : [item, gap];
+    for (const each of served) {
       const { size = 0, isVisible = true } = tryDecode(format.versionValue, each.value) ?? {};
       const open = async () => {
         const { stored, readSegment } = await openVersion(gateway, bucket, reader, each);
@@ -116,7 +119,8 @@ export async function* listBackupCopies(
     const manifest = await series.readManifest(id);
     if (manifest?.tree === undefined) continue;
     const reader = new TreeReader(series, manifest);
-    for (const item of (await listKeys(reader, rangeOfKey(key)).next()).value?.items ?? []) {
+    const { value: versions } = await listKeys(reader, rangeOfKey(key)).next();
+    for (const item of versions?.items ?? []) {
       if (tryDecode(format.versionValue, item.value)?.size !== sumSizes(segments)) continue;
       const copy = await readVersion(reader, item).catch((error: unknown) => {
         if (!isKeyError(error)) throw error;
@@ -127,18 +131,32 @@ export async function* listBackupCopies(
   }
 }
 
+function isGap({ value }: TreeItem): boolean {
+  return value.byteLength === 0;
+}
+
+/** Throws unless the item has a valid version or delete marker. */
+async function readRecord(reader: TreeReader, item: TreeItem) {
+  if (isGap(item)) throw damagedBackup("the backup's list of the keys around it");
+  const damageError = () => damagedBackup("its record in the backup");
+  if (item.flaw) throw damageError();
+  const saved = tryDecode(format.savedVersion, await reader.readBlob(item));
+  if (saved === undefined) throw damageError();
+  const { key } = format.parseItemKey(item.key);
+  if (key === "" || utf8Size(key) > MAX_KEY_BYTES) throw damageError();
+  const { version, stored } = saved;
+  if (stored === undefined) {
+    if (!version.isDeleteMarker) throw damageError();
+    return { ...saved, key, metadata: undefined };
+  }
+  const metadata = tryDecode(objectMetadata, stored.details.metadata);
+  if (metadata === undefined || !isConsistent(version, stored, metadata)) throw damageError();
+  return { ...saved, key, metadata };
+}
+
 /** `readSegment` needs a range of whole encryption blocks. */
 async function readVersion(reader: TreeReader, item: TreeItem) {
-  if (item.value.byteLength === 0) throw damagedBackup("the backup's list of the keys around it");
-  const { key } = format.parseItemKey(item.key);
-  const saved = item.flaw ? undefined : tryDecode(format.savedVersion, await reader.readBlob(item));
-  const { version, stored, embedded = [] } = saved ?? {};
-  const metadata = stored && tryDecode(objectMetadata, stored.details.metadata);
-  const isValid = stored
-    ? metadata && version && isConsistent(version, stored, metadata)
-    : version?.isDeleteMarker;
-  if (!version || !isValid || key === "" || utf8Size(key) > MAX_KEY_BYTES)
-    throw damagedBackup("its record in the backup");
+  const { key, version, stored, embedded, metadata } = await readRecord(reader, item);
   const parts = stored?.data.type === "striped" ? stored.data.segments.map(({ part }) => part) : [];
   const toStored = (size: number) => (metadata?.envelope ? encryptedSize(size) : size);
   const readPiece = async (segment: values.Segment, index: number) => {
@@ -167,8 +185,8 @@ function isConsistent(
 ): boolean {
   for (const [name, value] of [...headers, ["etag", summary.etag] as const])
     if (!name.startsWith(METADATA_PREFIX) && !isValidHeader(name, value)) return false;
-  if (isDeleteMarker || !tryDecode(storedAcl, details.acl) || !tryDecode(storedTags, details.tags))
-    return false;
+  if (isDeleteMarker) return false;
+  if (!tryDecode(storedAcl, details.acl) || !tryDecode(storedTags, details.tags)) return false;
   if (data.type === "inline")
     return data.bytes.byteLength === summary.size + (envelope ? TAG_SIZE : 0);
   const isValid = ({ stripes, part, size }: values.Segment, at: number) =>

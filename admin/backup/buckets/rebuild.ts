@@ -43,48 +43,8 @@ export async function measureRebuilds(gateway: Gateway, reader: TreeReader, requ
 }
 
 export async function rebuildBucket(gateway: Gateway, reader: TreeReader, request: Rebuild) {
-  const { bucket, keepsAcls, mapUserId, isDryRun, signal, onKey } = request;
+  const { bucket, signal, onKey } = request;
   const copier = new RemoteCopier();
-
-  /** Returns false if the bucket has the version. */
-  async function add(key: string, saved: OpenVersion, orderTimeMs: number) {
-    const { version, stored, readSegment } = saved;
-    if (request.lostRange && (await isSuperseded(bucket, key, version))) return false;
-    // The commit detects an existing version too, which saves inline objects a request.
-    const mustLookUp = isDryRun || stored?.data.type !== "inline";
-    if (mustLookUp && (await hasVersion(gateway, bucket, key, version))) return false;
-    if (isDryRun && stored) request.onCopy?.(key, stored);
-    if (isDryRun) return true;
-    await request.beforeAdd?.();
-    const { modifiedAtMs } = version;
-    const copy = { id: formatVersionId(version), modifiedAtMs, orderTimeMs, revision: 0 };
-    const owner = mapUserId(version.summary.owner) ?? bucket.owner;
-    if (stored === undefined) {
-      const marker = { selector: { type: "current" }, owner, copy } as const;
-      await retryOnConflict(async () => {
-        const current = withoutNotifications(await gateway.buckets.refresh(bucket));
-        await gateway.buckets.mutate(current, indexClass.remove, key, marker);
-      });
-      return true;
-    }
-    checkCopiedLock(bucket, stored.extras?.lock);
-    const old = decode(storedAcl, stored.details.acl);
-    const acl =
-      keepsAcls && mapUserId(old.owner)
-        ? encode(storedAcl, mapAcl(old, owner, mapUserId))
-        : BUCKET_OWNER_ACL;
-    const mapped = { summary: { ...stored.summary, owner }, details: { ...stored.details, acl } };
-    const writer = new VersionWriter(gateway, bucket, key, { ...stored, ...mapped, copy });
-    const { splitNeed, isExisting } = await copier.copy(writer, stored, async (segment, range) => {
-      signal?.throwIfAborted();
-      request.onData?.(key, range.length);
-      return await readSegment(segment, range);
-    });
-    // The next write repeats a split that fails.
-    if (splitNeed !== "none") await bucket.index.split(key).catch(() => {});
-    return !isExisting;
-  }
-
   const keys = listKeys(reader, request.lostRange);
   await forEachConcurrently(keys, new Semaphore(MAX_REMOTE_KEYS), async (group) => {
     const { key, items } = group;
@@ -95,7 +55,7 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
       try {
         const saved = await openVersion(gateway, bucket, reader, item);
         orderTimeMs = Math.max(orderTimeMs, saved.version.modifiedAtMs);
-        const outcome = (await add(key, saved, orderTimeMs)) ? "restored" : "unchanged";
+        const outcome = await addVersion(gateway, request, copier, { ...saved, key, orderTimeMs });
         onKey({ key, outcome, bytes: saved.version.summary.size });
       } catch (cause) {
         const error = toServiceError(cause, key);
@@ -104,6 +64,52 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
       }
     }
   });
+}
+
+async function addVersion(
+  gateway: Gateway,
+  request: Rebuild,
+  copier: RemoteCopier,
+  saved: OpenVersion & { readonly key: string; readonly orderTimeMs: number },
+): Promise<"restored" | "unchanged"> {
+  const { bucket, keepsAcls, mapUserId, isDryRun, signal } = request;
+  const { key, orderTimeMs, version, stored, readSegment } = saved;
+  if (request.lostRange && (await isSuperseded(bucket, key, version))) return "unchanged";
+  // The commit detects an existing version too, which saves inline objects a request.
+  const mustLookUp = isDryRun || stored?.data.type !== "inline";
+  if (mustLookUp && (await hasVersion(gateway, bucket, key, version))) return "unchanged";
+  if (isDryRun) {
+    if (stored) request.onCopy?.(key, stored);
+    return "restored";
+  }
+
+  await request.beforeAdd?.();
+  const { modifiedAtMs } = version;
+  const copy = { id: formatVersionId(version), modifiedAtMs, orderTimeMs, revision: 0 };
+  const owner = mapUserId(version.summary.owner) ?? bucket.owner;
+  if (stored === undefined) {
+    const marker = { selector: { type: "current" }, owner, copy } as const;
+    await retryOnConflict(async () => {
+      const current = withoutNotifications(await gateway.buckets.refresh(bucket));
+      await gateway.buckets.mutate(current, indexClass.remove, key, marker);
+    });
+    return "restored";
+  }
+
+  checkCopiedLock(bucket, stored.extras?.lock);
+  const old = decode(storedAcl, stored.details.acl);
+  const keepsAcl = keepsAcls && mapUserId(old.owner);
+  const acl = keepsAcl ? encode(storedAcl, mapAcl(old, owner, mapUserId)) : BUCKET_OWNER_ACL;
+  const mapped = { summary: { ...stored.summary, owner }, details: { ...stored.details, acl } };
+  const writer = new VersionWriter(gateway, bucket, key, { ...stored, ...mapped, copy });
+  const { splitNeed, isExisting } = await copier.copy(writer, stored, async (segment, range) => {
+    signal?.throwIfAborted();
+    request.onData?.(key, range.length);
+    return await readSegment(segment, range);
+  });
+  // The next write repeats a split that fails.
+  if (splitNeed !== "none") await bucket.index.split(key).catch(() => {});
+  return isExisting ? "unchanged" : "restored";
 }
 
 /** Whether the key has, or has removed, this version or a later one with the same ID. */

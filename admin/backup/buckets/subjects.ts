@@ -21,6 +21,8 @@ import { BucketSource } from "./source.ts";
 const HOLDER = "backup";
 /** The search for repositories in a bucket gives up after this many folders. */
 const MAX_FOLDERS = 16;
+/** The folders that another cluster's backups create: its repository, and that of its probes. */
+const BACKUP_FOLDER = /^kelp-(?:[0-9a-f]{16}|probe)\/$/;
 
 export async function* listBuckets(
   gateway: ObjectServiceOptions & HistoryStore,
@@ -50,7 +52,8 @@ export async function* listBuckets(
       },
       async release() {
         if (mayBeHeld) await releaseHistory(gateway, bucket, HOLDER);
-        [mayBeHeld, atMs] = [false, undefined];
+        mayBeHeld = false;
+        atMs = undefined;
       },
       withSource: (_, body) =>
         body(new BucketSource(gateway, bucket, assertDefined(atMs, "a hold"))),
@@ -73,8 +76,8 @@ async function findExclusion(bucket: Bucket): Promise<string | undefined> {
     if (items.length === 0 && prefix === "") return "until it has objects";
     for (const item of items) {
       if (item.type !== "commonPrefix") return undefined;
-      if (!/^kelp-(?:[0-9a-f]{16}|probe)\/$/.test(item.prefix.slice(prefix.length)))
-        folders.push(item.prefix);
+      const folder = item.prefix.slice(prefix.length);
+      if (!BACKUP_FOLDER.test(folder)) folders.push(item.prefix);
     }
   }
   return "it holds only the backups of other clusters";

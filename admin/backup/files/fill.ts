@@ -50,7 +50,9 @@ export async function fillFileSystem(
     await session.client.waitForEpoch(fenceEpoch);
     // If the catalog has reverted, clients may have used the files since (invariant F22).
     const copy = await readRecordCopy(client, record);
-    const result = copy && !copy.isCloning ? undefined : await load(record);
+    const isComplete = copy && !copy.isCloning;
+    const result = isComplete ? undefined : await load(record);
+    // A staged path stays marked as incomplete, so that no server exports it.
     await update(owner.client, { owner: undefined, isCloning: options.stagedPath && true });
     return result;
   } finally {

@@ -70,6 +70,9 @@ export function checkSaved(isValid: unknown, ino: number): asserts isValid {
 const isText = (text = "", maxSize = limits.MAX_NAME_SIZE) =>
   text !== "" && text.length <= maxSize && !text.includes("\0");
 
+const isEntryName = (name: string) =>
+  isText(name) && name !== "." && name !== ".." && !name.includes("/");
+
 /** Lost items come back as undefined. Items that no file system could have are errors. */
 export class FileTreeReader {
   readonly items: TreeReader;
@@ -81,16 +84,18 @@ export class FileTreeReader {
 
   readHeader() {
     const header = tryDecode(fileTreeHeader, this.items.tree.header);
-    const { id = "", historyMs = 0 } = header?.record ?? {};
-    if (!header || header.nextIno > MAX_INO || !/^\w{1,40}$/.test(id) || !isValidPeriod(historyMs))
-      throw damagedBackup("the header of the backup");
+    const damageError = () => damagedBackup("the header of the backup");
+    if (header === undefined || header.nextIno > MAX_INO) throw damageError();
+    const { id, historyMs = 0 } = header.record;
+    if (!/^\w{1,40}$/.test(id) || !isValidPeriod(historyMs)) throw damageError();
     return header;
   }
 
   async readInode(item: TreeItem): Promise<SavedInode | undefined> {
     const { ino } = parseKey(item.key);
+    this.#inodeCount += 1;
     // The read that needs a chunk retries it, and reports the error.
-    if (++this.#inodeCount % PREFETCH_INTERVAL === 0) this.#prefetch(item.key).catch(() => {});
+    if (this.#inodeCount % PREFETCH_INTERVAL === 0) this.#prefetch(item.key).catch(() => {});
     const blob = await this.#readBlob(item);
     if (blob === undefined) return undefined;
     const saved = decodeSaved(savedInode, blob, ino);
@@ -124,18 +129,26 @@ export class FileTreeReader {
   /** Yields the pages that survive, with the key of each entry. */
   async *listEntries(saved: SavedInode) {
     const { ino, size } = saved.inode;
-    let [hash, count, colliding] = [-1, 0, [] as string[]];
+    let count = 0;
+    let lastHash = -1;
+    /** The names so far that have `lastHash`. */
+    let colliding: string[] = [];
     for await (const part of this.#listParts(saved)) {
       const blob = await part?.read();
       if (blob === undefined) continue;
-      yield decodeSaved(entryPage, blob, ino).map((entry) => {
-        const [{ name }, next] = [entry, hashName(entry.name)];
-        checkSaved(isText(name) && !/^\.\.?$|\//.test(name) && ++count <= size, ino);
-        if (next > hash) [hash, colliding] = [next, []];
-        checkSaved(next === hash && !colliding.includes(name), ino);
-        checkSaved(colliding.push(name) <= KEYS_PER_HASH, ino);
-        return { key: hash + colliding.length - 1, entry };
-      });
+      const page = [];
+      for (const entry of decodeSaved(entryPage, blob, ino)) {
+        const { name } = entry;
+        const hash = hashName(name);
+        count += 1;
+        checkSaved(isEntryName(name) && count <= size && hash >= lastHash, ino);
+        if (hash > lastHash) colliding = [];
+        checkSaved(!colliding.includes(name) && colliding.length < KEYS_PER_HASH, ino);
+        page.push({ key: hash + colliding.length, entry });
+        colliding.push(name);
+        lastHash = hash;
+      }
+      yield page;
     }
   }
 
@@ -152,9 +165,12 @@ export class FileTreeReader {
       for (const item of items) {
         const { index = -1 } = parseKey(item.key);
         const length = item.flaw ? 0 : item.blob?.length;
-        checkSaved(!length || (index >= 0 && item.key === from + formatKey(index)), ino);
-        const digest = item.blob?.digest;
-        yield length ? { index, length, digest, read: () => this.#readBlob(item) } : undefined;
+        if (!length) {
+          yield undefined;
+          continue;
+        }
+        checkSaved(index >= 0 && item.key === from + formatKey(index), ino);
+        yield { index, length, digest: item.blob?.digest, read: () => this.#readBlob(item) };
       }
   }
 
@@ -163,7 +179,8 @@ export class FileTreeReader {
     let count = 0;
     for await (const items of this.items.scan({ from }))
       for (const item of items) {
-        if (++count > PREFETCHED_ITEMS || packs.size === PREFETCHED_PACKS) return;
+        count += 1;
+        if (count > PREFETCHED_ITEMS || packs.size === PREFETCHED_PACKS) return;
         if (!item.blob || item.blob.digest || packs.has(item.blob.position)) continue;
         packs.add(item.blob.position);
         this.#readBlob(item).catch(() => {});

@@ -65,16 +65,13 @@ export class TreeLoader {
   }
 
   async load() {
-    const [store, { stagedPath, nowNs }] = [this.#store, this.#options];
+    const store = this.#store;
+    const { stagedPath, nowNs } = this.#options;
     const slots = new Semaphore(MAX_CONCURRENT_INODES);
     await forEachConcurrently(this.#walk(), slots, (task) => task());
-    await forEachConcurrently(stagedPath ? [] : this.#addedLinks, slots, ([ino, count]) =>
-      this.#transact((transaction) => {
-        const inode = transaction.get(inodeTable(ino), ino);
-        const nlink = count + (inode?.type === "directory" ? 2 : 1);
-        if (inode) transaction.put(inodeTable(ino), ino, { ...inode, nlink });
-      }),
-    );
+    // A staged path keeps the saved link counts.
+    const addedLinks = stagedPath ? [] : this.#addedLinks;
+    await forEachConcurrently(addedLinks, slots, ([ino, count]) => this.#setLinkCount(ino, count));
     const createdMs = Number(nowNs / 1_000_000n);
     const snapshot = { name: "staged", createdMs, isDeleting: false, ...store.counters };
     if (stagedPath)
@@ -90,6 +87,15 @@ export class TreeLoader {
       failed: this.#lossCount,
       items,
     };
+  }
+
+  #setLinkCount(ino: number, addedCount: number): Promise<void> {
+    return this.#transact((transaction) => {
+      const inode = transaction.get(inodeTable(ino), ino);
+      if (!inode) return;
+      const nlink = addedCount + (inode.type === "directory" ? 2 : 1);
+      transaction.put(inodeTable(ino), ino, { ...inode, nlink });
+    });
   }
 
   /** Reads the directories, and yields the tasks that can run concurrently. */
@@ -109,11 +115,17 @@ export class TreeLoader {
       } else if (isFirst) yield () => this.#loadFile(visit, item);
       else this.#addLink(visit.ino);
     }
-    // The files below a lost directory become orphans, which a repair moves to lost+found.
-    for await (const leaf of this.#lossCount > 0 && !stagedPath ? reader.items.scan() : [])
+    if (this.#lossCount > 0 && !stagedPath) yield* this.#walkOrphans();
+  }
+
+  /** The files below a lost directory become orphans, which a repair moves to lost+found. */
+  async *#walkOrphans(): AsyncGenerator<() => Promise<unknown>> {
+    for await (const leaf of this.#options.reader.items.scan())
       for (const item of leaf) {
         const { ino, index } = format.parseKey(item.key);
-        if (item.flaw || index !== undefined || !this.#markVisited(ino)) continue;
+        if (item.flaw || index !== undefined) continue;
+        const isFirst = this.#markVisited(ino);
+        if (!isFirst) continue;
         const visit = { sweep: 0, ino, directory: 0, key: 0 };
         if (format.isDirectoryItem(item)) yield* this.#loadDirectory(visit, item);
         else yield () => this.#loadFile(visit, item);
@@ -128,7 +140,7 @@ export class TreeLoader {
     const isReachable = visit.directory > 0 || directory === ROOT_INO;
     let missingCount = saved.inode.size;
     for await (const page of reader.listEntries(saved)) {
-      const wanted = page.filter(({ entry }) => entry.name === (onlyName ?? entry.name));
+      const wanted = page.filter(({ entry }) => onlyName === undefined || entry.name === onlyName);
       missingCount -= page.length;
       for (const { key, entry } of wanted) {
         const { ino } = entry;
@@ -151,7 +163,8 @@ export class TreeLoader {
   }
 
   async #loadFile(visit: Visit, item: TreeItem): Promise<void> {
-    const [{ reader, isDryRun, nowNs }, { ino }] = [this.#options, visit];
+    const { reader, isDryRun, nowNs } = this.#options;
+    const { ino } = visit;
     format.checkSaved(ino !== ROOT_INO, ino);
     const stored = await this.#findStored(inodeTable(ino), ino);
     if (stored && !stored.hasLostExtents) return;
@@ -162,12 +175,16 @@ export class TreeLoader {
     let hasLostExtents: true | undefined;
     let { size, mtimeNs } = saved.inode;
     await forEachConcurrently(reader.listExtents(saved), slots, async (part) => {
-      if (part && (await this.#loadExtent(visit, part))) usedBytes += part.length;
-      else if (isDryRun && part?.digest) {
-        usedBytes += part.length;
-        // With another mtime, the copier reports the file without reading it.
-        mtimeNs = nowNs;
-      } else hasLostExtents = true;
+      if (part === undefined) {
+        hasLostExtents = true;
+        return;
+      }
+      const isLoaded = await this.#loadExtent(visit, part);
+      const isOmitted = !isLoaded && isDryRun && part.digest;
+      // With another mtime, the copier reports the file without reading it.
+      if (isOmitted) mtimeNs = nowNs;
+      if (isLoaded || isOmitted) usedBytes += part.length;
+      else hasLostExtents = true;
     });
     if (hasLostExtents) this.#addLoss(visit);
     await this.#putInode(visit, saved, { size, mtimeNs, usedBytes, hasLostExtents });
@@ -186,8 +203,10 @@ export class TreeLoader {
 
   /** Reserves the object first, so that the next server deletes it after a crash (invariant F4). */
   async #loadExtent(visit: Visit, part: format.SavedPart) {
-    const [{ ino }, { index }] = [visit, part];
-    const [store, { layout, onProgress }] = [this.#store, this.#options];
+    const { ino } = visit;
+    const { index } = part;
+    const store = this.#store;
+    const { layout, onProgress } = this.#options;
     onProgress(store.counters);
     if (await this.#findStored(schema.extentTable(ino), index)) return true;
     const data = await this.#readExtent(visit, part);
@@ -241,14 +260,17 @@ export class TreeLoader {
     }
   }
 
+  /** Returns the item that an interrupted restore has stored. */
   #findStored<Item extends object>(table: schema.Table<Item>, key: number) {
-    return this.#isResuming && this.#transact((each) => each.get(table, key));
+    if (!this.#isResuming) return undefined;
+    return this.#transact((each) => each.get(table, key));
   }
 
   /** Returns false if the inode has been visited before. */
   #markVisited(ino: number): boolean {
     format.checkSaved(ino >= ROOT_INO && ino < this.#options.nextIno, ino);
-    const [word, bit] = [Math.floor(ino / 32), 1 << (ino % 32)];
+    const word = Math.floor(ino / 32);
+    const bit = 1 << (ino % 32);
     const bits = this.#visited.get(word) ?? 0;
     this.#visited.set(word, bits | bit);
     return (bits & bit) === 0;
@@ -259,6 +281,7 @@ export class TreeLoader {
   }
 
   #addLoss(visit: Visit): void {
-    if (this.#lossCount++ < MAX_REPORTED_ITEMS) this.#losses.push(visit);
+    this.#lossCount += 1;
+    if (this.#losses.length < MAX_REPORTED_ITEMS) this.#losses.push(visit);
   }
 }

@@ -20,10 +20,13 @@ export async function openLocalCopies(
     (await source.readPage(table, key, key + 1)).items[0] as Item | undefined;
   // These reads race with clients and ignore hash collisions. Only the digest validates the data.
   return async (entryKeys: readonly number[], index: number, digest: string) => {
-    let ino: number | undefined = schema.ROOT_INO;
-    for (const key of [...splitPath(toPath).map(hashName), ...entryKeys])
-      ino &&= (await get(schema.entryTable(ino), key))?.ino;
-    const extent = ino && (await get(schema.extentTable(ino), index));
+    let ino: number = schema.ROOT_INO;
+    for (const key of [...splitPath(toPath).map(hashName), ...entryKeys]) {
+      const entry: schema.DirectoryEntry | undefined = await get(schema.entryTable(ino), key);
+      if (!entry?.ino) return undefined;
+      ino = entry.ino;
+    }
+    const extent = await get(schema.extentTable(ino), index);
     if (!extent) return undefined;
     const address = schema.forkAddress(destination, extent);
     const steps = inFork(address, [{ type: "read", offset: 0, length: extent.length }]);

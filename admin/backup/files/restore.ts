@@ -50,7 +50,7 @@ export async function restoreFiles(
   const isRelated = existing?.id === saved.id || existing?.origin?.id === origin.id;
   const isUnfinished = isRelated && existing?.isCloning && existing.origin?.name === origin.name;
   const isVacant = !existing || isUnfinished || (rebuild && isUnused(existing));
-  if (isVacant && parsePath(input.path) + parsePath(to.path) === "")
+  if (isVacant && isRootToRoot(input))
     return await restoreWhole(restore, input, isUnfinished ? existing : undefined);
   if (existing) checkComplete(existing);
   if (existing && !isRelated && !input.to) {
@@ -72,6 +72,12 @@ export async function restoreFiles(
     await sleep(client.clock, LOCK_POLL_MS);
     context.caller.signal?.throwIfAborted();
   }
+}
+
+function isRootToRoot(selection: Selection): boolean {
+  const path = parsePath(selection.path);
+  const toPath = parsePath((selection.to ?? selection).path);
+  return path === "" && toPath === "";
 }
 
 export async function estimateFiles(
@@ -101,15 +107,18 @@ async function requireFileSpace(
   { existing, resumed }: Partial<Record<"existing" | "resumed", FileSystemRecord | undefined>>,
 ) {
   const { context, series, reader, fileSystems, pool, totals } = restore;
-  const copyPool =
-    (existing && (await context.map()).poolSettings.get(existing.dataPool)?.name) ?? pool;
+  const existingPool = existing && (await context.map()).poolSettings.get(existing.dataPool);
+  const copyPool = existingPool?.name ?? pool;
   const measure = async (part: Selection) => {
-    const [path, toPath] = [parsePath(part.path), parsePath((part.to ?? part).path)];
+    const path = parsePath(part.path);
+    const toPath = parsePath((part.to ?? part).path);
+    const isCopied = existing !== undefined || !isRootToRoot(part);
     const readLocal = existing && (await openLocalCopies(fileSystems, existing, toPath, series));
     const hasData = async (saved: SavedInode, keys: number[]) => {
       for await (const extent of reader.listExtents(saved)) {
         const digest = extent?.digest ?? series.repository.digest(saved.contents, series.directory);
-        if (!(await readLocal?.(keys, extent?.index ?? 0, digest).catch(() => {}))) return false;
+        const local = await readLocal?.(keys, extent?.index ?? 0, digest).catch(() => undefined);
+        if (local === undefined) return false;
       }
       return true;
     };
@@ -123,7 +132,7 @@ async function requireFileSpace(
       const isNew = !(await hasData(file.saved, file.keys));
       demand.add(pool, usedBytes - loadedBytes, hasParts && isNew ? file.path : undefined);
       loadedBytes = Math.max(0, loadedBytes - usedBytes);
-      if (isNew && (existing || path + toPath !== "")) demand.add(copyPool, usedBytes);
+      if (isNew && isCopied) demand.add(copyPool, usedBytes);
     }
     return demand;
   };
@@ -165,7 +174,7 @@ async function stageAndCopy(
   }
 }
 
-/** A restore of the cluster state creates such a file system. */
+/** A restore of the cluster state creates unused file systems, which a rebuild may replace. */
 function isUnused({ isInitialized, holder, origin, provisioner }: FileSystemRecord): boolean {
   return !(isInitialized || holder || origin || provisioner);
 }
@@ -185,12 +194,14 @@ async function restoreWhole(
   const settings = rebuild ? saved.settings : { ...saved.settings, clients: [] };
   const provisioner = saved.provisioner && rebuild?.mapUserId(saved.provisioner);
   if (saved.provisioner && !provisioner) notes.push(`${name} no longer belongs to a provisioner.`);
+  // The restore of the cluster state may have created an empty file system with this name.
   if (rebuild && (await fileSystems.catalog.read(name)))
     await fileSystems.catalog.transact(async (transaction) => {
       if (isUnused(await transaction.require({ name }))) transaction.delete(name);
     });
   const options = { settings, provisioner, historyMs: saved.historyMs };
-  const result = await restore.fill(unfinished ?? (await restore.create(name, options)));
+  const record = unfinished ?? (await restore.create(name, options));
+  const result = await restore.fill(record);
   if (result?.failed)
     notes.push("Run kelp check --repair to recover the files that lost their names.");
   return { ...NOTHING, ...result, usedMs, notes };

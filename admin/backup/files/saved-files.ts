@@ -14,13 +14,15 @@ export async function* listSavedFiles(reader: FileTreeReader, names: readonly By
   pending.push({ ino: ROOT_INO, depth: 0, path: "", keys: [] });
   for (let visit = pending.pop(); visit !== undefined; visit = pending.pop()) {
     const { ino, depth, path, keys } = visit;
-    const item = visited.has(ino) ? undefined : await reader.items.get(formatKey(ino));
+    if (visited.has(ino)) continue;
+    const item = await reader.items.get(formatKey(ino));
     const saved = item && (await reader.readInode(item));
     if (saved === undefined) continue;
     const { type, nlink } = saved.inode;
     if (type === "directory" || nlink > 1) visited.add(ino);
     if (type === "file") yield { saved, keys, path: escapePath(path.slice(1)) };
-    for await (const page of type === "directory" ? reader.listEntries(saved) : [])
+    if (type !== "directory") continue;
+    for await (const page of reader.listEntries(saved))
       for (const { key, entry } of page) {
         const child = { ino: entry.ino, depth: depth + 1, path, keys };
         if (entry.name === names[depth]) pending.push(child);

@@ -44,6 +44,15 @@ interface Part {
   read(): Promise<Uint8Array>;
 }
 
+/** The state of a restore test. */
+interface Proof {
+  readonly reader: format.FileTreeReader;
+  /** The inode, and the part of it, at which the sample starts. */
+  readonly start: ReturnType<typeof format.parseKey>;
+  itemsLeft: number;
+  bytesLeft: number;
+}
+
 export class SnapshotItems {
   readonly #view: SnapshotView;
   readonly #shards: readonly number[];
@@ -92,11 +101,8 @@ export class SnapshotItems {
       this.#view.snapshot.nextIno - 1,
     );
     const shards = this.#shards;
-    for (
-      let at = findKeyPosition(shards, Math.floor(first / INODES_PER_SHARD));
-      at < shards.length;
-      at++
-    ) {
+    const firstShard = findKeyPosition(shards, Math.floor(first / INODES_PER_SHARD));
+    for (let at = firstShard; at < shards.length; at++) {
       const start = (shards[at] as number) * INODES_PER_SHARD;
       for (let ino = start; ino < start + INODES_PER_SHARD; ino += size) {
         if (ino > last) return;
@@ -124,42 +130,65 @@ export class SnapshotItems {
   }
 
   async prove(items: TreeReader, { from, maxItems, maxBytes }: Sample): Promise<void> {
-    const [view, reader] = [this.#view, new format.FileTreeReader(items)];
+    const reader = new format.FileTreeReader(items);
     const start = format.parseKey(from);
-    const left = { items: maxItems, bytes: maxBytes };
-    const compare = async (saved: format.SavedInode) => {
-      const { ino, type, stamp, usedBytes, isTrimming } = saved.inode;
-      // The end of a truncation updates these fields without a new change attribute.
-      const inode = { ...(await view.getAttributes(ino)), stamp, usedBytes, isTrimming };
-      const expected = await this.#save(inode, saved.contents);
-      format.checkSaved(equalBytes(encode(format.savedInode, saved), expected), ino);
-      for await (const page of type === "directory" ? reader.listEntries(saved) : [])
-        for (const { entry } of page) {
-          const found = await view.tables.transact((each) =>
-            findSlot(each, SUPERUSER, { directory: ino, ...entry }),
-          );
-          format.checkSaved(found.inode?.ino === entry.ino, ino);
-          if (--left.items <= 0) return;
-        }
-      for await (const part of reader.listExtents(saved)) {
-        format.checkSaved(part || items.tree.missingCount > 0, ino);
-        if (!part || (ino === start.ino && part.index < (start.index ?? 0))) continue;
-        const range = { offset: part.index * schema.OBJECT_SIZE, length: part.length };
-        const { parts } = await view.read(SUPERUSER, ino, range);
-        format.checkSaved(Buffer.concat(parts).equals((await part.read()) ?? EMPTY_BYTES), ino);
-        left.bytes -= part.length;
-        if (left.bytes <= 0) return;
-      }
-    };
-    for await (const leaf of items.scan({ from: from.split("/")[0] }))
+    const proof: Proof = { reader, start, itemsLeft: maxItems, bytesLeft: maxBytes };
+    const [firstInodeKey] = from.split("/");
+    for await (const leaf of items.scan({ from: firstInodeKey }))
       for (const item of leaf) {
-        if ((item.flaw && item.value.length > 0) || item.key.includes("/")) continue;
+        // The backup itself records this loss. A gap, which has no value, fails the test instead.
+        const isKnownLoss = item.flaw && item.value.length > 0;
+        if (isKnownLoss || this.isChild(item.key)) continue;
         const saved = await reader.readInode(item);
         format.checkSaved(saved, format.parseKey(item.key).ino);
         // The backup can have the only good copy of a file.
-        await ignoring(["IO"], compare(saved));
-        if (--left.items <= 0 || left.bytes <= 0) return;
+        await ignoring(["IO"], this.#proveInode(proof, saved));
+        proof.itemsLeft -= 1;
+        if (proof.itemsLeft <= 0 || proof.bytesLeft <= 0) return;
       }
+  }
+
+  async #proveInode(proof: Proof, saved: format.SavedInode): Promise<void> {
+    const { ino, type, stamp, usedBytes, isTrimming } = saved.inode;
+    // The end of a truncation updates these fields without a new change attribute.
+    const inode = { ...(await this.#view.getAttributes(ino)), stamp, usedBytes, isTrimming };
+    const expected = await this.#save(inode, saved.contents);
+    format.checkSaved(equalBytes(encode(format.savedInode, saved), expected), ino);
+    if (type === "directory") await this.#proveEntries(proof, saved);
+    else await this.#proveExtents(proof, saved);
+  }
+
+  async #proveEntries(proof: Proof, saved: format.SavedInode): Promise<void> {
+    const { ino } = saved.inode;
+    for await (const page of proof.reader.listEntries(saved))
+      for (const { entry } of page) {
+        const found = await this.#view.tables.transact((each) =>
+          findSlot(each, SUPERUSER, { directory: ino, ...entry }),
+        );
+        format.checkSaved(found.inode?.ino === entry.ino, ino);
+        proof.itemsLeft -= 1;
+        if (proof.itemsLeft <= 0) return;
+      }
+  }
+
+  async #proveExtents(proof: Proof, saved: format.SavedInode): Promise<void> {
+    const { reader, start } = proof;
+    const { ino } = saved.inode;
+    const firstIndex = ino === start.ino ? (start.index ?? 0) : 0;
+    for await (const part of reader.listExtents(saved)) {
+      if (part === undefined) {
+        // An extent may be lost only if the backup admits to losses.
+        format.checkSaved(reader.items.tree.missingCount > 0, ino);
+        continue;
+      }
+      if (part.index < firstIndex) continue;
+      const range = { offset: part.index * schema.OBJECT_SIZE, length: part.length };
+      const { parts } = await this.#view.read(SUPERUSER, ino, range);
+      const restored = (await part.read()) ?? EMPTY_BYTES;
+      format.checkSaved(Buffer.concat(parts).equals(restored), ino);
+      proof.bytesLeft -= part.length;
+      if (proof.bytesLeft <= 0) return;
+    }
   }
 
   #toItem(inode: schema.Inode): SourceItem {
@@ -190,8 +219,10 @@ export class SnapshotItems {
     from: string,
     list: (start: ScanPosition) => AsyncIterable<Part>,
   ) {
-    const [parent, last] = [formatKey(ino), this.#lastChild];
-    const parts = list(last?.ino === ino && last.key <= from ? last.start : START);
+    const parent = formatKey(ino);
+    const last = this.#lastChild;
+    const canContinue = last?.ino === ino && last.key <= from;
+    const parts = list(canContinue ? last.start : START);
     try {
       for await (const { index, start, value, size, read } of parts) {
         const key = `${parent}/${formatKey(index)}`;
@@ -211,7 +242,9 @@ export class SnapshotItems {
   ): AsyncGenerator<Part> {
     const { ino, usedBytes, isTrimming, hasLostExtents } = inode;
     const count = Math.ceil(inode.size / schema.OBJECT_SIZE);
-    const until = isTrimming ? schema.END_KEY : usedBytes && count;
+    const usedCount = usedBytes === 0 ? 0 : count;
+    // During a truncation, `usedBytes` still includes the extents beyond the size.
+    const until = isTrimming ? schema.END_KEY : usedCount;
     let { total } = from;
     const extents = scanTable(this.#view.tables, schema.extentTable(ino), from.key, until);
     for await (const [index, extent] of extents) {
@@ -226,7 +259,8 @@ export class SnapshotItems {
   /** Hashes select the ends of pages, so a new entry changes only one page. */
   async *#listPages(inode: schema.Inode, from: ScanPosition): AsyncGenerator<Part> {
     const page: schema.DirectoryEntry[] = [];
-    let [start, count] = [from, from.total];
+    let start = from;
+    let count = from.total;
     const endPage = (index: number): Part => {
       const data = encode(entryPage, page.splice(0));
       const value = hash("sha256", data, "buffer");
@@ -238,7 +272,8 @@ export class SnapshotItems {
         inode.size > MEAN_PAGE_ENTRIES && key % (MEAN_PAGE_ENTRIES * KEYS_PER_HASH) === 0;
       if (page.length === 0) start = { key, total: count };
       count += 1;
-      if (page.push(entry) === MAX_PAGE_ENTRIES || isEnd) yield endPage(key);
+      page.push(entry);
+      if (page.length === MAX_PAGE_ENTRIES || isEnd) yield endPage(key);
     }
     if (page.length > 0) yield endPage(schema.END_KEY - 1);
     if (count !== inode.size) throw new DamageError(`directory ${inode.ino} has lost entries`);

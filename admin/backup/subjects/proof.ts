@@ -4,7 +4,7 @@ import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { Source } from "../../repository/image-writer.ts";
 import { CHUNK_SIZE, type Manifest, type Series } from "../../repository/series.ts";
 import { damagedBackup, TreeReader } from "../../repository/tree.ts";
-import type { OpenTree } from "./provider.ts";
+import { isImage, type OpenTree } from "./provider.ts";
 
 const SAMPLE = { maxItems: 32, maxBytes: 8 * CHUNK_SIZE };
 /** The fractional parts of its multiples are spread evenly. */
@@ -15,20 +15,25 @@ export async function proveBackup(series: Series, id: number, source: Source | O
   const { newest } = await series.readNewest();
   if (newest?.backup.id !== id) throw damagedBackup(`the manifest of backup ${id}`);
   const fraction = (id * GOLDEN_RATIO) % 1;
-  if ("listChunks" in source) return await proveImage(series, newest, source, fraction);
+  if (isImage(source)) return await proveImage(series, newest, source, fraction);
   const reader = new TreeReader(series, newest);
   await source.prove(reader, { from: await reader.findKeyAt(fraction), ...SAMPLE });
 }
 
 async function proveImage(series: Series, manifest: Manifest, source: Source, fraction: number) {
+  // The whole part selects the page, and the remainder selects the chunks within it.
   const at = fraction * manifest.pages.size;
-  const chunks = await source.listChunks([...manifest.pages.keys()][Math.floor(at)] ?? 0);
+  const page = [...manifest.pages.keys()][Math.floor(at)] ?? 0;
+  const chunks = await source.listChunks(page);
   const count = SAMPLE.maxBytes / CHUNK_SIZE;
   const start = count * Math.floor(((at % 1) * chunks.length) / count);
   const sample = chunks.slice(start, start + count);
+  const firstOffset = (sample[0]?.position ?? 0) * CHUNK_SIZE;
   const restored = new Map<number, Uint8Array>();
-  for await (const chunk of series.readChunks(manifest, (sample[0]?.position ?? 0) * CHUNK_SIZE))
-    if (restored.set(chunk.offset / CHUNK_SIZE, chunk.data).size === count) break;
+  for await (const { offset, data } of series.readChunks(manifest, firstOffset)) {
+    restored.set(offset / CHUNK_SIZE, data);
+    if (restored.size === count) break;
+  }
   for (const { position, read } of sample) {
     const data = await read();
     if (!equalBytes(data, restored.get(position) ?? new Uint8Array(data.byteLength)))

@@ -62,6 +62,11 @@ export interface OpenTree extends TreeSource {
   prove(reader: TreeReader, sample: Sample): Promise<void>;
 }
 
+/** Volumes and the cluster state are images. Buckets and file systems are trees. */
+export function isImage(source: Source | OpenTree): source is Source {
+  return "listChunks" in source;
+}
+
 /** Starts with the object or file that has the item `from`, and ends at either limit. */
 export interface Sample {
   readonly from: ByteString;

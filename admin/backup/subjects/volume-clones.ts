@@ -50,7 +50,9 @@ export function chooseParents(saved: readonly SavedVolume[]) {
     firstBytes(right) - firstBytes(left) || ownBytes(left) - ownBytes(right);
   for (const volume of saved.toSorted(compare)) {
     const names = listShared(volume.manifest).map(({ name }) => `${volume.manifest.owner} ${name}`);
-    parents.set(volume.manifest.name, names.flatMap((name) => firstUsers.get(name) ?? []).at(-1));
+    // The last name is that of the newest snapshot, which has most in common with the volume.
+    const candidates = names.flatMap((name) => firstUsers.get(name) ?? []);
+    parents.set(volume.manifest.name, candidates.at(-1));
     for (const name of names) if (!firstUsers.has(name)) firstUsers.set(name, volume);
   }
   return parents;
