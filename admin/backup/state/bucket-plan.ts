@@ -97,7 +97,6 @@ export class BucketPlanner {
   }
 
   plan(saved: SavedBucket): BucketPlan {
-    const refuse = (note: string): BucketPlan => ({ outcome: "conflict", notes: [note] });
     if (readSite(saved)?.role === "replica")
       return { outcome: "skipped", notes: ["it was a replica; restore the state of its source"] };
     const owner = this.#destination.identities.mapId(saved.record.owner);
@@ -105,37 +104,32 @@ export class BucketPlanner {
     const replica = this.#findReplica(saved) ?? this.#findLaterReplica(saved, owner);
     const local = replica ?? this.#byName.get(formatBucketName(saved));
     const draft = this.#adapt(saved, owner, local ?? saved);
-    const { settings, notes } = draft;
     if (local === undefined) {
-      return {
-        outcome: "restored",
-        notes: [EMPTY_BUCKET_NOTE, ...notes],
-        change: { owner, settings, replica },
-      };
+      const change = { owner, settings: draft.settings, replica: undefined };
+      return { outcome: "restored", notes: [EMPTY_BUCKET_NOTE, ...draft.notes], change };
     }
     if (local.tenant !== saved.tenant)
       return refuse(`its replica ${formatBucketName(local)} is in another tenant`);
-    const isOriginal = local.record.id === readSite(local)?.lineage;
-    if (replica && !isOriginal && replica.record.createdMs !== saved.record.createdMs) {
-      const holders = this.#listWidenedPolicies(saved.name, replica.name).join(", ");
-      if (holders !== "")
-        return refuse(
-          `the policies of ${holders} may allow more on its replica ${replica.name}; give both buckets the same resources in them, and restore again`,
-        );
-      this.#mergeInto(draft, replica, owner);
-      if (replica.name !== saved.name)
-        notes.push(`update the user and key policies that name ${saved.name}`);
-      return { outcome: "restored", notes, change: { owner, settings, replica } };
-    }
+    if (replica && needsTransfer(replica, saved))
+      return this.#planTransfer(saved, draft, replica, owner);
     if (local.record.owner !== owner)
       return refuse(`the name belongs to a bucket of user ${local.record.owner}`);
+    // The transfer of the replica has disabled the rules, so that is no difference.
     if (replica) disableLifecycle(draft);
-    const different = listDifferences(draft, local).filter((name) => !hasSame(saved, local, name));
-    if (saved.settings.has("policy") && !settings.has("policy") && !hasSame(saved, local, "policy"))
-      return { outcome: "conflict", notes };
-    return different.length === 0
-      ? { outcome: "unchanged", notes: [] }
-      : refuse(describeKept(different));
+    return compareWithLocal(saved, draft, local);
+  }
+
+  #planTransfer(saved: SavedBucket, draft: Draft, replica: SavedBucket, owner: string): BucketPlan {
+    const holders = this.#listWidenedPolicies(saved.name, replica.name).join(", ");
+    if (holders !== "")
+      return refuse(
+        `the policies of ${holders} may allow more on its replica ${replica.name}; give both buckets the same resources in them, and restore again`,
+      );
+    this.#mergeInto(draft, replica, owner);
+    const { settings, notes } = draft;
+    if (replica.name !== saved.name)
+      notes.push(`update the user and key policies that name ${saved.name}`);
+    return { outcome: "restored", notes, change: { owner, settings, replica } };
   }
 
   /** Lists the replicas of buckets that the lost cluster created after the backup. */
@@ -154,7 +148,9 @@ export class BucketPlanner {
   /** A backup from before the replication began has no token, so the sender vouches for the lineage. */
   #findLaterReplica(saved: SavedBucket, owner: string): SavedBucket | undefined {
     const local = this.#byName.get(formatBucketName(saved));
-    if (!local || readSite(saved) || readSite(local)?.lineage !== saved.record.id) return undefined;
+    if (local === undefined) return undefined;
+    if (readSite(saved) !== undefined) return undefined;
+    if (readSite(local)?.lineage !== saved.record.id) return undefined;
     const { remotes } = this.#backup;
     const isShared = remotes.some((each) => findForeignGrant(each, saved.record.owner, saved.name));
     return !isShared && this.#isSent(local, owner) ? local : undefined;
@@ -162,17 +158,14 @@ export class BucketPlanner {
 
   /** Whether the lost cluster may replicate to the bucket, and no other user but the operator or `owner`. */
   #isSent(local: SavedBucket, owner?: string): boolean {
+    const { users } = this.#destination;
     const grantees = readGrants(local)
       .filter(({ access }) => access === "replicate")
-      .map(
-        ({ granteeId }) =>
-          this.#destination.users.find((user) => userGranteeId(user) === granteeId)?.id ?? "",
-      );
+      .map(({ granteeId }) => users.find((user) => userGranteeId(user) === granteeId)?.id ?? "");
     const writers = [local.record.owner, ...grantees];
-    const others = writers.filter((id) => !this.#senders.includes(id));
-    return (
-      others.length < writers.length && others.every((id) => id === DEFAULT_USER || id === owner)
-    );
+    const isSender = (id: string) => this.#senders.includes(id);
+    if (!writers.some(isSender)) return false;
+    return writers.every((id) => isSender(id) || id === DEFAULT_USER || id === owner);
   }
 
   /** A user can give its own bucket any lineage, so a match needs a token, which only the sites know. */
@@ -224,34 +217,19 @@ export class BucketPlanner {
       draft.notes.push(`storage class ${name} is not defined here`);
       return { name: STANDARD };
     });
-    const keepsEntry = (entry: string) => {
-      const [first = ""] = entry.split(":");
-      const isGlobal = entry.startsWith(".") || (entry.includes(":") && isIdOrWildcard(first));
-      const id = parseAccount(entry) ?? (isGlobal || isProjectOwner(owner) ? undefined : first);
-      return id === undefined || identities.keepsMeaning(id);
-    };
     filterContainerAcls(
       draft,
-      keepsEntry,
+      (entry) => {
+        const id = findUserInAclEntry(entry, owner);
+        return id === undefined || identities.keepsMeaning(id);
+      },
       "dropped the Swift ACL entries of renamed or missing users",
     );
     const policy = saved.settings.get("policy");
+    if (policy === undefined) return draft;
     const isDisplaced = target.settings.has("policy") && !hasSame(saved, target, "policy");
-    if (policy && (isDisplaced || !this.#keepsMeaning(decodeUtf8(policy), saved.name, target))) {
-      // The policy may deny what the other settings allow, so they must not apply without it.
-      draft.settings.delete("policy");
-      draft.settings.delete("grants");
-      draft.settings.set("acl", encode(storedAcl, privateAcl(owner)));
-      filterContainerAcls(draft, () => false);
-      const grants = readGrants(saved).map(
-        ({ type, name, access, prefix }) => `${type} ${name} ${access} ${prefix}*`,
-      );
-      draft.notes.push(
-        "its policy does not fit the users or the bucket here, so it is left out with the ACLs and grants",
-        `the policy was ${JSON.stringify(JSON.parse(decodeUtf8(policy)))}`,
-        `the grants were ${grants.join(", ") || "empty"}`,
-      );
-    }
+    const fits = !isDisplaced && this.#keepsMeaning(decodeUtf8(policy), saved.name, target);
+    if (!fits) dropPolicy(draft, saved, policy, owner);
     return draft;
   }
 
@@ -275,7 +253,8 @@ export class BucketPlanner {
   #mergeInto(draft: Draft, replica: SavedBucket, owner: string): void {
     const { settings, notes } = draft;
     const hasRetention = readSetting(replica, "objectLock", lockConfiguration)?.defaultRetention;
-    const merged = ["acl", "grants", "history", !hasRetention && "objectLock"];
+    const merged: BucketSetting[] = ["acl", "grants", "history"];
+    if (!hasRetention) merged.push("objectLock");
     const kept = listDifferences(draft, replica).filter(
       (name) => replica.settings.has(name) && !merged.includes(name),
     );
@@ -296,14 +275,63 @@ export class BucketPlanner {
         prefix: "",
       });
     const unique = [...new Map(grants.map((grant) => [keyOf(grant), grant])).values()];
-    for (const { name } of unique.splice(MAX_GRANTS_PER_BUCKET))
+    for (const { name } of unique.slice(MAX_GRANTS_PER_BUCKET))
       notes.push(`no room for the grant of ${name}`);
-    settings.set("grants", encode(storedGrants, unique));
+    settings.set("grants", encode(storedGrants, unique.slice(0, MAX_GRANTS_PER_BUCKET)));
     const name = formatBucketName(replica);
     notes.unshift(`the replica ${name} now belongs to ${owner}`);
     if (readSite(replica)?.role === "replica")
       notes.push(`it is read-only until kelp bucket failover ${name}`);
   }
+}
+
+function refuse(note: string): BucketPlan {
+  return { outcome: "conflict", notes: [note] };
+}
+
+/** False for the original bucket, and for a replica that an earlier restore has transferred. */
+function needsTransfer(replica: SavedBucket, saved: SavedBucket): boolean {
+  const isOriginal = replica.record.id === readSite(replica)?.lineage;
+  const isTransferred = replica.record.createdMs === saved.record.createdMs;
+  return !isOriginal && !isTransferred;
+}
+
+/** Reports how a bucket that the restore leaves alone differs from the backup. */
+function compareWithLocal(saved: SavedBucket, draft: Draft, local: SavedBucket): BucketPlan {
+  const different = listDifferences(draft, local).filter((name) => !hasSame(saved, local, name));
+  const isPolicyDropped = saved.settings.has("policy") && !draft.settings.has("policy");
+  if (isPolicyDropped && !hasSame(saved, local, "policy"))
+    return { outcome: "conflict", notes: draft.notes };
+  if (different.length > 0) return refuse(describeKept(different));
+  return { outcome: "unchanged", notes: [] };
+}
+
+/** The policy may deny what the other settings allow, so they must not apply without it. */
+function dropPolicy(draft: Draft, saved: SavedBucket, policy: Uint8Array, owner: string): void {
+  draft.settings.delete("policy");
+  draft.settings.delete("grants");
+  draft.settings.set("acl", encode(storedAcl, privateAcl(owner)));
+  filterContainerAcls(draft, () => false);
+  const grants = readGrants(saved).map(
+    ({ type, name, access, prefix }) => `${type} ${name} ${access} ${prefix}*`,
+  );
+  draft.notes.push(
+    "its policy does not fit the users or the bucket here, so it is left out with the ACLs and grants",
+    `the policy was ${JSON.stringify(JSON.parse(decodeUtf8(policy)))}`,
+    `the grants were ${grants.join(", ") || "empty"}`,
+  );
+}
+
+/** Returns the user or tenant in an entry of a Swift ACL, unless the entry means the same everywhere. */
+function findUserInAclEntry(entry: string, owner: string): string | undefined {
+  const account = parseAccount(entry);
+  if (account !== undefined) return account;
+  // A referrer rule, or `.rlistings`.
+  if (entry.startsWith(".")) return undefined;
+  const [first = ""] = entry.split(":");
+  const isKeystoneEntry = entry.includes(":") && isIdOrWildcard(first);
+  if (isKeystoneEntry || isProjectOwner(owner)) return undefined;
+  return first;
 }
 
 export function mapAcl(acl: Acl, owner: string, mapId: Identities["mapId"]): Acl {
@@ -329,11 +357,10 @@ function disableLifecycle(draft: Draft): void {
 }
 
 function filterContainerAcls(draft: Draft, keeps: (entry: string) => boolean, note?: string): void {
-  const filter = ([name, value]: [string, string]) =>
-    [
-      name,
-      name === READ_ACL || name === WRITE_ACL ? value.split(",").filter(keeps).join() : value,
-    ] as const;
+  const filter = ([name, value]: [string, string]): [string, string] => {
+    if (name !== READ_ACL && name !== WRITE_ACL) return [name, value];
+    return [name, value.split(",").filter(keeps).join()];
+  };
   draft.edit("swift", storedSwiftSettings, (settings) => new Map([...settings].map(filter)), note);
 }
 

@@ -134,6 +134,10 @@ export async function readState(
   ]);
   const config = await listCentralConfig(client);
   const listRemotes = () => remotes.list();
+  const listEndpoint = async () => {
+    const endpoint = await readEndpoint(client);
+    return endpoint ? [endpoint] : [];
+  };
   const listAlerts = () => readDestinations(context.session);
   const alerts = await collect("alert destination", listAlerts, (destination) => destination);
   return {
@@ -172,11 +176,10 @@ export async function readState(
     ),
     config: [
       ...config.map(({ who, name, text }) => ({ name: `${who} ${name}`, text })),
-      ...(await collect(
-        "endpoint",
-        async () => [(await readEndpoint(client)) ?? []].flat(),
-        (endpoint) => ({ name: "endpoint", text: s3UrlOf(endpoint) }),
-      )),
+      ...(await collect("endpoint", listEndpoint, (endpoint) => ({
+        name: "endpoint",
+        text: s3UrlOf(endpoint),
+      }))),
     ],
     omissions,
   };

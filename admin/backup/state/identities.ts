@@ -42,10 +42,14 @@ function rename(name: string, taken: Set<string>): string {
 export const proofOfKey = (key: Pick<UserKey, "accessKey" | "secretKey">) =>
   `key ${key.accessKey} ${key.secretKey.reveal()}`;
 
+/** A user that an earlier restore has created shares this value with the saved one. */
+const proofOfCreation = ({ id, createdMs }: User) => `created ${stemOf(id)} ${createdMs}`;
+
 /** Two users are the same person if they share one of these values. */
-function proofsOf({ id, createdMs, oidc, keys }: User): [string, ...string[]] {
+function proofsOf(user: User): string[] {
+  const { oidc, keys } = user;
   return [
-    `created ${stemOf(id)} ${createdMs}`,
+    proofOfCreation(user),
     ...(oidc ? [`oidc ${formatIdentity(oidc)}`] : []),
     ...keys.filter((key) => !isScopedKey(key)).map(proofOfKey),
   ];
@@ -91,7 +95,7 @@ export class Identities {
     const known = new Set([replaced, ...backup.users.map(find)]);
     this.strangers = local.users.filter((user) => !known.has(user));
 
-    const restored = backup.users.flatMap((saved) => byProof.get(proofsOf(saved)[0]) ?? []);
+    const restored = backup.users.flatMap((saved) => byProof.get(proofOfCreation(saved)) ?? []);
     const foreignGroups = findForeignGroups(local, restored);
     this.foreignGroups = foreignGroups;
     const savedGroups = listGroups(backup);
@@ -116,9 +120,10 @@ export class Identities {
       const id = existing?.id ?? choose(saved.id);
       const name = existing?.name ?? (saved.name === saved.id ? id : choose(saved.name));
       // The removed user may be this person, whose keys must not start working again unnoticed.
-      const isSuspended =
-        existing?.isSuspended ??
-        (saved.isSuspended || retiredIds.has(saved.id) || mayEscapePolicy(saved, { id, name }));
+      const mayBeRemoved = retiredIds.has(saved.id);
+      const isSuspended = existing
+        ? existing.isSuspended
+        : saved.isSuspended || mayBeRemoved || mayEscapePolicy(saved, { id, name });
       const { createdMs } = existing ?? saved;
       const keys = existing?.id === DEFAULT_USER ? mergeKeys(existing, saved) : saved.keys;
       const user = { ...saved, id, name, groups, isSuspended, createdMs, keys };
@@ -165,9 +170,14 @@ function findReplaceableDefault(
   findLocal: (saved: User) => User | undefined,
 ): User | undefined {
   const isDefault = ({ id, name }: User) => id === DEFAULT_USER && name === DEFAULT_USER;
-  const [saved, user] = [backup.users.find(isDefault), local.users.find(isDefault)];
-  if (!saved || !user || saved.keys.length === MAX_KEYS_PER_USER) return undefined;
-  if (findLocal(saved) || backup.users.some((other) => findLocal(other) === user)) return undefined;
+  const saved = backup.users.find(isDefault);
+  const user = local.users.find(isDefault);
+  if (saved === undefined || user === undefined) return undefined;
+  // The merged user needs room for the local key.
+  if (saved.keys.length === MAX_KEYS_PER_USER) return undefined;
+  // Neither user may already be matched with one on the other side.
+  if (findLocal(saved) !== undefined) return undefined;
+  if (backup.users.some((other) => findLocal(other) === user)) return undefined;
   const { name, createdMs, keys } = user;
   const initial = newUser({ name, createdMs, role: "admin", keys: keys.slice(0, 1) });
   // The operator may have created replicas, which the saved user is about to own in any case.

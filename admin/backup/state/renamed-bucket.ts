@@ -19,10 +19,11 @@ export function mayAllowMore({ statements }: Policy, oldName: string, newName: s
       resources.value.flatMap(({ tenant, path }) =>
         listRemainders(path, name).map((rest) => `${tenant}:${rest}`),
       );
-    const [before, after] = [listFor(oldName), listFor(newName)];
+    const before = listFor(oldName);
+    const after = listFor(newName);
     const excludes = (effect === "Deny") !== resources.isNegated;
-    const [subset, superset] = excludes ? [before, after] : [after, before];
-    return !subset.every((pattern) => superset.includes(pattern));
+    if (excludes) return before.some((pattern) => !after.includes(pattern));
+    return after.some((pattern) => !before.includes(pattern));
   });
 }
 
