@@ -1,7 +1,7 @@
 /** Decides which subjects a round backs up, and what its inventory keeps. run.ts performs the I/O. */
 import { STATE } from "../repository/series.ts";
-import type { BackupSubject } from "./subjects/provider.ts";
 import type { Round } from "./run-queue.ts";
+import type { BackupSubject } from "./subjects/provider.ts";
 import type { ListedSubject } from "./subjects.ts";
 
 type Candidate = Pick<ListedSubject, "id" | "name" | "exclusion"> & {
