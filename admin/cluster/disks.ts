@@ -83,6 +83,7 @@ export function selectOwnDisks(map: OsdMap, host: string, disks: readonly DiskRe
     .map((disk) => ({ ...disk, host, state: whyWrongDisk(map, disk) ? "unmounted" : disk.state }));
 }
 
+/** Returns the problem if the store on the disk is not the one that the map has for its OSD. */
 export function whyWrongDisk(map: OsdMap, { osd, path, uuid }: DiskReport): string | undefined {
   if (uuid === undefined || uuid === map.osds.get(osd)?.uuid) return undefined;
   const owner = findOsdByUuid(map, uuid);

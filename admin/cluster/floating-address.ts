@@ -1,7 +1,7 @@
 /** Checks a floating address before it is set, and finds the host that holds it. */
 import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
-import { requestAgent } from "../../cluster/coordination/agent-requests.ts";
+import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { ipOf } from "../../cluster/coordination/endpoint.ts";
 import {
   describeCandidates,
@@ -30,16 +30,23 @@ export async function checkFloatingAddress({ client, keyring, machine }: Session
   }
   const checks = Array.from(candidates, async ([uuid, host]) => {
     const agent = { keyring, machine, uuid, address: formatAddress(host.address, AGENT_PORT) };
-    const response = await requestAgent(agent, { type: "checkAddress", address }, CHECK_TIMEOUT_MS);
-    const problem = response?.type === "agentError" ? response.message : "the agent is down";
-    return response?.type === "agentDone" ? [] : [{ uuid, problem }];
+    return { host: uuid, problem: await whyCannotHold(agent, address) };
   });
-  const failures = (await Promise.all(checks)).flat();
-  const problems = Array.from(new Set(failures.map(({ problem }) => problem)), (problem) => {
-    const names = failures.flatMap((each) => (each.problem === problem ? each.uuid : []));
-    return `${names.join(", ")}: ${sanitize(problem)}`;
-  });
+  const hostsByProblem = new Map<string, string[]>();
+  for (const { host, problem } of await Promise.all(checks)) {
+    if (problem === undefined) continue;
+    hostsByProblem.set(problem, [...(hostsByProblem.get(problem) ?? []), host]);
+  }
+  const problems = [...hostsByProblem].map(
+    ([problem, names]) => `${names.join(", ")}: ${sanitize(problem)}`,
+  );
   if (problems.length > 0) throw refuse(problems.join("; "), "Nothing was changed.");
+}
+
+async function whyCannotHold(agent: AgentEndpoint, address: string): Promise<string | undefined> {
+  const response = await requestAgent(agent, { type: "checkAddress", address }, CHECK_TIMEOUT_MS);
+  if (response?.type === "agentDone") return undefined;
+  return response?.type === "agentError" ? response.message : "the agent is down";
 }
 
 export async function readCandidates(

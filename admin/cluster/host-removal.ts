@@ -2,6 +2,7 @@
  * Permanently removes a host that is drained or dead. Nothing is deleted until its
  * OSDs are safe to destroy. The host record is deleted last, so an interrupted run can be repeated.
  */
+import { assert } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { errorWithHint, refusalError } from "../../cluster/base/operation-error.ts";
 import {
@@ -42,6 +43,19 @@ interface RemovalOptions {
   readonly reduceRedundancy?: boolean | undefined;
 }
 
+interface RemovalPlan {
+  /** Undefined if the host has not joined, and is known only from the map. */
+  readonly host: HostRecord | undefined;
+  /** Undefined if no agent responds, in which case the host counts as dead. */
+  readonly agent: AgentEndpoint | undefined;
+  readonly result: {
+    readonly host: string;
+    readonly osds: OsdId[];
+    /** Whether the cluster key stays on the host, because no agent can delete it. */
+    readonly keepsKey: boolean;
+  };
+}
+
 export const removeHost = defineOperation({
   name: "host.remove",
   summary: "Permanently remove a drained or dead host",
@@ -54,40 +68,56 @@ export const removeHost = defineOperation({
   audit: ({ host }) => `removed host ${host}`,
 });
 
+/** Changes nothing. Throws if the host cannot be removed safely. */
 async function planRemoval(
   context: OperationContext,
   name: string,
   { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy }: RemovalOptions,
-) {
-  const { client, keyring, machine } = context.session;
+): Promise<RemovalPlan> {
+  const { client } = context.session;
   client.followEnsemble();
   const hosts = await readJoinedHosts(client);
   const host = hosts.get(name);
-  const listOsds = async () => findHostOsds(await context.map(), name, host);
-  const osds = [...(await listOsds()).keys()];
-  const hasBucket = async () => listEmptyHosts((await context.map()).crush).includes(name);
-  if (host === undefined && osds.length === 0 && !(await hasBucket())) {
+  const osds = [...findHostOsds(await context.map(), name, host).keys()];
+  const exists = host !== undefined || osds.length > 0 || (await hasEmptyBucket(context, name));
+  if (!exists) {
     throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
   }
   requireAnotherKeyHolder(hosts, await readRegistrations(client, "agent"), name);
-  const location = (await readAgents(client)).get(name);
-  const endpoint = location && { ...location, keyring, machine };
-  const reply =
-    endpoint && (await requestAgent(endpoint, { type: "queryAgent" }, PROBE_TIMEOUT_MS));
-  const agent = reply === undefined ? undefined : endpoint;
+  const agent = await findResponsiveAgent(context, name);
   if (osds.length > 0) {
     const settleMs = Math.min(timeoutMs, SETTLE_TIMEOUT_MS);
     await previewDrain(context, { name, osds }, reduceRedundancy);
     if (agent === undefined) await requireDataElsewhere(context, name, osds, settleMs);
     else await requireDrained(context, name, osds);
   }
-  const keepsKey = agent === undefined && host?.roles.includes("monitor") === true;
-  return { host, agent, listOsds, hasBucket, result: { host: name, osds, keepsKey } };
+  const keepsKey = agent === undefined && host !== undefined && holdsClusterKey(host);
+  return { host, agent, result: { host: name, osds, keepsKey } };
+}
+
+async function hasEmptyBucket(context: OperationContext, name: string): Promise<boolean> {
+  const { crush } = await context.map();
+  return listEmptyHosts(crush).includes(name);
+}
+
+async function findResponsiveAgent(
+  { session: { client, keyring, machine } }: OperationContext,
+  name: string,
+): Promise<AgentEndpoint | undefined> {
+  const location = (await readAgents(client)).get(name);
+  if (location === undefined) return undefined;
+  const agent = { ...location, keyring, machine };
+  const response = await requestAgent(agent, { type: "queryAgent" }, PROBE_TIMEOUT_MS);
+  return response === undefined ? undefined : agent;
+}
+
+function holdsClusterKey({ roles }: HostRecord): boolean {
+  return roles.includes("monitor");
 }
 
 async function remove(context: OperationContext, name: string, options: RemovalOptions) {
   const { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy } = options;
-  const { host, agent, listOsds, hasBucket, result } = await planRemoval(context, name, options);
+  const { host, agent, result } = await planRemoval(context, name, options);
   const { osds } = result;
   context.caller.signal?.throwIfAborted();
   await context.audit(`started removing host ${name}`);
@@ -100,18 +130,20 @@ async function remove(context: OperationContext, name: string, options: RemovalO
     context.caller.progress?.printLine(`waiting until no data depends on ${name}`);
     await context.waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }), wait);
   }
-  const remaining = await listOsds();
+  const remaining = findHostOsds(await context.map(), name, host);
   const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
   if (added !== undefined) {
     const problem = `osd.${added} was added to ${name} during its removal, and may hold data`;
     throw errorWithHint("REJECTED", problem, hint);
   }
   for (const [osd, info] of remaining) {
+    assert(osds.includes(osd), `osd.${osd} was not checked to be safe to destroy`);
     const text = await destroyOsd(context, osd, info, agent);
     if (agent !== undefined) context.caller.progress?.printLine(text);
   }
   if (agent !== undefined) await stopStrayOsds(context, agent);
-  if (await hasBucket()) await context.execute({ type: "crushRemove", item: name });
+  if (await hasEmptyBucket(context, name))
+    await context.execute({ type: "crushRemove", item: name });
   if ((await context.map()).maintenance.has(name)) {
     await context.execute({ type: "maintenanceExit", host: name });
   }
@@ -119,17 +151,21 @@ async function remove(context: OperationContext, name: string, options: RemovalO
   return result;
 }
 
-/** The other host must be running, because its agent takes over the monitor and admits hosts. */
+/**
+ * Throws if the host has the cluster key, and no other running host has it. The agent of the other
+ * host has to take over the monitor, and to admit new hosts.
+ */
 function requireAnotherKeyHolder(
   hosts: Hosts,
   running: ReadonlyMap<string, unknown>,
   name: string,
 ): void {
-  const holders = [...hosts].filter(([, host]) => host.roles.includes("monitor"));
-  const hasOther = holders.some(
-    ([other, host]) => other !== name && !host.isLeaving && running.has(other),
-  );
-  if (hasOther || !holders.some(([other]) => other === name)) return;
+  const removed = hosts.get(name);
+  if (removed === undefined || !holdsClusterKey(removed)) return;
+  for (const [other, host] of hosts) {
+    if (other === name || host.isLeaving) continue;
+    if (holdsClusterKey(host) && running.has(other)) return;
+  }
   throw refusalError("no other host with the monitor role is running", "Start or join one first.");
 }
 

@@ -9,6 +9,7 @@ import type { OsdId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
   type AgentEndpoint,
+  type AgentLocation,
   readAgents,
   requestAgent,
   runAgentCommand,
@@ -32,7 +33,6 @@ import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { type Command, FORCE_ADVICE, type Impact } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
@@ -50,6 +50,8 @@ import { countUndrainablePgs, REDUCTION_HINT, requireRoom, storeUsage } from "./
 
 const AGENT_PROBE_TIMEOUT_MS = 3_000;
 const PROBE_TIMEOUT_MS = 2_000;
+/** Appears in `failedDaemons` if the agent itself does not respond. */
+const AGENT_DAEMON = "agent";
 const VOTING_MODES = ["leader", "follower", "standalone"];
 
 export interface Host {
@@ -82,7 +84,18 @@ const serverChanges = {
   nfsListen: json.optional(text),
 };
 
-/** A role is recorded before its credential is issued and until it is revoked, so this can be repeated. */
+interface ServerChange {
+  readonly role: ServiceRole;
+  /** The name of the daemon and of its credential. */
+  readonly name: string;
+  readonly isWanted: boolean;
+  readonly listen: string | undefined;
+}
+
+/**
+ * A role is recorded before its credential is issued, and removed after the credential is revoked.
+ * An interrupted change can therefore be repeated.
+ */
 export const setHostServers = defineOperation({
   name: "host.set",
   summary: "Add or remove the S3, block or NFS server of a joined host",
@@ -92,24 +105,18 @@ export const setHostServers = defineOperation({
   async run(context, input) {
     const { session } = context;
     await requireNoRotation(session, "change the servers of a host");
-    const { address, send, changes } = await planServers(context, input);
-    for (const { role, name, isWanted, listen } of changes) {
-      const record = () =>
-        updateHost(session.client, input.host, (host) => ({
-          ...host,
-          roles: HOST_ROLES.filter((each) =>
-            each === role ? isWanted : host.roles.includes(each),
-          ),
-        }));
+    const { address, agent, changes } = await planServers(context, input);
+    for (const change of changes) {
+      const { role, name, isWanted, listen } = change;
       await context.audit(`started ${isWanted ? "adding" : "removing"} server ${name}`);
       if (isWanted) {
-        await record();
+        await recordRole(session, input.host, change);
         const credential = await issueDaemonCredential(session, role, input.host, [address]);
-        await send({ type: "addServer", role, listen, credential });
+        await runAgentCommand(agent, { type: "addServer", role, listen, credential });
       } else {
-        await send({ type: "removeServer", role });
+        await runAgentCommand(agent, { type: "removeServer", role });
         await new CredentialStore(session).revoke(name);
-        await record();
+        await recordRole(session, input.host, change);
       }
     }
     return {
@@ -119,12 +126,21 @@ export const setHostServers = defineOperation({
   audit: (_, { changes }) => changes.join(", ") || undefined,
 });
 
+function recordRole({ client }: Session, hostName: string, { role, isWanted }: ServerChange) {
+  return updateHost(client, hostName, (host) => ({
+    ...host,
+    roles: HOST_ROLES.filter((each) => (each === role ? isWanted : host.roles.includes(each))),
+  }));
+}
+
 /** Returns the changes that are needed. Throws if one of them is impossible. */
 async function planServers(
   { session: { client, keyring, machine } }: OperationContext,
   { host: hostName, nfsListen, ...requested }: Shape<typeof serverChanges>,
 ) {
-  const wanted = { ...requested, ...(nfsListen !== undefined && { nfs: requested.nfs ?? true }) };
+  const wanted = { ...requested };
+  // A listen address implies the NFS server.
+  if (nfsListen !== undefined) wanted.nfs ??= true;
   const roles = SERVICE_ROLES.filter((role) => wanted[role] !== undefined);
   if (roles.length === 0) throw usageError("nothing to change; name a server to add or remove");
   const host = (await readJoinedHosts(client)).get(hostName);
@@ -138,7 +154,7 @@ async function planServers(
     uuid: hostName,
     address: formatAddress(host.address, AGENT_PORT),
   };
-  const send = (message: AgentMessage) => runAgentCommand(agent, message);
+
   const response = await requestAgent(agent, { type: "queryDaemons" });
   if (response?.type !== "daemons")
     throw errorWithHint(
@@ -146,26 +162,29 @@ async function planServers(
       `no response from the agent of ${hostName}`,
       "Start it with kelp agent.",
     );
-  const changes = [];
+  const changes: ServerChange[] = [];
   for (const role of roles) {
     const name = `${role}.${hostName}`;
     const listen = role === "nfs" ? nfsListen : undefined;
-    const [isWanted, hasRole] = [wanted[role], host.roles.includes(role)];
+    const isWanted = wanted[role] === true;
+    const hasRole = host.roles.includes(role);
     const daemon = response.daemons.find((each) => each.name === name);
     const hasCredential = (await readCredential(client, name)) !== undefined;
-    const isOwn = hasRole || daemon !== undefined;
-    const isRunning = hasRole && hasCredential && daemon?.isRunning;
-    if (isWanted ? isRunning && listen === undefined : !isOwn) continue;
-    if (hasCredential && !isOwn)
+    const isInstalled = hasRole || daemon !== undefined;
+    const isRunning = hasRole && hasCredential && daemon?.isRunning === true;
+    if (isWanted && isRunning && listen === undefined) continue;
+    if (!isWanted && !isInstalled) continue;
+    // The credential belongs to a server that this host's agent does not run.
+    if (hasCredential && !isInstalled)
       throw errorWithHint(
         "EXISTS",
         `credential "${name}" already exists`,
         "Stop its server, and revoke it first.",
       );
-    if (isWanted) await send({ type: "checkServer", role, listen });
+    if (isWanted) await runAgentCommand(agent, { type: "checkServer", role, listen });
     changes.push({ role, name, isWanted, listen });
   }
-  return { address: host.address, send, changes };
+  return { address: host.address, agent, changes };
 }
 
 /** The host may be down. `waitUntilDrained` waits until its OSDs are safe to destroy. */
@@ -181,12 +200,10 @@ export const drainHost = defineOperation({
     await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
     return { host, osds };
   },
-  dryRun: async (context, { host, reduceRedundancy }) =>
-    await previewDrain(
-      context,
-      { name: host, osds: await requireOsds(context, host) },
-      reduceRedundancy,
-    ),
+  async dryRun(context, { host, reduceRedundancy }) {
+    const osds = await requireOsds(context, host);
+    return await previewDrain(context, { name: host, osds }, reduceRedundancy);
+  },
   audit: ({ host }) => `started draining host ${host}`,
 });
 
@@ -201,9 +218,10 @@ export const enterMaintenance = defineMapChange(
   "host.maintenance.enter",
   "Keep a host's OSDs in while they are down",
   async (context, { host, force }) => {
-    const [found, map] = [await readHost(context, host), await context.map()];
-    const isExempt = force || map.maintenance.has(host);
-    const risk = isExempt ? undefined : await whyMonitorsCannotStop(context.session, map, found);
+    const found = await readHost(context, host);
+    const map = await context.map();
+    if (force || map.maintenance.has(host)) return { type: "maintenanceEnter", host };
+    const risk = await whyMonitorsCannotStop(context.session, map, found);
     if (risk === undefined) return { type: "maintenanceEnter", host };
     if ((await readHosts(context.session, map)).length === 1) {
       const problem = `${host} is the only host, so it needs no maintenance mode`;
@@ -268,18 +286,7 @@ export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> 
   const { client } = session;
   const agents = await readAgents(client);
   const { monitors } = await withRetries(client, () => readMonitors(session));
-  const drafts = new Map<string, { addresses: Set<string>; osds: OsdId[] }>();
-  const add = (name: string, address = "") => {
-    const draft = drafts.get(name) ?? { addresses: new Set(), osds: [] };
-    if (address !== "") draft.addresses.add(hostPartOf(address));
-    drafts.set(name, draft);
-    return draft;
-  };
-  for (const [name, { address }] of agents) add(name, address);
-  for (const [osd, { host, address, destroyed }] of map.osds) {
-    if (host !== "" && !destroyed) add(host, address).osds.push(osd);
-  }
-  for (const name of map.maintenance) add(name);
+  const drafts = collectHosts(agents, map);
   const findOwner = await createOwnerLookup(drafts);
   const monitorHosts = await Promise.all(monitors.map(({ address }) => findOwner(address)));
   const servers: { role: ServiceRole; owner: string | undefined }[] = [];
@@ -298,6 +305,23 @@ export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> 
       hasAgent: agents.has(name),
     }))
     .sort((left, right) => left.name.localeCompare(right.name, "en", { numeric: true }));
+}
+
+/** Returns the addresses and OSDs of each host that has an agent or an OSD, or is in maintenance. */
+function collectHosts(agents: ReadonlyMap<string, AgentLocation>, map: OsdMap) {
+  const hosts = new Map<string, { addresses: Set<string>; osds: OsdId[] }>();
+  const add = (name: string, address = "", osd?: OsdId): void => {
+    const host = hosts.get(name) ?? { addresses: new Set(), osds: [] };
+    if (address !== "") host.addresses.add(hostPartOf(address));
+    if (osd !== undefined) host.osds.push(osd);
+    hosts.set(name, host);
+  };
+  for (const [name, { address }] of agents) add(name, address);
+  for (const [osd, { host, address, destroyed }] of map.osds) {
+    if (host !== "" && !destroyed) add(host, address, osd);
+  }
+  for (const name of map.maintenance) add(name);
+  return hosts;
 }
 
 /** Throws an OperationError if there is no such host. */
@@ -324,7 +348,8 @@ async function createOwnerLookup(
   );
   return async (address) => {
     const host = hostPartOf(address);
-    const wanted = [...(await listAliases(host)), ...(isLoopbackHost(host) ? listLocalIps() : [])];
+    const wanted = await listAliases(host);
+    if (isLoopbackHost(host)) wanted.push(...listLocalIps());
     const owners = resolved.filter(({ aliases }) => aliases.some((each) => wanted.includes(each)));
     return owners.length === 1 ? owners[0]?.name : undefined;
   };
@@ -363,7 +388,7 @@ export interface HostReport extends Host {
 
 async function listFailedDaemons(agent: AgentEndpoint): Promise<string[]> {
   const response = await requestAgent(agent, { type: "queryDaemons" }, AGENT_PROBE_TIMEOUT_MS);
-  if (response?.type !== "daemons") return ["agent"];
+  if (response?.type !== "daemons") return [AGENT_DAEMON];
   return response.daemons.flatMap(({ name, isRunning }) => (isRunning ? [] : [sanitize(name)]));
 }
 
@@ -372,25 +397,26 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
   const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
   const rowsByOsd = new Map(df.rows.map((row) => [row.osd, row]));
   const { client, keyring, machine } = context.session;
-  const [joined, agents] = [await readJoinedHosts(client), await readAgents(client)];
+  const joined = await readJoinedHosts(client);
+  const agents = await readAgents(client);
   const addressReports = await readChildNodes(client, ADDRESS_PATH);
   const reports = (await readHosts(context.session, map)).map(async (host) => {
     const roles = joined.get(host.name)?.roles;
-    const agent = roles && agents.get(host.name);
+    const agent = joined.has(host.name) ? agents.get(host.name) : undefined;
     const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring, machine }) : [];
-    const isAgentDown = failedDaemons.includes("agent");
+    const isAgentDown = failedDaemons.includes(AGENT_DAEMON);
+    let agentState: AgentState = "notJoined";
+    if (agent !== undefined) agentState = isAgentDown ? "down" : "up";
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
     const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
-    const floating = tryDecode(addressReport, addressReports.get(host.name) ?? new Uint8Array());
+    const isInMaintenance = map.maintenance.has(host.name);
     return {
       ...host,
       roles,
-      floatingAddress: (floating && !isAgentDown && listHeld(floating).join(", ")) || undefined,
+      floatingAddress: isAgentDown ? undefined : formatHeldAddresses(addressReports.get(host.name)),
       failedDaemons,
       hasAgent: host.hasAgent && !isAgentDown,
-      state: map.maintenance.has(host.name)
-        ? ("maintenance" as const)
-        : deriveState(rows, agent && !isAgentDown),
+      state: isInMaintenance ? ("maintenance" as const) : deriveState(rows, agentState),
       upOsdCount: rows.filter(({ isUp }) => isUp).length,
       dataBytes: rows.reduce((bytes, row) => bytes + storeUsage(row), 0),
       utilization: reported.length === 0 ? undefined : Math.max(...reported),
@@ -399,13 +425,18 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
   return await Promise.all(reports);
 }
 
-/** `isAgentUp` is undefined unless the host has joined. */
-function deriveState(
-  osds: readonly OsdDfRow[],
-  isAgentUp: boolean | undefined,
-): HostReport["state"] {
-  if (osds.length === 0) return isAgentUp === false ? "down" : "up";
-  if (!isAgentUp && osds.every(({ isUp }) => !isUp)) return "down";
+/** Returns undefined unless the host's encoded report lists a floating address that it holds. */
+function formatHeldAddresses(data: Uint8Array = new Uint8Array()): string | undefined {
+  const report = tryDecode(addressReport, data);
+  if (report === undefined) return undefined;
+  return listHeld(report).join(", ") || undefined;
+}
+
+type AgentState = "up" | "down" | "notJoined";
+
+function deriveState(osds: readonly OsdDfRow[], agent: AgentState): HostReport["state"] {
+  if (osds.length === 0) return agent === "down" ? "down" : "up";
+  if (agent !== "up" && osds.every(({ isUp }) => !isUp)) return "down";
   if (osds.some(({ isUp }) => !isUp)) return "degraded";
   if (osds.some(({ reweight }) => reweight > 0)) return "up";
   return osds.some(({ pgCount }) => pgCount > 0) ? "draining" : "drained";
@@ -438,7 +469,8 @@ export async function previewDrain(
  * too, because another may have failed since it entered.
  */
 export async function requireOkToStop(context: OperationContext, name: string): Promise<void> {
-  const [host, map] = [await readHost(context, name), await context.map()];
+  const host = await readHost(context, name);
+  const map = await context.map();
   const risk = await whyMonitorsCannotStop(context.session, map, host);
   if (risk !== undefined) throw new OperationError("REJECTED", risk);
   if (!host.osds.some((osd) => map.osds.get(osd)?.up)) return;

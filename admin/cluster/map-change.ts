@@ -36,13 +36,21 @@ async function checkAndApply(context: OperationContext, command: Command, force?
   const before = await context.map();
   const result = await context.execute(command, { force });
   const after = await context.map();
-  const names = [...before.poolSettings].flatMap(([pool, { name }]) => {
-    const [old, now] = [measureProtection(before, pool), measureProtection(after, pool)];
-    return old.some((value, index) => (now[index] ?? 0) < value) ? [name] : [];
-  });
-  const change = `reduced the protection of ${names.join(", ")}: ${result.text}`;
-  if (names.length > 0) await context.announce("protection", change);
+  const weakened = [...before.poolSettings]
+    .filter(([pool]) => losesProtection(before, after, pool))
+    .map(([, { name }]) => name);
+  if (weakened.length > 0) {
+    const change = `reduced the protection of ${weakened.join(", ")}: ${result.text}`;
+    await context.announce("protection", change);
+  }
   return result;
+}
+
+/** Whether any measure of the pool has fallen. Each measure of a deleted pool counts as 0. */
+function losesProtection(before: OsdMap, after: OsdMap, pool: PoolId): boolean {
+  const oldMeasures = measureProtection(before, pool);
+  const newMeasures = measureProtection(after, pool);
+  return oldMeasures.some((old, index) => (newMeasures[index] ?? 0) < old);
 }
 
 /** Returns measures for which higher is safer. The placement reflects rules, weights and CRUSH edits. */

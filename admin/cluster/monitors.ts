@@ -90,6 +90,7 @@ async function reconfigure(
   // The change may remove every server in the connect string.
   client.followEnsemble();
   let wasSent = false;
+  // Set once a request has lost its response.
   let mayBeApplied = false;
   let joining: readonly ServerLine[] = [];
   const attempt = async (): Promise<Uint8Array> => {
@@ -106,7 +107,7 @@ async function reconfigure(
     const request = { joiningServers, leavingServers, newMembers: undefined, curConfigId };
     wasSent = true;
     const { data } = await client.reconfigure(request).catch((error: unknown) => {
-      mayBeApplied ||= isClusterError(error, "CONNECTION_LOST");
+      if (isClusterError(error, "CONNECTION_LOST")) mayBeApplied = true;
       throw error;
     });
     return data;
@@ -116,7 +117,7 @@ async function reconfigure(
   });
   // A sync succeeds only under a leader of the new members, so the old ones can then be stopped.
   await retry(context, () => client.sync("/"), 0).catch((error: unknown) => {
-    if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
+    if (!isRequestFailure(error)) throw error;
     const problem = "the change is committed, but the new members are not responding";
     const hint = "Keep the removed monitors running until kelp monitor ls shows a leader.";
     throw errorWithHint("TIMEOUT", problem, hint, error);
@@ -165,10 +166,21 @@ function explainFailure(
       "or increase --wait. The leader's log has the details.";
     return errorWithHint("REJECTED", problem, hint, error);
   }
-  if (!mayBeApplied || (!isClusterError(error) && !isZooKeeperError(error))) return error;
+  if (!mayBeApplied || !isRequestFailure(error)) return error;
   const problem = "lost contact with the monitors; the change may or may not take effect";
   const hint = "Keep all monitors running, and check the members with kelp monitor ls.";
   return errorWithHint("TIMEOUT", problem, hint, error);
+}
+
+function isRequestFailure(error: unknown): error is Error {
+  return isClusterError(error) || isZooKeeperError(error);
+}
+
+function shouldRetry(error: unknown, elapsedMs: number, quorumWaitMs: number): boolean {
+  if (isZooKeeperError(error, "NEWCONFIGNOQUORUM")) return elapsedMs < quorumWaitMs;
+  const isTransient =
+    isClusterError(error, "CONNECTION_LOST") || isZooKeeperError(error, "BADVERSION");
+  return isTransient && elapsedMs < quorumWaitMs + TRANSIENT_WAIT_MS;
 }
 
 async function retry<T>(
@@ -183,12 +195,7 @@ async function retry<T>(
       return await attempt();
     } catch (error) {
       const elapsedMs = clock.nowMs() - startMs;
-      const isTransient =
-        isClusterError(error, "CONNECTION_LOST") || isZooKeeperError(error, "BADVERSION");
-      const shouldRetry = isZooKeeperError(error, "NEWCONFIGNOQUORUM")
-        ? elapsedMs < waitMs
-        : isTransient && elapsedMs < waitMs + TRANSIENT_WAIT_MS;
-      if (!shouldRetry) throw error;
+      if (!shouldRetry(error, elapsedMs, waitMs)) throw error;
       if (elapsedMs >= progressDueMs) {
         progressDueMs = elapsedMs + PROGRESS_INTERVAL_MS;
         const seconds = Math.round(elapsedMs / 1000);

@@ -11,6 +11,7 @@
  */
 import { createHash, randomUUID } from "node:crypto";
 import { resolve } from "node:path";
+import { assert } from "../../cluster/base/assert.ts";
 import { formatBytes, formatPercent, shellQuote } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import {
@@ -20,6 +21,7 @@ import {
   usageError,
 } from "../../cluster/base/operation-error.ts";
 import {
+  type AgentEndpoint,
   agentFailure,
   readAgents,
   requestAgent,
@@ -31,6 +33,7 @@ import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { Impact } from "../../cluster/message/command.ts";
 import {
   adviseErasure,
   type DiskReport,
@@ -72,8 +75,33 @@ const replacementOptions = {
 };
 
 type Input = Shape<typeof replacementOptions> & { readonly osd: number };
-type Target = Awaited<ReturnType<typeof inspectOsd>>;
-type NewDisk = NonNullable<Awaited<ReturnType<typeof checkNewDisk>>>;
+
+/** The request, and the state of the OSD at the start of a step. */
+interface Target extends Input {
+  readonly context: OperationContext;
+  readonly map: OsdMap;
+  readonly osd: OsdId;
+  readonly info: OsdInfo;
+  readonly agent: AgentEndpoint | undefined;
+  /** The data disk, followed by any metadata disk. Empty if no agent runs the OSD. */
+  readonly disks: readonly DiskReport[];
+  /** Whether the OSD's host has joined the cluster. The hosts of `kelp up` have not. */
+  readonly isJoined: boolean;
+  /** Whether the OSD is up, and none of its disks is known to have failed. */
+  readonly isInService: boolean;
+}
+
+/** A mounted disk that the agent has accepted as the replacement. */
+interface NewDisk {
+  readonly agent: AgentEndpoint;
+  readonly paths: { readonly disk: string; readonly metadataDisk: string | undefined };
+  readonly store: {
+    readonly uuid: string;
+    readonly bytes: number;
+    readonly deviceClass: string | undefined;
+  };
+  readonly impact: Impact;
+}
 
 export const replaceOsd = defineOperation({
   name: "osd.replace",
@@ -90,14 +118,14 @@ export const replaceOsd = defineOperation({
     const target = await inspectOsd(context, input);
     const { osd, info } = target;
     if (!info.up) await context.preview({ commands: [{ type: "osdReplace", osd }] });
-    const commands = [{ type: "osdOut", osds: [osd] }] as const;
     const newDisk = await checkNewDisk(target);
-    return newDisk?.impact ?? (await context.preview({ commands, force: true }));
+    if (newDisk !== undefined) return newDisk.impact;
+    return await context.preview({ commands: [{ type: "osdOut", osds: [osd] }], force: true });
   },
   audit: ({ osd }, { step }) => `replacement of osd.${osd}: ${step}`,
 });
 
-async function inspectOsd(context: OperationContext, input: Input) {
+async function inspectOsd(context: OperationContext, input: Input): Promise<Target> {
   const { client, keyring, machine } = context.session;
   const map = await context.map();
   const { osd, info } = requireOsd(map, input.osd);
@@ -109,7 +137,8 @@ async function inspectOsd(context: OperationContext, input: Input) {
     throw errorWithHint("TIMEOUT", `no response from the agent of ${info.host}`, hint);
   }
   const isJoined = (await readJoinedHosts(client)).has(info.host);
-  if (!isJoined && (input.disk ?? input.metadataDisk) !== undefined)
+  const namesNewDisk = input.disk !== undefined || input.metadataDisk !== undefined;
+  if (namesNewDisk && !isJoined)
     throw usageError(`osd.${osd} is not on a joined host; omit the disk`);
   const isInService = info.up && disks.every(isWorking);
   return { ...input, context, map, osd, info, agent, disks, isJoined, isInService };
@@ -117,53 +146,101 @@ async function inspectOsd(context: OperationContext, input: Input) {
 
 async function runStep(context: OperationContext, input: Input): Promise<ReplacementView> {
   const target = await inspectOsd(context, input);
-  const { map, osd, info, agent, disks, isJoined, isInService } = target;
+  const { osd, info, agent, disks, isJoined, isInService } = target;
   if (isJoined) await requireNoRotation(context.session, "replace a disk");
-  const successor = findOsdByUuid(map, successorUuidOf(info));
-  if (agent && successor !== undefined && (await queryDisks(agent, successor))?.length)
-    return await handOver(target, successor);
+
+  // An earlier call may have added a successor.
+  const successor = await findInstalledSuccessor(target);
+  if (successor !== undefined) return await handOver(target, successor);
+
   const newDisk = await checkNewDisk(target);
-  if (newDisk) return await (isInService ? addSuccessor : rebuild)(target, newDisk);
-  const draining = isInService ? await drain(target) : undefined;
-  if (draining) return draining;
+  if (newDisk !== undefined) {
+    if (isInService) return await addSuccessor(target, newDisk);
+    return await rebuild(target, newDisk);
+  }
+
+  // There is no new disk yet, so prepare the old one for the swap.
+  if (isInService) {
+    const outcome = await drain(target);
+    if (outcome === "draining") return awaitDrain(osd);
+  }
   await takeOutOfService(target);
   const [data, metadata] = disks;
   if (agent === undefined || data === undefined) return await retireUnmanaged(target);
   if (isManagedPath(data.path)) return awaitDevice(info.host, data, metadata);
   if (isJoined)
     return awaitSwap(osd, describeSwap(info.host, data, metadata), `${info.host}:${data.path}`);
-  // An OSD of `kelp up` has a directory instead of a disk, so there is nothing to swap.
+  return await resetDirectory(target, agent);
+}
+
+/** Returns the OSD's successor if it is in the map and the agent reports its disk. */
+async function findInstalledSuccessor({ map, info, agent }: Target): Promise<OsdId | undefined> {
+  const successor = findOsdByUuid(map, successorUuidOf(info));
+  if (agent === undefined || successor === undefined) return undefined;
+  const disks = (await queryDisks(agent, successor)) ?? [];
+  return disks.length > 0 ? successor : undefined;
+}
+
+/** Empties an OSD of `kelp up`, which has a directory instead of a disk to swap. */
+async function resetDirectory(target: Target, agent: AgentEndpoint): Promise<ReplacementView> {
+  const { context, osd } = target;
+  assert(!target.isJoined, "the data disk of a joined host must not be reset");
   const uuid = randomUUID();
   await context.execute({ type: "osdReplace", osd, store: { uuid } });
   await runAgentCommand(agent, { type: "resetOsd", osd, uuid });
   return rebuilding(osd, "a new directory");
 }
 
-/** Returns undefined unless the OSD is on a joined host, and the old disk is out of the way. */
-async function checkNewDisk(target: Target) {
+/**
+ * Has the agent check the new disk, and throws if it is unusable. Returns undefined if the host has
+ * not joined, or if the old disk has yet to be swapped.
+ */
+async function checkNewDisk(target: Target): Promise<NewDisk | undefined> {
   const { context, map, osd, info, agent, isInService: keepsOld, force = false } = target;
   if (agent === undefined || !target.isJoined) return undefined;
-  const [old, metadata] = target.disks;
-  const { disk = old?.path, metadataDisk = metadata?.path } = target;
-  if (disk === undefined || (old === undefined && info.up))
+  const [old, oldMetadata] = target.disks;
+  const disk = target.disk ?? old?.path;
+  const metadataDisk = target.metadataDisk ?? oldMetadata?.path;
+  const runsWithoutAgent = old === undefined && info.up;
+  if (disk === undefined || runsWithoutAgent)
     throw usageError(`the agent of ${info.host} does not run osd.${osd}; stop it, and add --disk`);
-  if (old?.path === resolve("/", disk)) {
+  const reusesMountPoint = old !== undefined && old.path === resolve("/", disk);
+  if (reusesMountPoint) {
     const problem = whyWrongDisk(map, old);
     if (problem !== undefined) throw new OperationError("REJECTED", problem);
-    // A new device gets a mount point of its own.
-    if (isManagedPath(old.path) && !isWorking(old) && target.disk === undefined) return undefined;
-    // A working disk whose store has never booted is the new one of an interrupted replacement.
-    if (old.state !== "unmounted" && !(info.born === 0 && isWorking(old))) return undefined;
+    if (!mayBeSwapped(target, old)) return undefined;
   }
   await guardNewDisks(context, agent, { disk, metadataDisk });
-  const expected = keepsOld ? successorUuidOf(info) : info.born === 0 ? info.uuid : "";
-  const request = { osd, disk, metadataDisk, uuid: expected, keepsOld, force };
+  const allowedUuid = allowedUuidOf(target);
+  const request = { osd, disk, metadataDisk, uuid: allowedUuid, keepsOld, force };
   const response = await requestAgent(agent, { type: "checkReplacement", ...request });
   if (response?.type !== "newDisk") throw agentFailure(response, agent);
-  // Reusing a UUID only where it already is ensures that no two stores get the same one.
-  const { uuid = keepsOld ? expected : randomUUID(), bytes, deviceClass } = response;
+  const { bytes, deviceClass } = response;
+  // A rebuilt OSD reuses a UUID only if the disk already has it, so that no two stores share one.
+  let { uuid } = response;
+  if (uuid === undefined) uuid = keepsOld ? allowedUuid : randomUUID();
   const impact = await previewDisk(context, map, { osd, disk, bytes, force });
   return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
+}
+
+/** Whether the OSD's own mount point may now hold a new disk. */
+function mayBeSwapped({ info, disk: requestedPath }: Target, report: DiskReport): boolean {
+  // Kelp gives a new device a mount point of its own, so the operator has to name the device.
+  if (isManagedPath(report.path) && !isWorking(report) && requestedPath === undefined) return false;
+  // The agent reports a mount point without the OSD's store as unmounted.
+  if (report.state === "unmounted") return true;
+  // A working disk whose store has never booted is the new one of an interrupted replacement.
+  return info.born === 0 && isWorking(report);
+}
+
+/**
+ * Returns the UUID of the store that an interrupted replacement may have left on the new disk, or
+ * "" if the disk must be empty.
+ */
+function allowedUuidOf({ info, isInService }: Target): string {
+  if (isInService) return successorUuidOf(info);
+  const hasBooted = info.born !== 0;
+  return hasBooted ? "" : info.uuid;
 }
 
 /** Throws if the OSD's new disk is too small. */
@@ -175,30 +252,36 @@ export async function previewDisk(
   const impact = await context.preview({ commands: [], newDisk: { osd, bytes } });
   const { osd: fullest, utilization = 0 } = impact.fullest ?? {};
   // A cluster that is nearly full must still be able to replace a disk with an equal one.
-  const isSmaller = crushWeightForSize(bytes) < (deviceWeights(map.crush).get(osd) || Infinity);
-  if (isSmaller && utilization >= map.ratios.backfillfull && !force) {
+  const oldWeight = deviceWeights(map.crush).get(osd) ?? 0;
+  const mayBeSmaller = oldWeight === 0 || crushWeightForSize(bytes) < oldWeight;
+  const wouldBeTooFull = utilization >= map.ratios.backfillfull;
+  if (mayBeSmaller && wouldBeTooFull && !force) {
     const problem = `${disk} has only ${formatBytes(bytes)}, so osd.${fullest} would be ${formatPercent(utilization)} full`;
     throw errorWithHint("REJECTED", problem, "Use a larger disk, or add --force in the CLI.");
   }
   return impact;
 }
 
+/** Gives the OSD an empty store on the new disk. Recovery then copies its data from other OSDs. */
 async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promise<ReplacementView> {
   const { context, osd, info, force } = target;
+  assert(!target.isInService, "a working OSD must keep its store until a successor has the data");
   await takeOutOfService(target);
   await context.execute({ type: "osdReplace", osd, store }, { force });
   const credential = await issueDaemonCredential(context.session, "osd", `${osd}`);
   const { uuid } = store;
   await runAgentCommand(agent, { type: "replaceDisk", osd, uuid, credential, ...paths });
   const result = rebuilding(osd, `${paths.disk} on ${info.host}`);
-  const old = target.disks[0]?.path;
-  return old === paths.disk ? result : { ...result, text: result.text + adviseErasure(old) };
+  const oldPath = target.disks[0]?.path;
+  if (oldPath === paths.disk) return result;
+  return { ...result, text: result.text + adviseErasure(oldPath) };
 }
 
-/** A metadata disk that only lacks this OSD's files may be new, and already serve other OSDs. */
 function describeSwap(host: string, data: DiskReport, metadata: DiskReport | undefined): string {
   const swap = `osd.${data.osd} is stopped (kelp osd start ${data.osd} undoes that), and no PG needs it. On ${host}, unmount ${describeDisk(data)}, and mount an empty file system there.`;
-  if (metadata === undefined || isWorking(metadata) || metadata.state === "unmounted") return swap;
+  if (metadata === undefined || isWorking(metadata)) return swap;
+  // A metadata disk that only lacks this OSD's files may be new, and already serve other OSDs.
+  if (metadata.state === "unmounted") return swap;
   return `${swap} Swap its metadata disk ${describeDisk(metadata)} once this command has stopped every OSD that shares it.`;
 }
 
@@ -224,6 +307,11 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
   };
 }
 
+function awaitDrain(osd: OsdId): ReplacementView {
+  const text = `Moving the data of osd.${osd} to the other OSDs. To cancel, run kelp osd in ${osd}.`;
+  return { osd, step: "draining", text };
+}
+
 function awaitSwap(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
   const text = `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`;
   return { osd, step: "swap", text };
@@ -245,25 +333,26 @@ async function isDrained(context: OperationContext, osd: OsdId): Promise<boolean
   return (await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] })) === undefined;
 }
 
-/** Returns undefined once the OSD is drained, or if the other OSDs cannot take its data. */
-async function drain({ context, map, osd, confirm }: Target): Promise<ReplacementView | undefined> {
+/** Starts or continues to drain a working OSD. The outcome "noRoom" needs the operator's consent. */
+async function drain(target: Target): Promise<"drained" | "draining" | "noRoom"> {
+  const { context, map, osd, confirm } = target;
   const isOut = map.reweights.get(osd)?.weight === 0;
-  if (isOut && (await isDrained(context, osd))) return undefined;
-  const out = { type: "osdOut", osds: [osd] } as const;
-  const { fullest, bytes } = await context.preview({ commands: [out], force: true });
-  const hasRoom =
-    countUndersizedWithout(map, osd) === 0 &&
-    (bytes === 0 || (fullest?.utilization ?? 0) < map.ratios.backfillfull);
-  if (!confirm && !(isOut && hasRoom)) {
+  if (isOut && (await isDrained(context, osd))) return "drained";
+  const markOut = { type: "osdOut", osds: [osd] } as const;
+  const { fullest, bytes } = await context.preview({ commands: [markOut], force: true });
+  const keepsAllReplicas = countUndersizedWithout(map, osd) === 0;
+  const dataFits = bytes === 0 || (fullest?.utilization ?? 0) < map.ratios.backfillfull;
+  const hasRoom = keepsAllReplicas && dataFits;
+  const isAlreadyDraining = isOut && hasRoom;
+  if (!confirm && !isAlreadyDraining) {
     const effect = hasRoom
       ? "its data would move to the other OSDs, and then it would be stopped"
       : "no other OSD can take its data, so redundancy would be reduced until the new disk is filled";
     throw new OperationError("UNCONFIRMED", `osd.${osd} still works; ${effect}`);
   }
-  if (!hasRoom) return undefined;
-  await context.execute(out);
-  const text = `Moving the data of osd.${osd} to the other OSDs. To cancel, run kelp osd in ${osd}.`;
-  return { osd, step: "draining", text };
+  if (!hasRoom) return "noRoom";
+  await context.execute(markOut);
+  return "draining";
 }
 
 /** Throws unless the disks of the other running OSDs are known to work. */
@@ -271,34 +360,40 @@ export async function requireSoundPeers(context: OperationContext, map: OsdMap, 
   // An idle OSD outlives its disk for a while, and its PGs still count its copies.
   const { reports, silentHosts } = await queryAllDisks(context, map);
   for (const disk of reports) {
-    if (disk.osd === osd || isWorking(disk) || !map.osds.get(disk.osd)?.up) continue;
+    const isRunningPeer = disk.osd !== osd && map.osds.get(disk.osd)?.up === true;
+    if (!isRunningPeer || isWorking(disk)) continue;
     const hint = `Run kelp osd kill ${disk.osd}, and repeat this command.`;
     throw errorWithHint("REJECTED", `osd.${disk.osd} is up, but its disk does not work`, hint);
   }
   const unchecked = [...map.osds.values()].find(({ up, host }) => up && silentHosts.has(host));
-  if (unchecked && !(await isDrained(context, osd))) {
-    const problem = `cannot check the disks of ${unchecked.host}: no response from its agent`;
-    throw errorWithHint(
-      "REJECTED",
-      problem,
-      "Find the cause with kelp doctor, and repeat this command.",
-    );
-  }
+  if (unchecked === undefined) return;
+  // The state of the peers does not matter once no PG depends on this OSD.
+  if (await isDrained(context, osd)) return;
+  const problem = `cannot check the disks of ${unchecked.host}: no response from its agent`;
+  const hint = "Find the cause with kelp doctor, and repeat this command.";
+  throw errorWithHint("REJECTED", problem, hint);
 }
 
 /** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
 async function takeOutOfService({ context, map, osd, info, agent, disks }: Target): Promise<void> {
   await requireSoundPeers(context, map, osd);
-  const check = { type: "osdReplace", osd } as const;
-  const { text } = await context.execute(info.up ? { type: "osdOkToStop", osds: [osd] } : check);
-  if (info.up) context.caller.progress?.printLine(text);
+  // Without a store, osdReplace changes nothing. It only checks that no PG needs the down OSD.
+  const checkNotNeeded = { type: "osdReplace", osd } as const;
+  if (info.up) {
+    const { text } = await context.execute({ type: "osdOkToStop", osds: [osd] });
+    context.caller.progress?.printLine(text);
+  } else {
+    await context.execute(checkNotNeeded);
+  }
   if (agent === undefined || disks.length === 0) return;
   await runAgentCommand(agent, { type: "killOsd", osd });
   await context.execute({ type: "osdDown", osds: [osd] });
-  await context.execute(check).catch(async (error: unknown) => {
+  try {
+    await context.execute(checkNotNeeded);
+  } catch (error) {
     if (info.up) await requestAgent(agent, { type: "startOsd", osd });
     throw error;
-  });
+  }
 }
 
 /** A successor's UUID is derived from the old one, so that the map itself records the pair. */
@@ -307,10 +402,12 @@ function successorUuidOf({ uuid }: OsdInfo): string {
   return hex.slice(0, 32).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
+/** Creates a second OSD on the new disk, in the same CRUSH bucket, and starts the hand-over. */
 async function addSuccessor(target: Target, { agent, paths, store }: NewDisk) {
   const { context, map, osd, info } = target;
   const earlier = findOsdByUuid(map, store.uuid);
-  if (earlier !== undefined && map.osds.get(earlier)?.born !== 0)
+  const hasBootedBefore = earlier !== undefined && map.osds.get(earlier)?.born !== 0;
+  if (hasBootedBefore)
     throw usageError(`osd.${earlier} already replaces osd.${osd}, but no agent reports it`);
   const enrolled = await enrollOsd(context.session, info.host, store.uuid);
   const [bucket] = parentsOf(map.crush, osd);
@@ -320,8 +417,17 @@ async function addSuccessor(target: Target, { agent, paths, store }: NewDisk) {
   return await handOver(target, enrolled.osd);
 }
 
+/** Starts to drain the OSD into its successor. `finishReplacements` purges it afterwards. */
 async function handOver(target: Target, successor: OsdId): Promise<ReplacementView> {
   const { context, osd, force } = target;
+  const bytes = await waitForSuccessorSize(target, successor);
+  await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
+  const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;
+  return { osd, step: "copying", successor, text };
+}
+
+/** Waits until the successor is up and has reported the size of its disk, and returns that size. */
+async function waitForSuccessorSize({ context, osd }: Target, successor: OsdId): Promise<number> {
   let bytes = 0;
   const readSize = async () => {
     const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
@@ -330,30 +436,43 @@ async function handOver(target: Target, successor: OsdId): Promise<ReplacementVi
   };
   const hint = `Start it, or remove it with kelp disk rm ${successor} --no-drain, and repeat this command.`;
   await context.waitUntil(readSize, { timeoutMs: REPORT_TIMEOUT_MS, hint });
-  await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
-  const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;
-  return { osd, step: "copying", successor, text };
+  return bytes;
 }
 
 /** Purges the drained OSDs that have a successor. The active controller calls this periodically. */
 export async function finishReplacements(context: OperationContext, map: OsdMap): Promise<void> {
   for (const [osd, info] of map.osds) {
-    if (map.reweights.get(osd)?.weight !== 0) continue;
+    const isOut = map.reweights.get(osd)?.weight === 0;
+    if (!isOut) continue;
     const successor = findOsdByUuid(map, successorUuidOf(info));
     if (successor === undefined || map.osds.get(successor)?.host !== info.host) continue;
     if (!(await isDrained(context, osd))) continue;
-    // An unreachable agent must not delay the replacements on other hosts.
-    const target = await inspectOsd(context, { osd }).catch((error: unknown) => {
-      if (!isOperationError(error, "TIMEOUT")) throw error;
-    });
-    if (!target?.agent || target.info.uuid !== info.uuid) continue;
-    const { agent, disks } = target;
-    await takeOutOfService(target);
-    await runAgentCommand(agent, { type: "forgetOsd", osd });
-    await new CredentialStore(context.session).revoke(`osd.${osd}`);
-    // The purge comes last, because it removes the record of the replacement.
-    await context.execute({ type: "osdPurge", osd, confirm: true });
-    const old = disks[0] ? describeDisk(disks[0]) : "its disk";
+    const target = await inspectIfReachable(context, osd);
+    if (target?.agent === undefined) continue;
+    // The ID may belong to another store by now.
+    if (target.info.uuid !== info.uuid) continue;
+    await purgeReplacedOsd(target, target.agent);
+    const [data] = target.disks;
+    const old = data ? describeDisk(data) : "its disk";
     await context.audit(`osd.${successor} replaced osd.${osd}; remove ${old} from ${info.host}`);
   }
+}
+
+/** Returns undefined after a timeout, so that one agent cannot block the other replacements. */
+async function inspectIfReachable(context: OperationContext, osd: OsdId) {
+  try {
+    return await inspectOsd(context, { osd });
+  } catch (error) {
+    if (isOperationError(error, "TIMEOUT")) return undefined;
+    throw error;
+  }
+}
+
+async function purgeReplacedOsd(target: Target, agent: AgentEndpoint): Promise<void> {
+  const { context, osd } = target;
+  await takeOutOfService(target);
+  await runAgentCommand(agent, { type: "forgetOsd", osd });
+  await new CredentialStore(context.session).revoke(`osd.${osd}`);
+  // The purge comes last, because it removes the record of the replacement.
+  await context.execute({ type: "osdPurge", osd, confirm: true });
 }

@@ -4,6 +4,7 @@
  * Each restart waits until the daemon is safe to stop. The operation keeps no state and sets no
  * flag, and an agent finishes a restart that it has begun, so the operation may be interrupted.
  */
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
@@ -34,6 +35,7 @@ export const restartOptions = { force: optionalFlag, timeoutMs: json.optional(co
 type RestartOptions = Shape<typeof restartOptions>;
 
 interface Step {
+  /** The daemon's name, KIND.ID, such as "osd.3". */
   readonly name: string;
   readonly agent: AgentEndpoint;
 }
@@ -131,10 +133,13 @@ async function listSteps(
   // active again after the others, at the address that clients have mounted.
   const servers = [...(await readRegistrations(client, "nfs"))];
   const activeHosts = listServerHosts(new Map(servers.filter(([, { group }]) => group?.isActive)));
-  const isActive = (step: Step) =>
+  const isActiveNfs = (step: Step) =>
     kindOf(step) === "nfs" && activeHosts.has(parseAddress(step.agent.address).host);
-  const rankOf = (step: Step) => 2 * KINDS.indexOf(kindOf(step)) - Number(isActive(step));
-  return steps.toSorted((left, right) => rankOf(left) - rankOf(right));
+  return steps.toSorted((left, right) => {
+    const byKind = KINDS.indexOf(kindOf(left)) - KINDS.indexOf(kindOf(right));
+    if (byKind !== 0) return byKind;
+    return Number(isActiveNfs(right)) - Number(isActiveNfs(left));
+  });
 }
 
 async function requireRedundancy(context: OperationContext): Promise<void> {
@@ -164,12 +169,20 @@ class RollingRestart {
     this.#input = input;
   }
 
-  /** Removes the next step. Leadership can move, so the leader is looked up every time. */
+  /**
+   * Removes and returns the next step. The leader is the last monitor to restart. Leadership can
+   * move, so it is looked up every time.
+   */
   async takeNext(remaining: Step[]): Promise<Step> {
+    let index = 0;
     const monitors = remaining.filter((step) => kindOf(step) === "mon");
-    const members = monitors.length > 1 ? await this.#probeMonitors() : [];
-    const leader = members.find(({ report }) => report?.mode === "leader");
-    return remaining.splice(remaining[0]?.name === leader?.name ? 1 : 0, 1)[0] as Step;
+    if (monitors.length > 1) {
+      const members = await this.#probeMonitors();
+      const leader = members.find(({ report }) => report?.mode === "leader");
+      if (leader !== undefined && remaining[0]?.name === leader.name) index = 1;
+    }
+    const [step] = remaining.splice(index, 1);
+    return assertDefined(step, "the next step of the restart");
   }
 
   async perform(step: Step): Promise<void> {

@@ -2,6 +2,8 @@
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { osdFractions } from "../../controller/stats/pool-df.ts";
 import type { OperationContext } from "../core/context.ts";
 import { formatTarget, type HistoryKind } from "../view/history.ts";
@@ -17,9 +19,17 @@ const MAX_PART_DEPTH = 8;
 type Pool = PoolId | string;
 type Target = Readonly<{ name: string; path: string }>;
 export type Selection = Target & { readonly to?: Target | undefined };
+/** A smaller restore that would fit, as the targets that `kelp restore` accepts. */
 type Part = Readonly<{ target: string; to?: string | undefined }>;
 type Bound = Readonly<{ bytes: number; pools: readonly Pool[] }>;
 type Fits = (demand: Demand) => boolean;
+
+interface Space {
+  readonly map: OsdMap;
+  readonly rows: readonly PoolDfRow[];
+  /** The estimated free space of a pool that does not exist yet. */
+  readonly newPoolBytes: number | undefined;
+}
 
 /** The bytes that a restore adds to each pool, before replication. */
 export class Demand {
@@ -55,10 +65,11 @@ export async function requireSpace(
   findPart?: (fits: Fits) => Promise<Part | undefined>,
 ): Promise<void> {
   if (demand.bytes === 0) return;
-  const findShortage = await readSpace(context);
-  const shortage = findShortage(demand);
+  const space = await readSpace(context);
+  const shortage = findShortage(space, demand);
   if (shortage === undefined) return;
-  const part = await findPart?.((each) => findShortage(each) === undefined);
+  const fits: Fits = (each) => findShortage(space, each) === undefined;
+  const part = await findPart?.(fits);
   throw new NoSpaceError(part ? `${shortage}\n  This part fits: ${part.target}` : shortage, part);
 }
 
@@ -71,10 +82,16 @@ export interface PathRestore {
 }
 
 /** Returns false if the free space is unknown, because the restore may turn out to need none. */
-export function fitsBound(context: OperationContext, { bytes, pools }: Bound): Promise<boolean> {
-  return readSpace(context)
-    .then((findShortage) => !pools.some((pool) => findShortage(new Demand().add(pool, bytes))))
-    .catch(() => false);
+export async function fitsBound(
+  context: OperationContext,
+  { bytes, pools }: Bound,
+): Promise<boolean> {
+  try {
+    const space = await readSpace(context);
+    return pools.every((pool) => findShortage(space, new Demand().add(pool, bytes)) === undefined);
+  } catch {
+    return false;
+  }
 }
 
 /** Like `requireSpace`, for a restore whose parts are folders, files or objects. */
@@ -89,49 +106,72 @@ export async function requirePathSpace(context: OperationContext, restore: PathR
 export const toFolder = (path: string) => path.replace(/[^/]$/, "$&/");
 
 /** Starts at the largest sample that fits, and ascends its folders for as long as they fit. */
-async function findPath({ kind, input, measure }: PathRestore, { samples }: Demand, fits: Fits) {
-  for (const { pool, bytes, path } of samples.sort((left, right) => right.bytes - left.bytes)) {
+async function findPath(restore: PathRestore, { samples }: Demand, fits: Fits) {
+  const largestFirst = samples.toSorted((left, right) => right.bytes - left.bytes);
+  for (const { pool, bytes, path } of largestFirst) {
     if (!fits(new Demand().add(pool, bytes))) continue;
-    const folders = [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index + 1));
-    let part: Part | undefined;
-    for (const below of [path, ...folders.slice(0, MAX_PART_DEPTH).reverse()]) {
-      const descend = ({ name, path }: Target) => ({ kind, name, path: toFolder(path) + below });
-      const [source, to] = [descend(input), input.to && descend(input.to)];
-      // A part that cannot be measured is not offered, and must not hide the refusal.
-      if (!(await measure({ ...source, to }).then(fits, () => false))) break;
-      part = { target: formatTarget(source), to: to && formatTarget(to) };
-    }
+    const part = await findLargestPartAround(restore, path, fits);
     if (part !== undefined) return part;
   }
   return undefined;
 }
 
-/** Returns a function that explains why a demand does not fit, or throws if that is unknown. */
-async function readSpace(context: OperationContext) {
+/** Returns the outermost folder of `path` that fits, or else `path` itself if that fits. */
+async function findLargestPartAround(
+  { kind, input, measure }: PathRestore,
+  path: string,
+  fits: Fits,
+): Promise<Part | undefined> {
+  const folders = [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index + 1));
+  const innermostFirst = [path, ...folders.slice(0, MAX_PART_DEPTH).reverse()];
+  let part: Part | undefined;
+  for (const below of innermostFirst) {
+    const descend = (top: Target) => ({ kind, name: top.name, path: toFolder(top.path) + below });
+    const source = descend(input);
+    const to = input.to && descend(input.to);
+    // A part that cannot be measured is not offered, and must not hide the refusal.
+    const demand = await measure({ ...source, to }).catch(() => undefined);
+    if (demand === undefined || !fits(demand)) break;
+    part = { target: formatTarget(source), to: to && formatTarget(to) };
+  }
+  return part;
+}
+
+async function readSpace(context: OperationContext): Promise<Space> {
   const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
   const [map, newPoolBytes] = await Promise.all([context.map(), estimateFreeBytes(context)]);
-  return (demand: Demand): string | undefined => {
-    const pools = [...demand.pools].map(([pool, bytes]) => {
-      const row = rows.find((each) => each.pool === pool || each.name === pool);
-      const freeBytes = row ? row.maxAvailBytes : newPoolBytes;
-      if (freeBytes === undefined)
-        throw new OperationError("TIMEOUT", "no OSD has reported its free space; try again later");
-      const osds = row ? osdFractions(map, row.pool) : map.osds;
-      return { row, bytes, osds, load: bytes / (freeBytes * USABLE_FRACTION) };
-    });
-    const describe = (bytes: number, free: number) =>
-      `the restore needs ${formatBytes(bytes)}, but only ${formatBytes(Math.max(0, free))} fit`;
-    for (const { row, bytes } of pools)
-      if (row?.quotaBytes && row.storedBytes + bytes > row.quotaBytes)
-        return `${describe(bytes, row.quotaBytes - row.storedBytes)}\n  Raise the quota of pool ${row.name}, and repeat it.`;
-    // Pools that share an OSD share its space, so the fractions that they would use add up.
-    for (const osd of map.osds.keys()) {
-      const sharing = pools.filter(({ osds }) => osds.has(osd));
-      const load = sharing.reduce((sum, each) => sum + each.load, 0);
-      const bytes = sharing.reduce((sum, each) => sum + each.bytes, 0);
-      if (load > 1)
-        return `${describe(bytes, Math.floor(bytes / load))}\n  Add disks or free other space, and repeat it.`;
-    }
-    return undefined;
-  };
+  return { map, rows, newPoolBytes };
+}
+
+/** Explains why a demand does not fit, or returns undefined. Throws if the free space is unknown. */
+function findShortage({ map, rows, newPoolBytes }: Space, demand: Demand): string | undefined {
+  const pools = [...demand.pools].map(([pool, bytes]) => {
+    const row = rows.find((each) => each.pool === pool || each.name === pool);
+    const freeBytes = row ? row.maxAvailBytes : newPoolBytes;
+    if (freeBytes === undefined)
+      throw new OperationError("TIMEOUT", "no OSD has reported its free space; try again later");
+    const osds = row ? osdFractions(map, row.pool) : map.osds;
+    // The load is the fraction of the pool's usable free space that the demand takes.
+    return { row, bytes, osds, load: bytes / (freeBytes * USABLE_FRACTION) };
+  });
+  for (const { row, bytes } of pools) {
+    if (!row?.quotaBytes) continue;
+    const roomBytes = row.quotaBytes - row.storedBytes;
+    if (bytes > roomBytes)
+      return describeShortage(bytes, roomBytes, `Raise the quota of pool ${row.name}`);
+  }
+  // Pools that share an OSD share its space, so their loads add up.
+  for (const osd of map.osds.keys()) {
+    const sharing = pools.filter(({ osds }) => osds.has(osd));
+    const load = sharing.reduce((sum, each) => sum + each.load, 0);
+    const bytes = sharing.reduce((sum, each) => sum + each.bytes, 0);
+    if (load > 1)
+      return describeShortage(bytes, Math.floor(bytes / load), "Add disks or free other space");
+  }
+  return undefined;
+}
+
+function describeShortage(neededBytes: number, roomBytes: number, remedy: string): string {
+  const room = formatBytes(Math.max(0, roomBytes));
+  return `the restore needs ${formatBytes(neededBytes)}, but only ${room} fit\n  ${remedy}, and repeat it.`;
 }

@@ -103,8 +103,8 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     name: "disk-replacement/counts-on-failed-disk",
     invariant: "O14: copies on a failed disk do not count, even if its OSD is up.",
     file: "admin/cluster/replace-osd.ts",
-    find: "|| isWorking(disk) ||",
-    replace: "|| true ||",
+    find: "!isRunningPeer || isWorking(disk)",
+    replace: "!isRunningPeer || true",
     killedBy: { test: AGENT, title: "outlived its disk" },
   },
   {
