@@ -80,18 +80,29 @@ const needsReminder = ({ severity, codes }: Incident): boolean =>
 const endHoldOf = ({ endCount }: Timing): number =>
   exponentialBackoffMs(endCount, END_HOLD_MS, MAX_END_HOLD_MS);
 
-/** A host that is down cannot report its disks, and its incident absorbs the checks of others. */
+/** Whether the incident is open, or the observation cannot show that it has ended. */
 function mayBeOpen(id: string, codes: readonly string[], { incidents, pendingCodes }: Observation) {
-  const hosts = incidents.filter((each) => each.id.startsWith("host:") && !id.startsWith("host:"));
-  const hidden = [...pendingCodes, ...hosts.flatMap((host) => host.codes)];
-  if (hosts.length > 0 && id.startsWith("osd:")) return true;
-  return incidents.some((each) => each.id === id) || codes.some((code) => hidden.includes(code));
+  if (incidents.some((each) => each.id === id)) return true;
+  if (codes.some((code) => pendingCodes.includes(code))) return true;
+  if (isAboutHost(id)) return false;
+  const hosts = incidents.filter((each) => isAboutHost(each.id));
+  // A host that is down cannot report its disks.
+  if (hosts.length > 0 && isAboutOsd(id)) return true;
+  // A host's incident absorbs the health checks of other incidents.
+  return hosts.some((host) => host.codes.some((code) => codes.includes(code)));
+}
+
+const isAboutHost = (incidentId: string): boolean => incidentId.startsWith("host:");
+const isAboutOsd = (incidentId: string): boolean => incidentId.startsWith("osd:");
+
+function needsOperator({ isMuted, isExpected, nextStep }: Incident): boolean {
+  return !isMuted && !isExpected && nextStep !== NO_ACTION;
 }
 
 export class AlertState {
   record: DeliveryRecord;
   readonly #timings = new Map<string, Timing>();
-  /** The incidents that need the owner. */
+  /** The incidents that need the operator. */
   #active: readonly Incident[] = [];
   #observedAtMs: number | undefined;
 
@@ -101,12 +112,13 @@ export class AlertState {
 
   observe(observation: Observation, nowMs: number): void {
     const { incidents, isComplete } = observation;
-    const elapsedMs = Math.round(Math.min(nowMs - (this.#observedAtMs ?? nowMs), MAX_STEP_MS));
+    const previousMs = this.#observedAtMs ?? nowMs;
+    const elapsedMs = Math.round(Math.min(nowMs - previousMs, MAX_STEP_MS));
     this.#observedAtMs = nowMs;
     if (!isComplete) return;
     const { entries, quietMs, lastError } = this.record;
     this.#active = incidents
-      .filter((each) => !each.isMuted && !each.isExpected && each.nextStep !== NO_ACTION)
+      .filter(needsOperator)
       // A message that tells a destination of its own failure would be outdated on arrival.
       .filter(({ codes }) => !(lastError && codes.includes("ALERT_FAILED")));
     for (const incident of this.#active) {
@@ -137,12 +149,16 @@ export class AlertState {
     const notices: Notice[] = [];
     let room = MAX_INCIDENTS - entries.size;
     for (const incident of this.#active) {
-      const sentLevel = entries.get(incident.id)?.level;
-      const worseMs = this.#timingOf(incident.id).activeMs[(sentLevel ?? 0) + 1] ?? 0;
-      const isHeld = worseMs + earlyMs < OPEN_HOLD_MS;
-      if (sentLevel === undefined && (isHeld || room-- <= 0)) continue;
-      const event = isHeld ? "ongoing" : "worsened";
-      notices.push({ ...incident, event: sentLevel ? event : "opened" });
+      const entry = entries.get(incident.id);
+      const sentLevel = entry?.level ?? 0;
+      const aboveSentLevelMs = this.#timingOf(incident.id).activeMs[sentLevel + 1] ?? 0;
+      const isHeld = aboveSentLevelMs + earlyMs < OPEN_HOLD_MS;
+      if (entry === undefined) {
+        if (isHeld || room <= 0) continue;
+        room -= 1;
+      }
+      if (sentLevel === 0) notices.push({ ...incident, event: "opened" });
+      else notices.push({ ...incident, event: isHeld ? "ongoing" : "worsened" });
     }
     for (const [id, { headline }] of entries) {
       const timing = this.#timingOf(id);

@@ -55,6 +55,7 @@ export function startAlerts(
       // If the record is damaged, the known destinations keep running and are told so.
       const destinations = await readDestinations(options);
       setDestinations(destinations);
+      // Delete the delivery records of removed destinations.
       const ids = [JOURNAL, ...destinations.map(({ id }) => id)];
       const stored = await ignoreError("NONODE", client.getChildren(ALERT_DELIVERY_PATH));
       for (const id of stored?.children ?? [])

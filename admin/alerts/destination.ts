@@ -58,11 +58,10 @@ export function parseDestination({ id, name, ca, ...input }: DestinationInput): 
   const password = input.password || decodeComponent(url.password);
   url.username = "";
   url.password = "";
-  const httpKind = ALERT_KINDS.find((each) => each === prefix) ?? KINDS_BY_HOST.get(url.host);
   const destination: Destination = {
     id,
     name,
-    kind: scheme.startsWith("smtp") ? "mail" : (httpKind ?? "webhook"),
+    kind: inferKind(scheme, prefix, url.host),
     url: new Secret(url.href),
     user,
     password: password ? new Secret(password) : undefined,
@@ -73,6 +72,12 @@ export function parseDestination({ id, name, ca, ...input }: DestinationInput): 
   return destination;
 }
 
+function inferKind(scheme: string, prefix: string | undefined, host: string): Destination["kind"] {
+  if (scheme.startsWith("smtp")) return "mail";
+  const namedKind = ALERT_KINDS.find((each) => each === prefix);
+  return namedKind ?? KINDS_BY_HOST.get(host) ?? "webhook";
+}
+
 function findProblem(destination: Destination, url: URL): string | undefined {
   const { kind, user = "", password, ca } = destination;
   if (user.length + (password?.reveal().length ?? 0) > MAX_CREDENTIAL_LENGTH)
@@ -81,9 +86,10 @@ function findProblem(destination: Destination, url: URL): string | undefined {
   if (user && !password) return "the URL has a user name; also give a password (--password -)";
   if (kind !== "mail") return findUrlProblem({ url: url.href, ca });
   if (password && !user) return "a password needs a user name, as in smtp://USER@SERVER";
-  const isKnown = ["to", "from,to"].includes([...url.searchParams.keys()].sort().join());
+  const parameters = [...url.searchParams.keys()].sort().join();
+  const hasValidParameters = parameters === "to" || parameters === "from,to";
   const { to, from } = readMailAddresses(destination);
-  if (!isKnown || !MAIL_ADDRESS.test(to) || !MAIL_ADDRESS.test(from))
+  if (!hasValidParameters || !MAIL_ADDRESS.test(to) || !MAIL_ADDRESS.test(from))
     return "a mail URL must end with ?to=ADDRESS or ?to=ADDRESS&from=ADDRESS";
   // The rules for the length, the host and the CA are those of HTTPS.
   return findUrlProblem({ url: url.href.replace(url.protocol, "https:"), ca });
@@ -93,7 +99,8 @@ export function readMailAddresses({ url, user }: Destination) {
   // In a mail address, "+" does not stand for a space.
   const { searchParams } = new URL(url.reveal().replaceAll("+", "%2B"));
   const to = searchParams.get("to") ?? "";
-  return { to, from: searchParams.get("from") ?? (user?.includes("@") ? user : to) };
+  const defaultSender = user?.includes("@") ? user : to;
+  return { to, from: searchParams.get("from") ?? defaultSender };
 }
 
 /** Describes the receiver without any secret (invariant A13). */

@@ -43,7 +43,8 @@ const DAMAGED_RECORD: DeliveryRecord = {
 };
 
 export function decodeDeliveryRecord(data: Uint8Array | undefined): DeliveryRecord {
-  return data === undefined ? EMPTY_RECORD : (tryDecode(deliveryRecord, data) ?? DAMAGED_RECORD);
+  if (data === undefined) return EMPTY_RECORD;
+  return tryDecode(deliveryRecord, data) ?? DAMAGED_RECORD;
 }
 
 export interface DispatcherOptions {
@@ -102,19 +103,38 @@ class DeliveryJob {
   }
 
   async run(signal: AbortSignal, alerts: JobAlerts): Promise<void> {
-    const { id, name, kind, clock, reportsMissed, load, observe } = this.#options;
-    if (this.#state === undefined) this.#saved = decodeDeliveryRecord(await load(id));
-    this.#state ??= new AlertState(this.#saved);
-    const state = this.#state;
+    const { name, kind, clock, reportsMissed, observe } = this.#options;
+    const state = await this.#loadState();
     const observation = await observe();
-    if (kind !== "heartbeat") state.observe(observation, clock.nowMs());
-    // Only a delivery can clear the error.
-    const hasMessage = state.isDue || (reportsMissed && state.record.lastError !== undefined);
-    const isDue = kind === "heartbeat" || (hasMessage && observation.isComplete);
-    if (isDue && clock.nowMs() >= this.#nextSendAtMs) await this.#deliver(state, signal);
-    if (kind !== "heartbeat" && clock.nowMs() >= this.#nextSendAtMs) await this.#announce(state);
+    if (kind === "heartbeat") {
+      // A heartbeat is sent at every interval, and carries no incidents or announcements.
+      if (this.#maySend()) await this.#deliver(state, signal);
+    } else {
+      state.observe(observation, clock.nowMs());
+      // Only a delivery can clear the error.
+      const mustClearError = reportsMissed && state.record.lastError !== undefined;
+      const hasMessage = state.isDue || mustClearError;
+      if (hasMessage && observation.isComplete && this.#maySend())
+        await this.#deliver(state, signal);
+      if (this.#maySend()) await this.#announce(state);
+    }
     await this.#save(state, signal);
     if (state.record.lastError) alerts.raise("ALERT_FAILED", `${name}: ${state.record.lastError}`);
+  }
+
+  /** Only the first call reads the delivery record. */
+  async #loadState(): Promise<AlertState> {
+    if (this.#state === undefined) {
+      const { id, load } = this.#options;
+      this.#saved = decodeDeliveryRecord(await load(id));
+      this.#state = new AlertState(this.#saved);
+    }
+    return this.#state;
+  }
+
+  /** Whether the pause after the previous attempt has ended. */
+  #maySend(): boolean {
+    return this.#options.clock.nowMs() >= this.#nextSendAtMs;
   }
 
   async #deliver(state: AlertState, signal: AbortSignal): Promise<void> {
@@ -122,15 +142,19 @@ class DeliveryJob {
     const notices = state.listNotices();
     if (reportsMissed) state.markPending(notices);
     await this.#save(state, signal);
-    if (await this.#send(state, notices)) state.markDelivered(notices);
+    const isAccepted = await this.#send(state, notices);
+    if (isAccepted) state.markDelivered(notices);
   }
 
   async #announce(state: AlertState): Promise<void> {
     const { id, announcements } = this.#options;
-    const batch = (await announcements?.listUnsent(id))?.slice(0, ANNOUNCEMENTS_PER_MESSAGE) ?? [];
+    if (announcements === undefined) return;
+    const unsent = await announcements.listUnsent(id);
+    const batch = unsent.slice(0, ANNOUNCEMENTS_PER_MESSAGE);
     const last = batch.at(-1);
-    if (last && (await this.#send(state, batch.map(toNotice))))
-      await announcements?.markSent(id, last.number);
+    if (last === undefined) return;
+    const isAccepted = await this.#send(state, batch.map(toNotice));
+    if (isAccepted) await announcements.markSent(id, last.number);
   }
 
   /** Returns whether the receiver accepted the message. */
@@ -143,7 +167,8 @@ class DeliveryJob {
     } catch (error) {
       state.record = { ...state.record, lastError: messageOf(error) };
       const maxMs = kind === "heartbeat" ? pauseMs : MAX_RETRY_MS;
-      pauseMs = exponentialBackoffMs(this.#failureCount++, FIRST_RETRY_MS, maxMs);
+      pauseMs = exponentialBackoffMs(this.#failureCount, FIRST_RETRY_MS, maxMs);
+      this.#failureCount += 1;
     }
     this.#nextSendAtMs = clock.nowMs() + pauseMs;
     return this.#failureCount === 0;

@@ -45,11 +45,18 @@ export function followJournal(client: ZooKeeperClient, log: Log): void {
     client,
     async reconcile() {
       const stat = await client.exists(ALERT_JOURNAL_PATH, { watch: reconciler.trigger });
-      if (stat && copiedZxid !== undefined && stat.mzxid !== copiedZxid)
-        await writeJournal((await client.getData(ALERT_JOURNAL_PATH)).data).catch(warn);
+      // Lines that were published before the first call are not copied.
+      const isFirstCall = copiedZxid === undefined;
+      const hasNewLines = stat !== undefined && stat.mzxid !== copiedZxid;
+      if (hasNewLines && !isFirstCall) {
+        const { data } = await client.getData(ALERT_JOURNAL_PATH);
+        await writeJournal(data).catch(warn);
+      }
       copiedZxid = stat?.mzxid ?? 0;
     },
-    onStatus: ({ status }) => status === "closed" && reconciler.stop(),
+    onStatus({ status }) {
+      if (status === "closed") reconciler.stop();
+    },
     onFailure: warn,
   });
 }

@@ -46,18 +46,21 @@ export const createAlert = defineOperation({
   async run(context, { replace, ...input }) {
     if (replace) requireCli(context, "replace an alert destination");
     const added = parseDestination({ ...input, id: randomUUID() });
-    const ifDamaged: [] | undefined = replace ? [] : undefined;
+    const ifDamaged = replace ? "discard" : "throw";
     const before = await readDestinations(context.session, ifDamaged);
-    const old = before.find(({ name }) => replace && name === added.name);
+    const old = replace ? before.find(({ name }) => name === added.name) : undefined;
     const add = (all: readonly Destination[]) => withDestination(all, added, old?.id);
-    add(before); // Refuses before a message is sent.
+    // A name conflict or a full list must throw before the test message is sent.
+    add(before);
     await sendTest(added, "Nothing was changed.");
     // A replacement gets the announcements that its predecessor missed, and a new destination none.
     const { entries, cursors } = await readAnnouncements(context.session.client);
     const cursor = old ? cursors.get(old.id) : entries.at(-1)?.number;
     if (cursor) await markAnnounced(context.session.client, added.id, cursor);
     await updateDestinations(context.session, add, ifDamaged);
-    return { ...toView(added), warning: old && (await sendLastNote(context, old, "replaced")) };
+    if (old === undefined) return { ...toView(added), warning: undefined };
+    const warning = await sendLastNote(context, old, "replaced");
+    return { ...toView(added), warning };
   },
   audit: (_, { name, kind, target }) => `set alert destination ${name} to ${kind} ${target}`,
 });

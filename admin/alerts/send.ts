@@ -36,8 +36,10 @@ export interface Message {
 /** Returns the headline, followed by the other paragraphs. */
 export function describeNotice(notice: Notice): string[] {
   const lines = [`${PREFIXES[notice.event]}${notice.headline}.`];
-  if (notice.event !== "resolved" && notice.event !== "announced")
-    lines.push(...describeIncident(notice), ...(notice.command ? [`  ${notice.command}`] : []));
+  if (notice.event !== "resolved" && notice.event !== "announced") {
+    lines.push(...describeIncident(notice));
+    if (notice.command) lines.push(`  ${notice.command}`);
+  }
   return lines.map(sanitize);
 }
 
@@ -61,15 +63,22 @@ export function composeNote(text: string): Message {
 
 /** Throws FAILED, without a cause and without secrets (invariant A13). */
 export async function sendMessage(destination: Destination, message: Message): Promise<void> {
-  await (destination.kind === "mail" ? sendMail : post)(destination, message).catch((error) => {
-    const password = destination.password?.reveal();
-    const text = password ? messageOf(error).replaceAll(password, REDACTED) : messageOf(error);
-    const reason = toWellFormed(truncate(sanitize(text), MAX_ERROR_LENGTH));
-    const isUntrusted = /self.signed|unable to (?:verify|get)/.test(text);
-    const advice = isUntrusted ? "; give the server's CA certificate (--ca-file)" : "";
-    const problem = `cannot send to ${describeTarget(destination)}: ${reason}${advice}`;
-    throw new OperationError("FAILED", problem);
-  });
+  try {
+    if (destination.kind === "mail") await sendMail(destination, message);
+    else await post(destination, message);
+  } catch (error) {
+    throw toRedactedError(destination, error);
+  }
+}
+
+function toRedactedError(destination: Destination, error: unknown): OperationError {
+  const password = destination.password?.reveal();
+  const text = password ? messageOf(error).replaceAll(password, REDACTED) : messageOf(error);
+  const reason = toWellFormed(truncate(sanitize(text), MAX_ERROR_LENGTH));
+  const isUntrusted = /self.signed|unable to (?:verify|get)/.test(text);
+  const advice = isUntrusted ? "; give the server's CA certificate (--ca-file)" : "";
+  const problem = `cannot send to ${describeTarget(destination)}: ${reason}${advice}`;
+  return new OperationError("FAILED", problem);
 }
 
 async function sendMail(destination: Destination, { title, text }: Message): Promise<void> {
@@ -80,9 +89,10 @@ async function sendMail(destination: Destination, { title, text }: Message): Pro
   // Other mail uses opportunistic TLS (RFC 7435), because relays rarely have a valid certificate.
   const needsTls = secure || password !== undefined || ca !== undefined;
   const startTlsPort = user ? SMTP_PORTS.submission : SMTP_PORTS.relay;
+  const defaultPort = secure ? SMTP_PORTS.tls : startTlsPort;
   const transport = createTransport({
     host: url.hostname.replaceAll(/[[\]]/g, ""),
-    port: Number(url.port) || (secure ? SMTP_PORTS.tls : startTlsPort),
+    port: Number(url.port) || defaultPort,
     secure,
     requireTLS: needsTls,
     tls: { ca, rejectUnauthorized: needsTls },
@@ -127,8 +137,10 @@ function formatRequest(kind: Destination["kind"], message: Message) {
       const priority = isUrgent ? "high" : "default";
       return { body: text, headers: { "content-type": "text/plain", title: "Kelp", priority } };
     }
+    case "webhook":
+      return { body: JSON.stringify({ ...message, host: hostname() }) };
     default:
-      return { body: JSON.stringify({ ...(kind === "webhook" && message), host: hostname() }) };
+      return { body: JSON.stringify({ host: hostname() }) };
   }
 }
 

@@ -30,7 +30,7 @@ export const listReminders = defineOperation({
     const agents = await readRegistrations(client, "agent");
     if ([...agents].some(([name, { uuid }]) => name !== uuid)) return [];
     const saved = await readNode(client, SAVED_KEY_PATH);
-    const destinations = await readDestinations({ client, keyring }, []);
+    const destinations = await readDestinations({ client, keyring }, "discard");
     const isDone = {
       KEY_UNSAVED: saved && equalBytes(saved.data, keyIdOf(keyring)),
       NO_ALERTS: destinations.some(({ kind }) => kind !== "heartbeat"),

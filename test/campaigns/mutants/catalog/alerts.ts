@@ -64,8 +64,8 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     name: "alerts/damaged-list-is-empty",
     invariant: "A13: a damaged list is an error.",
     file: "admin/alerts/destination-store.ts",
-    find: "?? ifDamaged;",
-    replace: "?? ifDamaged ?? [];",
+    find: 'if (ifDamaged === "discard") return [];',
+    replace: "if (ifDamaged) return [];",
     killedBy: { test: commands, title: "damaged list" },
   },
   {
