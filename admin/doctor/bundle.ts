@@ -91,11 +91,9 @@ function formatEntry(directory: string, name: string, text: string): Buffer {
   const size = Buffer.byteLength(text);
   const entry = Buffer.alloc(BLOCK_SIZE * (1 + Math.ceil(size / BLOCK_SIZE)));
   const octal = (value: number, width: number) => `${value.toString(8).padStart(width - 1, "0")}\0`;
-  const [mode, owner, mtime] = [
-    octal(0o600, 8),
-    octal(0, 8),
-    octal(Math.floor(Date.now() / 1_000), 12),
-  ];
+  const mode = octal(0o600, 8);
+  const owner = octal(0, 8);
+  const mtime = octal(Math.floor(Date.now() / 1_000), 12);
   entry.write(name, 0, 100);
   // The checksum field counts as eight spaces. It is followed by the type flag.
   entry.write(`${mode}${owner}${owner}${octal(size, 12)}${mtime}${" ".repeat(8)}0`, 100);

@@ -83,23 +83,42 @@ const HEALTH_TOPICS: Readonly<Record<string, keyof typeof CHECKS>> = {
 export function diagnose(survey: Survey, wallMs: number): Diagnosis {
   const health = survey.cluster.value?.health.value?.checks ?? [];
   const checks = Object.entries(CHECKS).map(([name, run]) => {
-    const all = health
-      .filter(({ code, isMuted }) => !isMuted && (HEALTH_TOPICS[code] ?? "cluster") === name)
+    const fromHealth = health
+      .filter(({ code, isMuted }) => !isMuted && topicOf(code) === name)
       .map(({ code, summary }) =>
         problem(code, "cluster", summary, "Follow the advice of kelp health --detail."),
       );
-    const check = run(survey, wallMs);
-    let step = check.next();
-    for (; !step.done; step = check.next()) all.push(step.value);
-    const select = (level: Finding["level"]) => all.filter((each) => each.level === level);
-    const [problems, gaps] = [select("problem"), select("unchecked")];
-    const status = problems.length > 0 ? "problem" : gaps.length > 0 ? "incomplete" : "ok";
-    const findings = [...problems, ...gaps, ...select("note")].slice(0, MAX_FINDINGS);
-    const omitted =
-      all.length > MAX_FINDINGS ? `; ${all.length - MAX_FINDINGS} findings omitted` : "";
-    return { name, status, summary: step.value + omitted, findings } as const;
+    const { findings, summary } = runToEnd(run(survey, wallMs));
+    return { name, ...summarizeFindings([...fromHealth, ...findings], summary) };
   });
   return { checks };
+}
+
+function topicOf(healthCode: string): keyof typeof CHECKS {
+  return HEALTH_TOPICS[healthCode] ?? "cluster";
+}
+
+function runToEnd(check: Check): { findings: Finding[]; summary: string } {
+  const findings: Finding[] = [];
+  for (;;) {
+    const step = check.next();
+    if (step.done) return { findings, summary: step.value };
+    findings.push(step.value);
+  }
+}
+
+/** Derives the status of a check, and keeps its most serious findings. */
+function summarizeFindings(all: readonly Finding[], summary: string) {
+  const problems = all.filter(({ level }) => level === "problem");
+  const gaps = all.filter(({ level }) => level === "unchecked");
+  const notes = all.filter(({ level }) => level === "note");
+  let status: Diagnosis["checks"][number]["status"] = "ok";
+  if (problems.length > 0) status = "problem";
+  else if (gaps.length > 0) status = "incomplete";
+  const findings = [...problems, ...gaps, ...notes].slice(0, MAX_FINDINGS);
+  const omittedCount = all.length - findings.length;
+  const omitted = omittedCount > 0 ? `; ${omittedCount} findings omitted` : "";
+  return { status, summary: summary + omitted, findings };
 }
 
 function* listUnreported({ hosts, hostListError }: Survey): Generator<Finding> {
@@ -144,10 +163,11 @@ type NamedClock = typeof OWN_CLOCK;
  */
 function chooseReference(clocks: readonly NamedClock[]): NamedClock {
   const withNtp = clocks.filter(({ hasNtp }) => hasNtp);
-  const voters = withNtp.length > 0 || clocks.length === 1 ? withNtp : [...clocks];
+  if (withNtp.length === 0 && clocks.length === 1) return OWN_CLOCK;
+  const voters = withNtp.length > 0 ? withNtp : [...clocks];
   if (voters.length % 2 === 0) voters.push(OWN_CLOCK);
   voters.sort((left, right) => left.offsetMs - right.offsetMs);
-  return voters[voters.length >> 1] ?? OWN_CLOCK;
+  return voters[Math.floor(voters.length / 2)] ?? OWN_CLOCK;
 }
 
 function* checkClocks(survey: Survey): Check {
@@ -163,10 +183,11 @@ function* checkClocks(survey: Survey): Check {
     yield problem("CLOCK_OFFSET", name, text, ENABLE_NTP);
   }
   for (const { name, report } of survey.hosts) {
-    if (!report?.isJoined || report.isClockSynchronized) continue;
-    yield report.isClockSynchronized === false
-      ? problem("CLOCK_NOT_SYNCHRONIZED", name, "NTP does not set its clock", ENABLE_NTP)
-      : unchecked(name, "timedatectl reports no NTP status", "Check that an NTP client runs.");
+    if (!report?.isJoined) continue;
+    if (report.isClockSynchronized === undefined)
+      yield unchecked(name, "timedatectl reports no NTP status", "Check that an NTP client runs.");
+    else if (!report.isClockSynchronized)
+      yield problem("CLOCK_NOT_SYNCHRONIZED", name, "NTP does not set its clock", ENABLE_NTP);
   }
   yield* listUnreported(survey);
   return `${formatQuantity(samples.length, "clock")} read`;
@@ -189,19 +210,24 @@ function* checkPorts(survey: Survey): Check {
 function* checkListeners(host: HostSurvey, hosts: readonly HostSurvey[]): Generator<Finding> {
   const listeners = (host.report?.listeners ?? []).map((listener) => {
     const address = addressOn(host, listener.port);
-    return { address, own: host.ports.get(address), ...listener };
+    return { address, localOutcome: host.ports.get(address), ...listener };
   });
-  const closed = listeners.filter(({ own, mayBeClosed }) => own && own !== "open" && !mayBeClosed);
-  for (const [name, { address, own }] of new Map(
-    closed.toReversed().map((each) => [each.name, each]),
-  )) {
+  const probed = listeners.filter(({ localOutcome }) => localOutcome);
+  const closed = probed.filter((each) => each.localOutcome !== "open" && !each.mayBeClosed);
+  // Each daemon is reported once. The reversal makes the map keep its first closed port.
+  const closedByDaemon = new Map(closed.toReversed().map((each) => [each.name, each]));
+  for (const [name, { address, localOutcome }] of closedByDaemon) {
+    const text = `${address} accepts no local connection (${localOutcome})`;
     const fix = `Read the end of log/${name}.log in Kelp's directory on ${host.name}.`;
-    yield problem("PORT_CLOSED", name, `${address} accepts no local connection (${own})`, fix);
+    yield problem("PORT_CLOSED", name, text, fix);
   }
   for (const peer of hosts.filter(({ ports }) => ports.has(host.address))) {
-    const blocked = listeners.filter(
-      ({ address, own }) => own && ![undefined, "open", own].includes(peer.ports.get(address)),
-    );
+    const blocked = probed.filter(({ address, localOutcome }) => {
+      const outcome = peer.ports.get(address);
+      const hasFailed = outcome !== undefined && outcome !== "open";
+      // If the host itself gets the same error, no firewall is to blame.
+      return hasFailed && outcome !== localOutcome;
+    });
     if (blocked.length === 0) continue;
     const names = blocked.map(({ name, port }) => `${port} (${name})`).join(", ");
     const ports = blocked.map(({ port }) => port).join(",");
@@ -242,10 +268,15 @@ function* checkRuntime(survey: Survey, wallMs: number): Check {
   for (const { name, report } of survey.hosts) {
     if (report === undefined) continue;
     const version = /Node v([\d.]{1,16})/.exec(report.software)?.[1];
-    if (version === undefined) yield unchecked(name, "its agent reports no Node version");
-    else versions.add(`Node ${version}`);
-    const text = version && describeEndOfLife(version, wallMs);
-    if (text) yield (report.isJoined ? problem : note)("NODE_END_OF_LIFE", name, text, fix);
+    if (version === undefined) {
+      yield unchecked(name, "its agent reports no Node version");
+      continue;
+    }
+    versions.add(`Node ${version}`);
+    const text = describeEndOfLife(version, wallMs);
+    if (text === undefined) continue;
+    const toFinding = report.isJoined ? problem : note;
+    yield toFinding("NODE_END_OF_LIFE", name, text, fix);
   }
   yield* listUnreported(survey);
   return [...versions].join(", ") || "unknown";
@@ -312,8 +343,11 @@ function* checkCertificates(survey: Survey, wallMs: number): Check {
 
 function* checkEndpoint({ cluster }: Survey): Check {
   const { value, error } = cluster.value?.endpoint ?? { error: "this needs a quorum" };
-  if (error !== undefined) yield unchecked("cluster", error);
-  if (value === undefined) return error === undefined ? "none is set" : "unknown";
+  if (error !== undefined) {
+    yield unchecked("cluster", error);
+    return "unknown";
+  }
+  if (value === undefined) return "none is set";
   const { name, port, addresses, expectedIps, subdomain, verification } = value;
   const fixDns = `Point the DNS records ${name} and *.${name} at ${expectedIps.join(", ") || "the gateways or your proxy"}.`;
   if (addresses.error !== undefined) {
@@ -353,7 +387,8 @@ function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
 
 function* checkBackups({ cluster }: Survey): Check {
   yield* listUnprotected(cluster);
-  const state = cluster.value?.health.value && cluster.value.snapshots.value;
+  const hasController = cluster.value?.health.value !== undefined;
+  const state = hasController ? cluster.value?.snapshots.value : undefined;
   if (state === undefined) yield unchecked("cluster", "this needs the controller");
   if (state === "external")
     yield unchecked("cluster", "the coordinator is not Kelp's monitors", "Back up ZooKeeper.");

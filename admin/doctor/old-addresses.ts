@@ -16,6 +16,7 @@ import { formatBucketName } from "../view/buckets.ts";
 
 const SEARCH_TIMEOUT_MS = 30_000;
 
+/** Reports `subject`, with the command `fix`, if `text` contains an old address. */
 type Check = (subject: string, text: string | undefined, fix: string) => void;
 
 const SOURCES: Record<string, (context: OperationContext, check: Check) => Promise<void>> = {
@@ -45,15 +46,18 @@ const SOURCES: Record<string, (context: OperationContext, check: Check) => Promi
         check(`policy of key ${accessKey}`, policy, `${fix} --access-key ${accessKey}`);
     }
     for await (const bucket of (await openIndex(context)).buckets.listAll()) {
-      const [name, policy] = [formatBucketName(bucket), bucket.settings.get("policy")];
+      const name = formatBucketName(bucket);
+      const policy = bucket.settings.get("policy");
       const fix = `kelp bucket policy ${name} FILE`;
       check(`policy of bucket ${name}`, policy && decodeUtf8Lossy(policy), fix);
     }
   },
   async "remotes and webhooks"(context, check) {
-    for (const { name, url } of await (await openRemotes(context)).list())
+    const remotes = await openRemotes(context);
+    for (const { name, url } of await remotes.list())
       check(`remote ${name}`, new URL(url).hostname, `kelp remote set ${name} --url URL`);
-    for (const { webhook } of (await (await openWebhooks(context)).list()) ?? [])
+    const webhooks = await openWebhooks(context);
+    for (const { webhook } of (await webhooks.list()) ?? [])
       check(`webhook ${webhook.name}`, new URL(webhook.url).hostname, "kelp bucket webhook --help");
   },
 };
@@ -80,22 +84,30 @@ export const listOldAddresses = defineOperation({
   audit: "read-only",
 });
 
-/** The old prefix length is unknown, so this assumes that of the new subnet, or else /24 or /64. */
+/**
+ * Returns a function that lists the addresses and ranges in a text that the hosts have left. The old
+ * prefix length is unknown, so this assumes that of the new subnet, or else /24 or /64.
+ */
 export function createOldAddressFilter(moves: readonly AddressChange[]) {
   const local = listLocalAddresses().flatMap(({ cidr }) => cidr ?? []);
-  const tests = moves.map(({ from, to }) => {
+  const subnetMoves = moves.map(({ from, to }) => {
     const subnet = local.find((cidr) => overlaps(cidr, to));
-    const prefix = subnet?.split("/")[1] ?? (to.includes(":") ? 64 : 24);
-    return (range: string) =>
-      (overlaps(range, from) && !overlaps(range, to)) ||
-      (overlaps(range, `${from}/${prefix}`) && !overlaps(range, `${to}/${prefix}`));
+    const defaultPrefix = to.includes(":") ? 64 : 24;
+    const prefix = subnet?.split("/")[1] ?? defaultPrefix;
+    return { from: `${from}/${prefix}`, to: `${to}/${prefix}` };
   });
-  return (text: string): string[] =>
-    [...new Set(text.match(/[\w.:/]+/g))].filter((word) => tests.some((isOld) => isOld(word)));
+  const allMoves = [...moves, ...subnetMoves];
+  const isOld = (range: string) =>
+    allMoves.some(({ from, to }) => overlaps(range, from) && !overlaps(range, to));
+  return (text: string): string[] => {
+    const words = new Set(text.match(/[\w.:/]+/g));
+    return [...words].filter(isOld);
+  };
 }
 
 function overlaps(left: string, right: string): boolean {
-  const [first, second] = [parseIpRange(left), parseIpRange(right)];
+  const first = parseIpRange(left);
+  const second = parseIpRange(right);
   if (first === undefined || second === undefined) return false;
   return first.start.match(second.start, Math.min(first.bits, second.bits));
 }

@@ -26,21 +26,17 @@ export const surveyCluster = defineOperation({
   input: {},
   output: "internal",
   async run(context): Promise<Survey> {
-    const { value, error } = await attempt(listHosts(context));
-    if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
+    const { value: agents, error } = await attempt(listHosts(context));
+    if (agents === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
     const [hosts, health, snapshots, endpoint, protection, reminders, exposures] =
       await Promise.all([
-        surveyHosts(context.session, value),
-        attempt(
-          context
-            .request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS)
-            .then(({ health }) => health),
-        ),
+        surveyHosts(context.session, agents),
+        attempt(readHealth(context)),
         attempt(readSnapshotState(context)),
         attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
         readProtection(context, STEP_TIMEOUT_MS),
         attempt(listReminders.run(context, {})),
-        attempt(surveyExposures(context, value), 2 * STEP_TIMEOUT_MS),
+        attempt(surveyExposures(context, agents), 2 * STEP_TIMEOUT_MS),
       ]);
     return {
       hosts,
@@ -93,6 +89,11 @@ async function listHosts({ session: { client } }: OperationContext): Promise<Nam
   return [...agents.values()];
 }
 
+async function readHealth(context: OperationContext) {
+  const { health } = await context.request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS);
+  return health;
+}
+
 /** Snapshots that are on but fail raise the health check SNAPSHOT_STALE. */
 async function readSnapshotState(context: OperationContext) {
   const central = await listCentralConfig(context.session.client);
@@ -104,5 +105,6 @@ async function readSnapshotState(context: OperationContext) {
 
 async function sampleEndpoint({ session: { client, keyring } }: OperationContext) {
   const endpoint = await readEndpoint(client);
-  return endpoint && (await probeEndpoint(endpoint, await keyring.exportAuthorities()));
+  if (endpoint === undefined) return undefined;
+  return await probeEndpoint(endpoint, await keyring.exportAuthorities());
 }

@@ -66,6 +66,12 @@ export function addressOn({ address }: AgentLocation, port: number): string {
   return formatAddress(parseAddress(address).host, port);
 }
 
+/** Without a report, only the address of the host's agent is known. */
+function listProbedAddresses(host: HostSurvey): string[] {
+  if (host.report === undefined) return [host.address];
+  return host.report.listeners.map(({ port }) => addressOn(host, port));
+}
+
 export async function surveyHosts(
   access: AgentAccess,
   agents: readonly NamedAgent[],
@@ -88,20 +94,20 @@ export async function surveyHosts(
   };
   const probe = async (host: HostSurvey, index: number): Promise<void> => {
     if (host.report === undefined) return;
-    const all = [...hosts.slice(index), ...hosts.slice(0, index)]
-      .slice(0, MAX_PROBED_HOSTS)
-      .flatMap(
-        (peer) => peer.report?.listeners.map(({ port }) => addressOn(peer, port)) ?? peer.address,
-      );
+    const peers = [...hosts.slice(index), ...hosts.slice(0, index)].slice(0, MAX_PROBED_HOSTS);
+    const all = peers.flatMap(listProbedAddresses);
     const message = { type: "probePorts", addresses: all.slice(0, MAX_PORT_PROBES) } as const;
     const response = await request(host, message, REQUEST_TIMEOUT_MS).catch(() => undefined);
     const outcomes = response?.type === "portOutcomes" ? response.outcomes : [];
     for (const [at, address] of all.entries()) host.ports.set(address, outcomes[at]);
   };
   try {
-    await Promise.all(
-      hosts.map((host) => inspect(host).catch((error: Error) => (host.error = error.message))),
+    const inspections = hosts.map((host) =>
+      inspect(host).catch((error: Error) => {
+        host.error = error.message;
+      }),
     );
+    await Promise.all(inspections);
     await Promise.all(hosts.map(probe));
     return hosts;
   } finally {
