@@ -44,18 +44,11 @@ type Cause = Omit<Finding, "weight">;
 
 /** Returns undefined for an idle cluster without a slow disk, a saturated link or a silent OSD. */
 export function findBottleneck(evidence: Evidence): Finding | undefined {
-  const { frame, daemons, slowDisk, silentOsd } = evidence;
+  const { frame } = evidence;
   const weight = totalCostOf(frame) / frame.seconds;
   const { readBytes = 0, writtenBytes = 0 } = frame.storage ?? {};
-  // Other programs can keep the CPU of an idle cluster busy.
   const isActive = Math.max(weight, readBytes + writtenBytes) >= MIN_LOAD;
-  const resource =
-    (slowDisk && describeSlowDisk(slowDisk)) ??
-    findSaturatedLink(daemons) ??
-    (isActive ? (findBusyCpu(daemons) ?? findBusyDisk(daemons)) : undefined) ??
-    (silentOsd
-      ? { id: "unknown", text: `The bottleneck is unknown: ${silentOsd} does not report its load` }
-      : undefined);
+  const resource = findLimitingResource(evidence, isActive);
   const consumer = weight >= MIN_LOAD ? findBusiest(frame) : undefined;
   if (resource === undefined && consumer === undefined) return undefined;
   const clauses = [resource?.text ?? "No disk, link or CPU is saturated", consumer?.text];
@@ -65,6 +58,22 @@ export function findBottleneck(evidence: Evidence): Finding | undefined {
     advice: resource?.advice ?? consumer?.advice,
     weight,
   };
+}
+
+/** Checks the resources in order of precedence. */
+function findLimitingResource(evidence: Evidence, isActive: boolean): Cause | undefined {
+  const { daemons, slowDisk, silentOsd } = evidence;
+  if (slowDisk !== undefined) return describeSlowDisk(slowDisk);
+  const link = findSaturatedLink(daemons);
+  if (link !== undefined) return link;
+  // Other programs can keep the CPU of an idle cluster busy.
+  if (isActive) {
+    const busy = findBusyCpu(daemons) ?? findBusyDisk(daemons);
+    if (busy !== undefined) return busy;
+  }
+  if (silentOsd === undefined) return undefined;
+  const text = `The bottleneck is unknown: ${silentOsd} does not report its load`;
+  return { id: "unknown", text };
 }
 
 /** The cost of all requests and all background work. */
@@ -95,22 +104,33 @@ function findSaturatedLink(daemons: readonly DaemonLoad[]): Cause | undefined {
     });
     if (usage >= SATURATED && usage <= MAX_LINK_USAGE)
       return describe(`${formatPercent(usage)} of its speed`);
-    // This finds a limit that the host cannot see, as in a switch or a cloud. A full queue delays
-    // all of the host's heartbeats, whereas a busy process delays only its own.
-    const minMs = MIN_QUEUE_DELAY_MS[(machine?.cpu ?? 0) < SATURATED ? "idleCpus" : "busyCpus"];
-    const isDelayed = (other: DaemonLoad) =>
-      other.host !== host || (other.delayMs ?? minMs) >= minMs;
-    const isQueued = delayMs >= minMs && daemon.utilization < SATURATED;
-    if (isQueued && traffic >= MIN_QUEUED_TRAFFIC && daemons.every(isDelayed))
+    if (traffic >= MIN_QUEUED_TRAFFIC && isBehindFullQueue(daemon, daemons))
       return describe(`and heartbeats are ${formatLatency(delayMs)} late`);
   }
   return undefined;
 }
 
+/**
+ * Detects a limit that the host cannot see, as in a switch or a cloud. A full queue delays all of the
+ * host's heartbeats, whereas a busy process delays only its own.
+ */
+function isBehindFullQueue(daemon: DaemonLoad, daemons: readonly DaemonLoad[]): boolean {
+  const { host, machine, utilization, delayMs = 0 } = daemon;
+  const hasIdleCpus = (machine?.cpu ?? 0) < SATURATED;
+  const minMs = hasIdleCpus ? MIN_QUEUE_DELAY_MS.idleCpus : MIN_QUEUE_DELAY_MS.busyCpus;
+  const isQueued = delayMs >= minMs && utilization < SATURATED;
+  if (!isQueued) return false;
+  const neighbors = daemons.filter((other) => other.host === host);
+  return neighbors.every((other) => other.delayMs === undefined || other.delayMs >= minMs);
+}
+
 function findBusyCpu(daemons: readonly DaemonLoad[]): Cause | undefined {
-  const [{ host, machine } = {}] = keepLargest(daemons, (each) => each.machine?.cpu ?? 0, 1);
-  if (machine !== undefined && machine.cpu >= SATURATED)
-    return { id: "cpu", text: `The CPUs of ${host} are ${formatPercent(machine.cpu)} busy` };
+  const hostCpuOf = ({ machine }: DaemonLoad) => machine?.cpu ?? 0;
+  const [onBusiestHost] = keepLargest(daemons, hostCpuOf, 1);
+  if (onBusiestHost !== undefined && hostCpuOf(onBusiestHost) >= SATURATED) {
+    const usage = formatPercent(hostCpuOf(onBusiestHost));
+    return { id: "cpu", text: `The CPUs of ${onBusiestHost.host} are ${usage} busy` };
+  }
   const [daemon] = keepLargest(daemons, ({ utilization }) => utilization, 1);
   if (daemon === undefined || daemon.utilization < SATURATED) return undefined;
   const text = `The single thread of ${daemon.name} on ${daemon.host} is ${formatPercent(daemon.utilization)} busy`;
@@ -127,7 +147,9 @@ function findBusyDisk(daemons: readonly DaemonLoad[]): Cause | undefined {
 }
 
 /** Clients and buckets are left out, because their requests also count for these kinds. */
-const DESCRIPTIONS: Partial<Record<Consumer["kind"], (name: string) => [string, string?]>> = {
+const DESCRIPTIONS: Partial<
+  Record<Consumer["kind"], (name: string) => [subject: string, advice?: string]>
+> = {
   user: (name) => [
     `user ${name}`,
     `To limit the user, run kelp user set ${shellQuote(name)} --request-rate N --bandwidth SIZE.`,
@@ -141,13 +163,13 @@ const DESCRIPTIONS: Partial<Record<Consumer["kind"], (name: string) => [string, 
 };
 
 function findBusiest(frame: Frame): Cause | undefined {
-  const candidates = frame.consumers.filter(({ kind }) => kind in DESCRIPTIONS);
   const total = totalCostOf(frame);
-  let [busiest] = keepLargest(candidates, costOf, 1);
-  // Anonymous requests have no user, so they show only as their bucket or client.
-  const others = frame.consumers.filter(({ kind }) => !(kind in DESCRIPTIONS));
+  const candidates = frame.consumers.filter(({ kind }) => kind in DESCRIPTIONS);
   const namedCost = candidates.reduce((sum, each) => sum + costOf(each), 0);
-  if (namedCost < total / 2) [busiest] = keepLargest([...candidates, ...others], costOf, 1);
+  // Anonymous requests have no user, so they show only as their bucket or client.
+  if (namedCost < total / 2)
+    candidates.push(...frame.consumers.filter(({ kind }) => !(kind in DESCRIPTIONS)));
+  const [busiest] = keepLargest(candidates, costOf, 1);
   if (busiest === undefined) return undefined;
   const { kind, name } = busiest;
   const [subject, advice] = DESCRIPTIONS[kind]?.(name) ?? [`${kind} ${name}`];

@@ -53,8 +53,10 @@ export class FrameStore {
   /** Omits the frames that are missing or damaged, or belong to another turn of the ring. */
   async read(slots: readonly Slot[]): Promise<Frame[]> {
     const frames: Frame[] = [];
-    for (let at = 0; at < slots.length; at += FRAMES_PER_OPERATION)
-      frames.push(...(await this.#readBatch(slots.slice(at, at + FRAMES_PER_OPERATION))).frames);
+    for (let at = 0; at < slots.length; at += FRAMES_PER_OPERATION) {
+      const batch = await this.#readBatch(slots.slice(at, at + FRAMES_PER_OPERATION));
+      frames.push(...batch.frames);
+    }
     return frames;
   }
 
@@ -63,13 +65,15 @@ export class FrameStore {
     const slots = added.map(({ track, frame }) => ({ track, startMs: frame.startMs }));
     const { frames, guard } = await this.#readBatch(slots);
     const entries = added.map(({ track, frame }) => {
-      const stored = frames.find((old) => isInSlot(old, { track, startMs: frame.startMs }));
+      const slot = { track, startMs: frame.startMs };
+      const stored = frames.find((old) => isInSlot(old, slot));
       const value = encode(storedFrame, stored ? addFrame(stored, frame) : frame);
-      return { key: keyOf({ track, startMs: frame.startMs }), value };
+      return { key: keyOf(slot), value };
     });
     await this.#operate([guard, { type: "setOmapValues", entries }]);
   }
 
+  /** The `guard` step makes a later write fail if the object has changed since this read. */
   async #readBatch(slots: readonly Slot[]): Promise<{ frames: Frame[]; guard: ObjectStep }> {
     const keys = slots.map(keyOf);
     const [stat, values] = await this.#operate([{ type: "stat" }, { type: "getOmapValues", keys }]);

@@ -105,8 +105,7 @@ export function addFrame(frame: Frame, added: Partial<Frame>): Frame {
     seconds: add(frame.seconds, seconds),
     protocols: mergeBy([...frame.protocols, ...protocols], nameOf, addProtocol),
     consumers: mergeConsumers([...frame.consumers, ...consumers]),
-    storage:
-      frame.storage && storage ? addNumbers(frame.storage, storage) : (storage ?? frame.storage),
+    storage: addStorage(frame.storage, storage),
     hosts: limitDisks(keepLargest(allHosts, ({ samples }) => samples, MAX_HOSTS)),
     marks: keepLargest(allMarks, (mark) => mark.seconds, MAX_MARKS),
   };
@@ -123,6 +122,11 @@ export function addNumbers<T extends object>(left: T, right: T): T {
       sum[field] = add(left[field], right[field] as number) as T[keyof T];
   }
   return sum;
+}
+
+function addStorage(left: Frame["storage"], right: Frame["storage"]): Frame["storage"] {
+  if (left === undefined || right === undefined) return left ?? right;
+  return addNumbers(left, right);
 }
 
 function addProtocol(left: ProtocolLoad, right: ProtocolLoad): ProtocolLoad {
