@@ -156,9 +156,13 @@ class ExportParser {
     if (expected === "nothing") throw this.#corrupt("data follows the checksum");
     if (expected === "root" || expected === "descendant") return this.#parseZnodeOrEnd(body);
     this.#hash.update(body);
-    if (expected === "header") this.#header = decode(exportFileHeader, body);
-    else if (!equalBytes(body, SIGNATURE)) throw this.#fail(NOT_AN_EXPORT);
-    this.#expected = expected === "header" ? "root" : "header";
+    if (expected === "signature") {
+      if (!equalBytes(body, SIGNATURE)) throw this.#fail(NOT_AN_EXPORT);
+      this.#expected = "header";
+    } else {
+      this.#header = decode(exportFileHeader, body);
+      this.#expected = "root";
+    }
     return undefined;
   }
 
@@ -175,9 +179,9 @@ class ExportParser {
     const { root } = this.#header;
     const problem = validatePath(path);
     if (problem !== undefined) throw this.#corrupt(problem);
-    if ((path === root) !== expectsRoot || !isInSubtree(path, root)) {
-      throw this.#corrupt(`unexpected znode ${path}`);
-    }
+    const isDescendant = path !== root && isInSubtree(path, root);
+    const isExpected = expectsRoot ? path === root : isDescendant;
+    if (!isExpected) throw this.#corrupt(`unexpected znode ${path}`);
     this.#hash.update(body);
     this.#expected = "descendant";
     return parsed;

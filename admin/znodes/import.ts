@@ -10,6 +10,7 @@
  * Each pass writes only what differs on the server, so a batch or a whole import can be repeated.
  */
 import { randomUUID } from "node:crypto";
+import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { sanitize } from "../../cluster/base/format.ts";
@@ -38,6 +39,7 @@ import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { isMasked } from "./export.ts";
 import type { ExportedZnode, ExportFile } from "./export-file.ts";
 import {
+  isInSubtree,
   MAX_BATCH_ZNODES,
   retry,
   SYSTEM_PATH,
@@ -109,7 +111,8 @@ async function* readBatches(
   { file, root, onProgress }: ImportOptions,
   step?: string,
 ): AsyncGenerator<ExportedZnode[]> {
-  const [from, to] = [new Chroot(file.root), new Chroot(root)];
+  const from = new Chroot(file.root);
+  const to = new Chroot(root);
   let done = 0;
   for await (const batch of file.batches()) {
     yield batch.map((znode) => ({ ...znode, path: to.toServer(from.toClient(znode.path)) }));
@@ -132,7 +135,7 @@ async function checkTarget(
     if (checkedAcls.size >= MAX_CHECKED_ACLS) checkedAcls.clear();
     for (const znode of batch) {
       checkPathAndSize(options, znode);
-      hasRestrictedAcl ||= !isOpen(znode.acl);
+      if (!isOpen(znode.acl)) hasRestrictedAcl = true;
       counterSum += requiredCounter(options, znode);
       const key = aclKey(znode.acl);
       if (!checkedAcls.has(key)) newAcls.push(znode);
@@ -163,30 +166,46 @@ function checkPathAndSize(options: ImportOptions, { path, data, acl }: ExportedZ
   );
 }
 
+/** Throws if a znode on the server is in the way of the imported one. */
 async function checkConflict(options: ImportOptions, znode: ExportedZnode): Promise<void> {
   const { client, root, overwrite } = options;
   const { path } = znode;
-  if (overwrite || path === ROOT_PATH) {
-    const existing = await readExisting(client, path).catch((error: unknown) => {
-      if (!isZooKeeperError(error, "NOAUTH")) throw error;
-      throw refusal(path, "it exists and its ACL denies READ", "Pass credentials with --auth.");
-    });
-    if (existing?.isEphemeral) {
-      throw refusal(path, "it exists as an ephemeral znode", "Stop the client that owns it.");
-    }
-    if (overwrite && existing?.acl.some(isMasked)) {
+  if (overwrite) {
+    const existing = await readReplaceable(client, path);
+    if (existing?.acl.some(isMasked)) {
       throw refusal(path, "it exists and its ACL denies ADMIN", "Pass credentials with --auth.");
     }
-    if (overwrite || existing === undefined) return;
+    return;
+  }
+  if (path === ROOT_PATH) {
     // "/" always exists, so it conflicts only if the import would replace its data or its ACL.
+    const existing = await readReplaceable(client, path);
+    if (existing === undefined) return;
     const isBlank = !existing.data?.byteLength && isOpen(existing.acl);
     if (isBlank || compare(znode, existing) === "unchanged") return;
-  } else {
-    // If the topmost znodes do not exist, their descendants do not either.
-    const isTopmost = root === ROOT_PATH ? parentOf(path) === ROOT_PATH : path === root;
-    if (!isTopmost || (await client.exists(path)) === undefined) return;
+    throw existsRefusal(path);
   }
-  throw refusal(path, "it already exists", "Pass --overwrite, or choose another path with --to.");
+  // If the topmost znodes do not exist, their descendants do not either.
+  const isTopmost = root === ROOT_PATH ? parentOf(path) === ROOT_PATH : path === root;
+  if (!isTopmost) return;
+  const stat = await client.exists(path);
+  if (stat !== undefined) throw existsRefusal(path);
+}
+
+/** Like `readExisting`, but refuses the import if the znode is unreadable or ephemeral. */
+async function readReplaceable(client: ZooKeeperClient, path: string) {
+  const existing = await readExisting(client, path).catch((error: unknown) => {
+    if (!isZooKeeperError(error, "NOAUTH")) throw error;
+    throw refusal(path, "it exists and its ACL denies READ", "Pass credentials with --auth.");
+  });
+  if (existing?.isEphemeral) {
+    throw refusal(path, "it exists as an ephemeral znode", "Stop the client that owns it.");
+  }
+  return existing;
+}
+
+function existsRefusal(path: string): OperationError {
+  return refusal(path, "it already exists", "Pass --overwrite, or choose another path with --to.");
 }
 
 /** Servers validate the ACL of a setACL request before they look for its znode. */
@@ -220,6 +239,7 @@ async function writeBatch(
         return { znode, existing: mayExist ? await readExisting(client, znode.path) : undefined };
       }),
     );
+    // A retry sees this import's own writes, so only the first comparison counts.
     outcomes ??= pairs.map(({ znode, existing }) => compare(znode, existing));
     // Wait for the new ACLs, because ZooKeeper may check a pipelined request against the old ones.
     await settleAll(
@@ -242,7 +262,9 @@ async function writeZnode(
   else if (!isSameData(existing.data, data)) await client.setData(path, data ?? null);
 }
 
-async function deleteObsolete({ client, obsolete = [], onProgress }: ImportOptions): Promise<void> {
+async function deleteObsolete(options: ImportOptions): Promise<void> {
+  const { client, root, obsolete = [], onProgress } = options;
+  for (const path of obsolete) assert(isInSubtree(path, root), `${path} is outside of ${root}`);
   for (let done = 0; done < obsolete.length; done += MAX_BATCH_ZNODES) {
     const batch = obsolete.slice(done, done + MAX_BATCH_ZNODES);
     await retry(client, () =>

@@ -61,10 +61,15 @@ export async function restoreSubtree(
   const read = () => encodeExport(header, exportSubtree(tree, root));
   const file = await verifyExport({ name: "the snapshot", read });
 
-  const [source, target] = [new Chroot(path), new Chroot(to)];
-  const obsolete = (await listTarget(options))
-    .filter((each) => findRestorable(tree, source.toServer(target.toClient(each))) === undefined)
-    .reverse();
+  const source = new Chroot(path);
+  const target = new Chroot(to);
+  const isInSnapshot = (serverPath: string) => {
+    const snapshotPath = source.toServer(target.toClient(serverPath));
+    return findRestorable(tree, snapshotPath) !== undefined;
+  };
+  const existing = await listTarget(options);
+  // The reversal puts children before their parents.
+  const obsolete = existing.filter((each) => !isInSnapshot(each)).reverse();
   const settings = { overwrite: true, counters: "children", maxRequestSize } as const;
   const counts = await importTree({ ...options, ...settings, file, root: to, obsolete });
   return { ...counts, deleted: obsolete.length };
