@@ -4,19 +4,18 @@ type Row = [title: string, value: string];
 
 /** Returns the rows in which the CLI and the dashboard show the floating addresses and their holders. */
 export function describeHolders({ addresses, candidates }: EndpointView, title: string): Row[] {
-  const nameHosts = (list: typeof candidates = []) =>
-    list.map(({ host }) => host).join(", ") || "none";
-  const rows = addresses.flatMap((address, index): Row[] => {
-    const holders =
-      candidates && nameHosts(candidates.filter(({ held }) => held.includes(address)));
-    if (addresses.length === 1)
-      return [
-        [title, address],
-        ["Held by", holders ?? ""],
-      ];
-    const parts = [address, holders && `held by ${holders}`, index === 0 && "(also for NFS)"];
-    return [[`${title} ${index + 1}`, parts.filter(Boolean).join(" ")]];
-  });
+  const rows: Row[] = [];
+  for (const [index, address] of addresses.entries()) {
+    const holders = candidates?.filter(({ held }) => held.includes(address));
+    const holderNames = holders === undefined ? "" : nameHosts(holders);
+    if (addresses.length === 1) {
+      rows.push([title, address], ["Held by", holderNames]);
+      continue;
+    }
+    const heldBy = holders === undefined ? "" : ` held by ${holderNames}`;
+    const note = index === 0 ? " (also for NFS)" : "";
+    rows.push([`${title} ${index + 1}`, `${address}${heldBy}${note}`]);
+  }
   if (candidates === undefined) return rows;
   const standbys = candidates.filter(({ held, problem }) => held.length === 0 && !problem);
   // With several addresses, the holders are each other's standbys.
@@ -24,4 +23,8 @@ export function describeHolders({ addresses, candidates }: EndpointView, title: 
   for (const { host, problem } of candidates)
     if (problem) rows.push([`Problem on ${host}`, problem]);
   return rows;
+}
+
+function nameHosts(candidates: readonly { readonly host: string }[]): string {
+  return candidates.map(({ host }) => host).join(", ") || "none";
 }

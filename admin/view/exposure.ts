@@ -26,7 +26,8 @@ export function describeExposure(bucket: Bucket, owner: User | undefined, sinceM
     const subject = `s3://${formatBucketName(bucket)}: ${title}`;
     if (changedMs === undefined)
       return active.includes(name) ? `${subject} set at an unknown time` : [];
-    if (changedMs < sinceMs || (sinceMs > 0 && !relevant.includes(name))) return [];
+    if (changedMs < sinceMs) return [];
+    if (sinceMs > 0 && !relevant.includes(name)) return [];
     const verb = bucket.settings.has(name) ? "changed" : "removed";
     return `${subject} ${verb} at ${formatInstant(changedMs)}`;
   });
@@ -49,7 +50,10 @@ function isActive(bucket: Bucket, owner: User | undefined, name: BucketSetting):
     }
     case "objectLock":
       return readSetting(bucket, name, lockConfiguration)?.defaultRetention !== undefined;
+    case "ownership":
+    case "publicAccessBlock":
+      return false;
     default:
-      return name !== "ownership" && name !== "publicAccessBlock" && bucket.settings.has(name);
+      return bucket.settings.has(name);
   }
 }

@@ -31,19 +31,10 @@ export async function describeFileSystem(
   record: FileSystemRecord,
   { endpoint, tenure }: { endpoint: Endpoint | undefined; tenure: TenureRecord | undefined },
 ): Promise<FileSystemEntry> {
-  const { id, createdMs, dataPool, settings, owner, isRemoving } = record;
+  const { id, createdMs, dataPool, settings } = record;
   const pool = (await client.ready()).poolSettings.get(dataPool)?.name ?? `${dataPool}`;
   const servers = listNfsServers(daemons).filter(({ group }) => group === settings.group);
-  const ownerGroup = daemons.get(tenure?.server ?? "")?.group;
-  let state: FileSystemEntry["state"] = servers[0]?.isActive ? "starting" : "offline";
-  if (ownerGroup?.isActive && ownerGroup.name === settings.group) state = "active";
-  // A deposed server also reports a failure, which does not matter once there is another owner.
-  const groups =
-    state === "active" ? [ownerGroup] : [...daemons.values()].map(({ group }) => group);
-  if (groups.some((group) => group?.failedIds.includes(id))) state = "failed";
-  if (state === "active" && owner?.server === REPAIR_SERVER) state = "starting";
-  if (state === "active" && record.isCloning) state = "cloning";
-  if (isRemoving || record.removedAtMs) state = "removing";
+  const state = deriveState(record, daemons, tenure, servers);
   // One damaged file system must not make a listing fail.
   const counters = await fileSystems.measure(record).catch(() => undefined);
   const usage = counters && {
@@ -72,12 +63,35 @@ export async function describeFileSystem(
   };
 }
 
+/** `servers` are those of the file system's group. */
+function deriveState(
+  record: FileSystemRecord,
+  daemons: Registrations,
+  tenure: TenureRecord | undefined,
+  servers: readonly NfsServerEntry[],
+): FileSystemEntry["state"] {
+  const { id, settings, owner } = record;
+  if (record.isRemoving || record.removedAtMs) return "removing";
+  const ownerGroup = daemons.get(tenure?.server ?? "")?.group;
+  const hasActiveOwner = ownerGroup?.isActive && ownerGroup.name === settings.group;
+  if (!hasActiveOwner) {
+    const hasFailed = [...daemons.values()].some(({ group }) => group?.failedIds.includes(id));
+    if (hasFailed) return "failed";
+    return servers.some(({ isActive }) => isActive) ? "starting" : "offline";
+  }
+  // A deposed server also reports a failure, which does not matter once there is another owner.
+  if (ownerGroup.failedIds.includes(id)) return "failed";
+  if (owner?.server === REPAIR_SERVER) return "starting";
+  return record.isCloning ? "cloning" : "active";
+}
+
 function describeFloatingAddress(endpoint?: Endpoint, server?: NfsServerEntry) {
   const [ip, ...extras] = addressesOf(endpoint).map(ipOf);
   if (endpoint === undefined || ip === undefined || server === undefined) return undefined;
   const addressAt = (host: string) =>
     server.address.replace(/^.*:/, isIPv6(host) ? `[${host}]:` : `${host}:`);
   // The name may point at a reverse proxy or at further addresses, which serve only HTTP.
-  const mountAddress = addressAt(endpoint.proxies.length + extras.length > 0 ? ip : endpoint.name);
+  const nameMayLeadElsewhere = endpoint.proxies.length > 0 || extras.length > 0;
+  const mountAddress = addressAt(nameMayLeadElsewhere ? ip : endpoint.name);
   return { mountAddress, floatingAddress: addressAt(ip) };
 }

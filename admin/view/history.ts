@@ -16,7 +16,8 @@ export function parseTarget(target: string) {
   const kind = HISTORY_KINDS.find((each) => target.startsWith(SCHEMES[each]));
   const rest = kind ? target.slice(SCHEMES[kind].length) : "";
   const [, name, path = ""] = /^([^/]{1,400})(?:\/(.*))?$/s.exec(rest) ?? [];
-  if (kind && name && (kind !== "volume" || path === "")) return { kind, name, path };
+  const isPathInVolume = kind === "volume" && path !== "";
+  if (kind && name && !isPathInVolume) return { kind, name, path };
   throw usageError(`expected ${TARGET_SYNTAX}, but got ${JSON.stringify(target)}`);
 }
 

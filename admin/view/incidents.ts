@@ -89,15 +89,7 @@ export const NO_ACTION = "No action is needed.";
 /** A newly elected controller has no `findings`. The most urgent incident comes first. */
 export function groupIncidents(status: Status, findings?: Findings): Incident[] {
   const { checks } = status.health;
-  const causes = [...(findings?.causes ?? [])];
-  // Unmuted checks become causes first. Recovery checks come last, because they are usually effects.
-  const rankCheck = ({ code, isMuted }: HealthCheck) =>
-    RECOVERY_CODES.includes(code) ? 2 : Number(isMuted);
-  const sorted = checks.toSorted((left, right) => rankCheck(left) - rankCheck(right));
-  for (const check of sorted) {
-    const unexplained = sorted.filter((each) => !causes.some((cause) => explains(cause, each)));
-    if (unexplained.includes(check)) causes.push(inferCause(check, unexplained));
-  }
+  const causes = completeCauses(findings?.causes ?? [], checks);
   const diskless = checks.filter(({ code }) => DISKLESS_CODES.includes(code));
   const disklessCount = findings?.disklessCount ?? diskless.reduce((n, { count }) => n + count, 0);
   const safety = describeSafety(status, disklessCount);
@@ -108,9 +100,31 @@ export function groupIncidents(status: Status, findings?: Findings): Incident[] 
     const details = [...cause.details, ...usage];
     return { ...buildIncident(cause, explained, status, causes), details, safety };
   });
-  const rank = ({ isMuted, isExpected, severity }: Incident) =>
-    isMuted ? 3 : isExpected ? 2 : Number(severity === "HEALTH_WARN");
-  return incidents.sort((left, right) => rank(left) - rank(right));
+  return incidents.sort((left, right) => rankIncident(left) - rankIncident(right));
+}
+
+/** Returns the known causes, and an inferred one for each check that they do not explain. */
+function completeCauses(known: readonly Cause[], checks: readonly HealthCheck[]): Cause[] {
+  const causes = [...known];
+  const sorted = checks.toSorted((left, right) => rankCheck(left) - rankCheck(right));
+  for (const check of sorted) {
+    const unexplained = sorted.filter((each) => !causes.some((cause) => explains(cause, each)));
+    if (unexplained.includes(check)) causes.push(inferCause(check, unexplained));
+  }
+  return causes;
+}
+
+/** Unmuted checks become causes first. Recovery checks come last, because they are usually effects. */
+function rankCheck({ code, isMuted }: HealthCheck): number {
+  if (RECOVERY_CODES.includes(code)) return 2;
+  return isMuted ? 1 : 0;
+}
+
+/** The most urgent incidents have the lowest rank. */
+function rankIncident({ isMuted, isExpected, severity }: Incident): number {
+  if (isMuted) return 3;
+  if (isExpected) return 2;
+  return severity === "HEALTH_WARN" ? 1 : 0;
 }
 
 function explains({ codes, consequences }: Cause, { code }: HealthCheck): boolean {
@@ -119,19 +133,17 @@ function explains({ codes, consequences }: Cause, { code }: HealthCheck): boolea
 
 /** Takes a check as the cause of the unexplained checks of its topic. */
 function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Cause {
-  const { code, summary, explanation, command } = check;
+  const { code, summary } = check;
   const { headline = summary, topic } = KNOWN_CODES.get(code) ?? {};
   const own = topic ? unexplained.filter((each) => codesOf(topic).includes(each.code)) : [check];
   const isStarting = code === "PG_AVAILABILITY" && check.severity === "HEALTH_WARN";
   const isExpected = isStarting || code === "OBJECT_MISPLACED";
-  const [, remedy] = splitObstacle(check);
-  const step = remedy ? `To rebuild, ${remedy}.` : ((topic && TOPICS[topic]) ?? explanation);
-  const advice = topic === "capacity" ? ADVICE.capacity : { nextStep: step, command };
+  const advice = isExpected ? { nextStep: NO_ACTION } : adviseOnCheck(check, topic);
   return {
     id: topic ?? code.toLowerCase(),
     headline: isStarting ? "The disks have not all reported yet" : headline,
     details: topic === "recovery" ? [] : own.flatMap(selectDetails),
-    ...(isExpected ? { nextStep: NO_ACTION } : advice),
+    ...advice,
     codes: own.map((each) => each.code),
     consequences: topic === "osds" ? OUTAGE_CODES : (CONSEQUENCES.get(code) ?? []),
     isExpected,
@@ -139,9 +151,20 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
   };
 }
 
-/** Returns why recovery is blocked, and the remedy. An outage shows its own next step instead. */
-function splitObstacle(check: HealthCheck | undefined): string[] {
-  return check?.code === "RECOVERY_BLOCKED" ? (check.details[0]?.split("; ") ?? []) : [];
+function adviseOnCheck(check: HealthCheck, topic: keyof typeof TOPICS | undefined): Advice {
+  if (topic === "capacity") return ADVICE.capacity;
+  const { explanation, command } = check;
+  const { remedy } = parseObstacle(check);
+  if (remedy) return { nextStep: `To rebuild, ${remedy}.`, command };
+  const topicAdvice = topic && TOPICS[topic];
+  return { nextStep: topicAdvice ?? explanation, command };
+}
+
+/** Parses "REASON; REMEDY", the first detail of RECOVERY_BLOCKED. Other checks have neither part. */
+function parseObstacle({ code, details }: HealthCheck) {
+  const detail = code === "RECOVERY_BLOCKED" ? details[0] : undefined;
+  const [reason, remedy] = detail?.split("; ") ?? [];
+  return { reason, remedy };
 }
 
 function selectDetails({ code, summary, details }: HealthCheck): string[] {
@@ -187,7 +210,7 @@ function findOwnObstacle(cause: Cause, explained: readonly HealthCheck[]): Obsta
   if (isPlanned) return undefined;
   const blocked = findCheck(explained, "RECOVERY_BLOCKED");
   if (blocked === undefined) return undefined;
-  const [reason = blocked.summary, remedy] = splitObstacle(blocked);
+  const { reason = blocked.summary, remedy } = parseObstacle(blocked);
   return {
     activity: `Kelp cannot rebuild: ${reason}.`,
     nextStep: remedy ? `To rebuild, ${remedy}.` : TOPICS.recovery,
@@ -224,7 +247,8 @@ function describeWork(explained: readonly HealthCheck[], { progress }: Status) {
   const { etaMs } = progress?.find(({ finishedAgoMs }) => finishedAgoMs === undefined) ?? {};
   const timeLeft = etaMs === undefined ? "" : `, about ${formatEstimate(etaMs)} left`;
   if (findCheck(explained, "PG_DEGRADED")) return `Rebuilding${timeLeft}.`;
-  return findCheck(explained, "OBJECT_MISPLACED") && `Moving data${timeLeft}.`;
+  if (findCheck(explained, "OBJECT_MISPLACED")) return `Moving data${timeLeft}.`;
+  return undefined;
 }
 
 /**
@@ -234,9 +258,10 @@ function describeWork(explained: readonly HealthCheck[], { progress }: Status) {
 function describeRoom(explained: readonly HealthCheck[], { health, usable, tolerance }: Status) {
   const waitsForSpace =
     findCheck(explained, ...RECOVERY_CODES) && findCheck(health.checks, ...NO_SPACE_CODES);
-  if (!waitsForSpace && !findCheck(explained, ...codesOf("capacity"))) return undefined;
-  const isKnown = usable !== undefined && tolerance !== undefined;
-  if (!isKnown || usable.bytes === 0 || findCheck(health.checks, "OSD_FULL")) return undefined;
+  const isAboutSpace = waitsForSpace || findCheck(explained, ...codesOf("capacity"));
+  if (!isAboutSpace) return undefined;
+  if (usable === undefined || tolerance === undefined) return undefined;
+  if (usable.bytes === 0 || findCheck(health.checks, "OSD_FULL")) return undefined;
   return `About ${formatBytes(usable.bytes)} can still be written.`;
 }
 
@@ -250,16 +275,15 @@ function buildIncident(
 ) {
   const { id, headline } = cause;
   const errors = checks.filter(({ severity }) => severity === "HEALTH_ERR");
-  const own = checks.filter(({ code }) => cause.codes.includes(code));
-  const routine = own.some(({ code }) => OFFLINE_CODES.includes(code)) ? ROUTINE_CODES : [];
-  const mustBeMuted = [...own, ...checks.filter(({ code }) => !routine.includes(code))];
   const urgent = errors[0] ?? findCheck(checks, "OBJECT_UNFOUND");
   const isExpected = cause.isExpected && !urgent;
   const obstacle = findObstacle({ ...cause, isExpected }, checks, status, causes);
   const work = obstacle?.activity ?? cause.activity ?? describeWork(checks, status);
   // Every cause passes through here, so none can say NO_ACTION beside an obstacle (invariant C29).
   const needed: Advice | undefined = urgent ? { nextStep: TOPICS.recovery } : obstacle;
-  const { nextStep, command } = cause.nextStep === NO_ACTION && needed ? needed : cause;
+  const replacesAdvice = cause.nextStep === NO_ACTION && needed !== undefined;
+  const { nextStep, command } = replacesAdvice ? needed : cause;
+  const hasOwnObstacle = obstacle !== undefined && !obstacle.isElsewhere;
   return {
     id,
     severity: errors.length > 0 ? "HEALTH_ERR" : "HEALTH_WARN",
@@ -268,9 +292,18 @@ function buildIncident(
     nextStep,
     command: command ?? urgent?.command,
     codes: checks.map(({ code }) => code),
-    isMuted: mustBeMuted.length > 0 && mustBeMuted.every(({ isMuted }) => isMuted),
-    isExpected: isExpected && (obstacle?.isElsewhere ?? true),
+    isMuted: isIncidentMuted(cause, checks),
+    isExpected: isExpected && !hasOwnObstacle,
   } as const;
+}
+
+/** Every check must be muted, except for the routine consequences of an offline OSD. */
+function isIncidentMuted(cause: Cause, checks: readonly HealthCheck[]): boolean {
+  const own = checks.filter(({ code }) => cause.codes.includes(code));
+  const isOffline = own.some(({ code }) => OFFLINE_CODES.includes(code));
+  const routine = isOffline ? ROUTINE_CODES : [];
+  const mustBeMuted = [...own, ...checks.filter(({ code }) => !routine.includes(code))];
+  return mustBeMuted.length > 0 && mustBeMuted.every(({ isMuted }) => isMuted);
 }
 
 /** The tolerance is known only while every PG has reported its copies (invariant C23). */
@@ -279,11 +312,13 @@ function describeSafety({ health, tolerance }: Status, disklessCount: number): s
   if (find(...codesOf("loss"))) return "Some data is damaged or lost.";
   if (find("PG_AVAILABILITY")?.severity === "HEALTH_ERR")
     return "Some data is unavailable, and may exist only on disks that are down. Erase none of them.";
-  const spareDisks = (tolerance?.data.disks ?? -1) - disklessCount;
-  if (spareDisks < 0 || find(...POSSIBLE_LOSS_CODES))
-    return "It is not known whether all data is intact.";
+  const unknown = "It is not known whether all data is intact.";
+  if (tolerance === undefined || find(...POSSIBLE_LOSS_CODES)) return unknown;
+  const spareDisks = tolerance.data.disks - disklessCount;
+  if (spareDisks < 0) return unknown;
   const risk = spareDisks === 0 ? ", but the next disk failure could lose some" : "";
-  return `No data is lost${risk}.${find("PG_READ_ONLY") ? " Some writes are rejected." : ""}`;
+  const readOnly = find("PG_READ_ONLY") ? " Some writes are rejected." : "";
+  return `No data is lost${risk}.${readOnly}`;
 }
 
 export function quorumIncident(details: readonly string[]): Incident {

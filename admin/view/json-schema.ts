@@ -99,11 +99,10 @@ export const timeMs = json.integer({ description: "Milliseconds since 1970-01-01
 export function findProblem(schema: Schema, value: unknown, path: string): string | undefined {
   const { oneOf, type, [PATTERN]: pattern } = schema;
   if (oneOf !== undefined) {
-    const tags = oneOf.map(({ properties: { type: tag } = {} }) => tag?.enum?.[0]);
+    const tags = oneOf.map(tagOf);
     const variant = oneOf[tags.indexOf(Object(value).type)];
-    return variant
-      ? findProblem(variant, value, path)
-      : `${path}/type must be one of ${tags.join(", ")}`;
+    if (variant === undefined) return `${path}/type must be one of ${tags.join(", ")}`;
+    return findProblem(variant, value, path);
   }
   if (schema.contentEncoding !== undefined && value instanceof Uint8Array) return undefined;
   if (schema.enum?.includes(value) === false)
@@ -115,6 +114,13 @@ export function findProblem(schema: Schema, value: unknown, path: string): strin
   return checkRange(`the length of ${path}`, [...value].length, schema.minLength, schema.maxLength);
 }
 
+/** Returns the value of the `type` property that selects a variant of `oneOf`. */
+function tagOf({ properties = {} }: Schema): unknown {
+  const { type } = properties;
+  return type?.enum?.[0];
+}
+
+/** Checks the properties of an object, or the items of an array. */
 function findMemberProblem(schema: Schema, value: object, path: string): string | undefined {
   const { properties = {}, required = [], items, additionalProperties: other = items } = schema;
   const members = new Map(Object.entries(value).filter(([, each]) => each !== undefined));
@@ -137,7 +143,9 @@ function findMemberProblem(schema: Schema, value: object, path: string): string 
 function hasType(value: unknown, type: Keywords["type"]): boolean {
   if (type === "integer") return Number.isInteger(value);
   if (type === "number") return Number.isFinite(value);
-  return type === (value === null ? "null" : Array.isArray(value) ? "array" : typeof value);
+  if (value === null) return type === "null";
+  if (Array.isArray(value)) return type === "array";
+  return type === typeof value;
 }
 
 function checkRange(subject: string, value: number, min = -Infinity, max = Infinity) {

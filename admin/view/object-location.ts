@@ -49,10 +49,8 @@ export async function locateObject(
     { role: "index", offset: 0, length: data.type === "inline" ? size : 0, ...shard },
   ];
   let offset = 0;
-  for (const { pool = pools.data, object: stripe, length } of mapToStripes(segments, {
-    offset: 0,
-    length: size,
-  })) {
+  const stripes = mapToStripes(segments, { offset: 0, length: size });
+  for (const { pool = pools.data, object: stripe, length } of stripes) {
     const erasure = erasureProfileOf(map, pool);
     if (pieces.length > (erasure ? erasureLimit : limit)) break;
     if (!map.pools.has(pool)) {

@@ -27,7 +27,8 @@ export function groupOsds(cluster: ClusterState, maxCount = MIN_GROUPS) {
     : cluster.osds.map((row) => createOsdGroup(row, cluster));
   const byOsd = new Map(groups.flatMap((group) => group.osds.map(({ osd }) => [osd, group])));
   for (const { from, to, pgs, activePgs } of cluster.flows) {
-    const [source, target] = [byOsd.get(from), byOsd.get(to)];
+    const source = byOsd.get(from);
+    const target = byOsd.get(to);
     if (source === undefined || target === undefined) continue;
     const sum = target.incoming.get(source.name) ?? { pgs: 0, isActive: false };
     target.incoming.set(source.name, {
@@ -74,9 +75,10 @@ function selectHosts({ osds, flows }: ClusterState, maxCount: number): [string, 
   ];
   const notable = priorities.flatMap((matches) => hosts.filter(([, rows]) => rows.some(matches)));
   const ranked = [...new Set([...notable, ...hosts])];
-  const rest = ranked.splice(maxCount - 1);
+  const kept = ranked.slice(0, maxCount - 1);
+  const rest = ranked.slice(maxCount - 1);
   return [
-    ...hosts.filter((host) => ranked.includes(host)),
+    ...hosts.filter((host) => kept.includes(host)),
     [`${formatCount(rest.length)} others`, rest.flatMap(([, rows]) => rows)],
   ];
 }

@@ -78,11 +78,11 @@ export function listScheduleNotes(view: Pick<ProtectionView, "schedule" | "risks
   const { schedule, risks } = view;
   if (schedule === undefined) return [];
   const { coversAll, excluded, included, isLocked } = schedule;
-  return [
-    !coversAll && "To add buckets and file systems, repeat kelp backup enable.",
-    excluded.length && `Excluded: ${excluded.map(seriesToTarget).join(", ")}.`,
-    included?.length && `Also included: ${included.join(", ")}.`,
-    `New backups are ${isLocked ? "" : "not "}under object lock.`,
-    risks?.length === 0 && "This cluster's key for the remote cannot delete them.",
-  ].flatMap((note) => note || []);
+  const notes: string[] = [];
+  if (!coversAll) notes.push("To add buckets and file systems, repeat kelp backup enable.");
+  if (excluded.length > 0) notes.push(`Excluded: ${excluded.map(seriesToTarget).join(", ")}.`);
+  if (included?.length) notes.push(`Also included: ${included.join(", ")}.`);
+  notes.push(`New backups are ${isLocked ? "" : "not "}under object lock.`);
+  if (risks?.length === 0) notes.push("This cluster's key for the remote cannot delete them.");
+  return notes;
 }

@@ -50,17 +50,11 @@ export interface RecoveryView {
 export function describeRecovery({ status, flows, activity }: ClusterState): RecoveryView {
   const { episode, markOuts } = activity;
   const event = episode?.event ?? status.progress.find(({ unit }) => unit === "copies");
-  const blocked = status.health.checks.find(({ code }) => code === "RECOVERY_BLOCKED");
-  const notices = describeMarkOuts(markOuts);
-  if (blocked) notices.unshift({ text: blocked.summary, tone: "bad" });
-  else if (status.pgStates.some(({ state }) => isInState(state, "backfill_toofull")))
-    notices.unshift({
-      text: "An OSD is too full to receive data; add a disk or delete data",
-      tone: "warning",
-    });
+  const notices = [...describeObstacle(status), ...describeMarkOuts(markOuts)];
   const uncleanCount = status.pgCount - countPgKinds(status.pgStates).clean;
   if (uncleanCount === 0) {
-    const summary = episode && event?.finishedAgoMs !== undefined && summarizeEpisode(episode);
+    const hasFinished = event?.finishedAgoMs !== undefined;
+    const summary = episode && hasFinished ? summarizeEpisode(episode) : undefined;
     const details = summary ? [summary.outcome, summary.cost] : [];
     return { notices, headline: { text: "All PGs are clean", tone: "good" }, details };
   }
@@ -87,6 +81,16 @@ export function describeRecovery({ status, flows, activity }: ClusterState): Rec
     bar: { fraction: Math.min(fraction, 0.99), timeLeft },
     details: episode ? [describeCopying(episode)] : [],
   };
+}
+
+/** Returns at most one statement. */
+function describeObstacle({ health, pgStates }: ClusterStatus): Statement[] {
+  const blocked = health.checks.find(({ code }) => code === "RECOVERY_BLOCKED");
+  if (blocked) return [{ text: blocked.summary, tone: "bad" }];
+  const isTooFull = pgStates.some(({ state }) => isInState(state, "backfill_toofull"));
+  if (!isTooFull) return [];
+  const text = "An OSD is too full to receive data; add a disk or delete data";
+  return [{ text, tone: "warning" }];
 }
 
 function describeCopying({ copiedBytes, remainingBytes, copyingMs }: EpisodeReport): string {

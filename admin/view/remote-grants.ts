@@ -3,17 +3,23 @@ import type { RemoteView } from "./remote-schemas.ts";
 
 type Grants = RemoteView["grants"];
 
+const GROUP_PREFIX = "group:";
+
 export function parseGrants(text: string, toError: (message: string) => Error = Error): Grants {
-  return (text.trim() === "" ? [] : text.split(",").map((grant) => grant.trim())).map((grant) => {
+  if (text.trim() === "") return [];
+  const grants = text.split(",").map((grant) => grant.trim());
+  return grants.map((grant) => {
     const at = grant.lastIndexOf("=");
     if (at <= 0) throw toError(`Expected USER=BUCKET or group:GROUP=BUCKET, not "${grant}".`);
-    const name = grant.slice(0, at).replace(/^group:/, "");
-    return { type: name.length < at ? "group" : "user", name, buckets: grant.slice(at + 1) };
+    const grantee = grant.slice(0, at);
+    const buckets = grant.slice(at + 1);
+    if (!grantee.startsWith(GROUP_PREFIX)) return { type: "user", name: grantee, buckets };
+    return { type: "group", name: grantee.slice(GROUP_PREFIX.length), buckets };
   });
 }
 
 export function formatGrants(grants: Grants): string {
   return grants
-    .map(({ type, name, buckets }) => `${type === "group" ? "group:" : ""}${name}=${buckets}`)
+    .map(({ type, name, buckets }) => `${type === "group" ? GROUP_PREFIX : ""}${name}=${buckets}`)
     .join(",");
 }

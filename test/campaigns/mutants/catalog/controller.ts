@@ -300,8 +300,8 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     name: "controller/safe-despite-failed-disk",
     invariant: "C29: an incident claims no more than is proven.",
     file: "admin/view/incidents.ts",
-    find: "?? -1) - disklessCount",
-    replace: "?? -1) - Math.min(0, disklessCount)",
+    find: "tolerance.data.disks - disklessCount",
+    replace: "tolerance.data.disks - Math.min(0, disklessCount)",
     killedBy: { test: "test/admin/view/incidents.test.ts", title: "data is called safe" },
   },
   {
