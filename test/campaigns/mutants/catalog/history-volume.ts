@@ -155,8 +155,8 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     name: "history-volume/budget-thins",
     invariant: "H19: A budget drops no snapshot.",
     file: "admin/history/timeline.ts",
-    find: "Math.floor(atMs / slotMs)",
-    replace: "Math.floor(atMs / slotMs / 2 ** (slowdown.doublings ?? 0))",
+    find: "thinTier(kept, slotMs,",
+    replace: "thinTier(kept, slotMs * 2 ** (slowdown.doublings ?? 0),",
     killedBy: { test: "test/admin/history/timeline.test.ts", title: "drops no snapshot earlier" },
   },
   {
