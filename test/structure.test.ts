@@ -9,6 +9,7 @@ import {
   findLayerViolations,
   findUnreachableFiles,
   type Layers,
+  listLoadedPackages,
   readTree,
 } from "./harness/structure.ts";
 
@@ -169,7 +170,7 @@ const DAEMON_DEFINITIONS = [
 
 /** The real clock and network, which operations must get from their session instead. */
 const REAL_IO =
-  /Date\.now|new Date\(\)|performance\.now|set(?:Timeout|Interval)|AbortSignal\.timeout|node:(?:timers|https?|dns|tls)|realClock|tcpNetwork|DEFAULT_MACHINE/;
+  /Date\.now|new Date\(\)|performance\.now|set(?:Timeout|Interval)|AbortSignal\.timeout|node:(?:timers|https?|dns|tls)|realClock|tcpNetwork|REAL_MACHINE/;
 
 /** The files of admin/ that may use the real clock and network. */
 const REAL_IO_USERS = [
@@ -180,6 +181,19 @@ const REAL_IO_USERS = [
   // The default for a session without `remoteIo`.
   /^admin\/repository\/s3-store\.ts$/,
 ];
+
+const REAL_MACHINE_FILE = "cluster/runtime/real-machine.ts";
+
+/** The start-up code that also runs in a browser. */
+const PORTABLE_ROOTS = [
+  "monitor/daemon/start-monitor.ts",
+  "controller/daemon/start-controller.ts",
+  "osd/daemon/start-osd.ts",
+  "client/cluster-client.ts",
+];
+
+/** What that code may load. None of these reaches files or sockets, or is a native module. */
+const PORTABLE_PACKAGES = ["node:crypto", "node:util", "ipaddr.js", "xxhash-wasm"];
 
 /** Ways to change the coordinator or the cluster map without an operation. */
 const DIRECT_CHANGE =
@@ -298,6 +312,19 @@ describe("the repository", () => {
     );
     expect(users).toContain("admin/api/context.ts");
     expect(users.filter((path) => !REAL_IO_USERS.some((each) => each.test(path)))).toEqual([]);
+  });
+
+  test("loads the monitor, the controller, the OSD and the client without files or sockets", () => {
+    const packages = listLoadedPackages(tree, PORTABLE_ROOTS);
+    expect([...packages].filter(([name]) => !PORTABLE_PACKAGES.includes(name))).toEqual([]);
+    expect(listLoadedPackages(tree, ["osd/daemon/directory-disk.ts"]).has("level")).toBe(true);
+  });
+
+  test("keeps the real machine out of the daemons, which get theirs as an argument", () => {
+    const libraries = select(/^(?:monitor|controller|osd|gateway|block|fs|client|cluster)\//);
+    const users = [...libraries].filter(([, imports]) => imports.includes(REAL_MACHINE_FILE));
+    expect(tree.has(REAL_MACHINE_FILE)).toBe(true);
+    expect(users.map(([path]) => path)).toEqual([]);
   });
 
   test("locates installed files in one module, because bundles move the others", () => {

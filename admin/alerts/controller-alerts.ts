@@ -9,7 +9,7 @@ import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { readDestinations } from "./destination-store.ts";
 import { type DispatcherOptions, JOURNAL, startDispatcher } from "./dispatcher.ts";
 

@@ -11,7 +11,7 @@ import { MINUTE_MS } from "../../cluster/base/units.ts";
 import { ALERT_DESTINATIONS_PATH } from "../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { peerAddressOf } from "../../monitor/config/ensemble-config.ts";
 import type { ZooCfg } from "../../monitor/config/zoo-cfg.ts";
 import type { MonitorState } from "../../monitor/core/monitor-state.ts";

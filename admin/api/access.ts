@@ -13,7 +13,7 @@ import type { FastifyRequest } from "fastify";
 import { toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { UserRole } from "../../cluster/base/principal.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";

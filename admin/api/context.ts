@@ -14,8 +14,8 @@ import { startCredentialRenewal } from "../../cluster/coordination/credential-re
 import type { Endpoint } from "../../cluster/coordination/endpoint.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { type DaemonKind, RegistrationWatch } from "../../cluster/coordination/registration.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
@@ -74,19 +74,19 @@ export class AdminContext extends OperationContext {
   constructor(options: ContextOptions) {
     const { coordinator, keyring, log, fail } = options;
     const client = openCoordinator({
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
       coordinator,
       keyring,
       log,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
     });
     const label = `admin API on ${hostname()}`;
-    const machine = DEFAULT_MACHINE;
+    const machine = REAL_MACHINE;
     const session = { coordinator, client, keyring, machine, label, log, fail, onClose: () => {} };
     super(session, { role: "apiUser", author: label });
     this.volumes = new VolumeService(this);
     client.followEnsemble();
-    startCredentialRenewal(client, { keyring, log, fail, shutdown: new Shutdown(log) }).catch(fail);
+    startCredentialRenewal(client, { ...session, shutdown: new Shutdown(log) }).catch(fail);
     const seal = new UserSeal(keyring);
     this.options = options;
     this.zookeeper = client;

@@ -2,7 +2,7 @@
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { isRunning, isTlsFailure, probeMember } from "../../cluster/coordination/monitor-probe.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { listEnsembleServers } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import type { Session } from "../core/context.ts";
 

@@ -1,6 +1,7 @@
 /** Lists and restores off-site backups. */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { checkName } from "../../block/volume/record.ts";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import {
   errorWithHint,
@@ -10,7 +11,6 @@ import {
   usageError,
 } from "../../cluster/base/operation-error.ts";
 import { concerns, readLosses } from "../../cluster/coordination/loss-list.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { Demand, requireSpace } from "../cluster/restore-space.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";

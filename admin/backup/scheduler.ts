@@ -13,7 +13,7 @@ import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { ageOf, listProblems, readPlan, readProgress } from "../repository/plan.ts";
 
 const CHECK_INTERVAL_MS = 2_000;

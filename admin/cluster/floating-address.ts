@@ -10,7 +10,7 @@ import {
 import { AGENT_PORT, readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { ADDRESS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import type { Session } from "../core/context.ts";
 
 const CHECK_TIMEOUT_MS = 15_000;

@@ -36,7 +36,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type Command, FORCE_ADVICE, type Impact } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
-import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { formatAddress, isLoopbackHost } from "../../cluster/net/address.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../controller/commands/format.ts";

@@ -3,13 +3,14 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { connect as connectTls, rootCertificates } from "node:tls";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { addressesOf, type Endpoint, ipOf } from "../../cluster/coordination/endpoint.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 
 export const STEP_TIMEOUT_MS = 5_000;
 /** Allows for one retransmitted SYN. */
@@ -27,7 +28,7 @@ export function attempt<T>(work: Promise<T>, timeoutMs = STEP_TIMEOUT_MS): Promi
     (cause: NodeJS.ErrnoException) => ({ error: messageOf(cause) || `${cause.code}` }),
   );
   const error = `no response within ${formatDuration(timeoutMs)}`;
-  return withDeadline(outcome, timeoutMs).then((result) => result ?? { error });
+  return withDeadline(outcome, timeoutMs, realClock).then((result) => result ?? { error });
 }
 
 /**

@@ -18,7 +18,7 @@ import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type ProbedMember, probeMember } from "../../cluster/coordination/monitor-probe.ts";
 import { RESTART_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import type { OperationContext } from "../core/context.ts";

@@ -7,8 +7,8 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { runBackups } from "../backup/run.ts";
 import type { RunnerSettings } from "../backup/scheduler.ts";
@@ -27,7 +27,7 @@ async function run(settings: RunnerSettings, signal: AbortSignal): Promise<void>
     process.exit(EXIT_FAILED);
   };
   const client = openCoordinator({
-    ...DEFAULT_MACHINE,
+    ...REAL_MACHINE,
     coordinator,
     keyring,
     log,
@@ -35,11 +35,11 @@ async function run(settings: RunnerSettings, signal: AbortSignal): Promise<void>
   });
   client.followEnsemble();
   const label = `backup on ${hostname()}`;
-  const machine = DEFAULT_MACHINE;
+  const machine = REAL_MACHINE;
   const session = { coordinator, client, keyring, machine, label, log, fail, onClose: () => {} };
   const context = new OperationContext(session, { role: "monitor", author: settings.name, signal });
   try {
-    await startCredentialRenewal(client, { keyring, log, fail, shutdown: new Shutdown(log) });
+    await startCredentialRenewal(client, { ...session, shutdown: new Shutdown(log) });
     const { problems } = await runOperation(context, runBackups, { onlyIfDue: true });
     for (const problem of problems) log.warn("a backup failed", { problem });
     await client.close();

@@ -16,7 +16,7 @@ import { type DisruptionBudget, setDisruptionBudget } from "../../cluster/runtim
 import type { PgReport, PgReports } from "../../controller/commands/command-context.ts";
 import { assessReports, collectCurrentReports } from "../../controller/commands/osd-safety.ts";
 import { listPgReports } from "../../controller/core/operator-messages.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 
 const INTERVAL_MS = 2_000;
 /** An unchanged budget is written this often, in case it was recreated or a former controller wrote it. */

@@ -10,7 +10,7 @@ import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { agentFailure, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { type HostFile, MAX_HOST_FILE_BYTES } from "../../cluster/message/doctor.ts";
 import { REDACTED } from "../../cluster/runtime/log-fields.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { type NamedAgent, REQUEST_TIMEOUT_MS } from "./survey.ts";
 
 const MAX_TOTAL_FILE_BYTES = 96 << 20;
@@ -53,7 +53,7 @@ export async function fetchHostFiles(keyring: Keyring, hosts: readonly NamedAgen
   const fetches = hosts.map(async (host) => {
     const message = { type: "readHostFiles", maxBytes } as const;
     const response = await requestAgent(
-      { ...host, keyring, machine: DEFAULT_MACHINE },
+      { ...host, keyring, machine: REAL_MACHINE },
       message,
       REQUEST_TIMEOUT_MS,
     );

@@ -18,7 +18,7 @@ import {
   MAX_PORT_PROBES,
 } from "../../cluster/message/doctor.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/address.ts";
 import { type Attempt, type EndpointSample, STEP_TIMEOUT_MS } from "../cluster/probes.ts";
 import type { ProtectionView } from "../view/protection.ts";
 

@@ -9,11 +9,10 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { type DiskReport, type DiskState, describeDisk } from "../../cluster/message/disk.ts";
 import { FAILED_JOB_FILE, type HostFile } from "../../cluster/message/doctor.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import type { DiskCode } from "../../controller/health/health-disk.ts";
 import { readDiskReports, selectOwnDisks, whyWrongDisk } from "../cluster/disks.ts";
 import { finishReplacements } from "../cluster/replace-osd.ts";
@@ -53,7 +52,7 @@ export class DiskChecks {
     const { client, log, name, jobs } = context;
     const onFailure = (error: unknown) => log.warn("cannot watch the hosts", { error });
     const onClose = (close: () => Promise<void>) => this.#closers.push(close);
-    const session = { ...context, machine: DEFAULT_MACHINE, label: name, onClose };
+    const session = { ...context, label: name, onClose };
     this.#context = context;
     this.operations = new OperationContext(session, { role: "monitor", author: name });
     // The connection to a removed host would otherwise be redialed forever.

@@ -9,7 +9,7 @@ import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { baseMapOf } from "../../controller/core/pending-map.ts";
 import { assessRacks } from "../../controller/core/rack-checks.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { TOO_MANY_REPAIRS } from "../../controller/health/health-osd.ts";
 import { forecastMarkOuts } from "../../controller/membership/membership.ts";
 import {

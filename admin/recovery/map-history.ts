@@ -1,11 +1,13 @@
 /** Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep. */
 import { randomBytes } from "node:crypto";
-import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, peerName } from "../../cluster/base/ids.ts";
 import { readCheckpoint } from "../../cluster/coordination/checkpoint.ts";
-import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
+import {
+  type ControllerAccess,
+  createClientMessenger,
+} from "../../cluster/coordination/client-messenger.ts";
 import { prepareBody } from "../../cluster/coordination/map-nodes.ts";
 import {
   isCorruption,
@@ -74,9 +76,10 @@ export interface RepairReport {
  * the next checkpoint or of the newest map.
  */
 export async function repairIncrementals(
-  { client, keyring }: { readonly client: ZooKeeperClient; readonly keyring: Keyring },
+  access: ControllerAccess,
   offered: readonly EpochRecord[],
 ): Promise<RepairReport> {
+  const { client } = access;
   await client.sync(PATHS.mapEpoch);
   const node = await readEpochNode(client);
   const stored = await readStoredIncrementals(client);
@@ -90,7 +93,7 @@ export async function repairIncrementals(
   const findReplacement = async (map: OsdMap): Promise<EpochRecord | undefined> => {
     const match = offered.find((record) => tryApply(map, record) !== undefined);
     if (match !== undefined) return match;
-    return await fetchFromOsds(map, osds, keyring);
+    return await fetchFromOsds(map, osds, access);
   };
   const repaired: Epoch[] = [];
   const unavailable: Epoch[] = [];
@@ -131,15 +134,19 @@ function latestOsds(base: OsdMap, stored: Incrementals): OsdMap["osds"] {
 async function fetchFromOsds(
   map: OsdMap,
   osds: OsdMap["osds"],
-  keyring: Keyring,
+  { machine, keyring }: ControllerAccess,
 ): Promise<EpochRecord | undefined> {
-  const messenger = createClientMessenger<ControllerMessage>(keyring, {
-    registry: controllerRegistry,
-    handler: {
-      receive: () => {},
-      handleRequest: async () => ({ message: { type: "notController" } }),
+  const messenger = createClientMessenger<ControllerMessage>(
+    keyring,
+    {
+      registry: controllerRegistry,
+      handler: {
+        receive: () => {},
+        handleRequest: async () => ({ message: { type: "notController" } }),
+      },
     },
-  });
+    machine,
+  );
   try {
     for (const [osd, { heartbeatAddress }] of osds) {
       if (heartbeatAddress === "") continue;

@@ -18,7 +18,7 @@ import { appendRecovery } from "../../cluster/coordination/recoveries.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -81,7 +81,7 @@ export interface RecoveredCluster {
 
 export async function recoverCluster(input: RecoveryInput): Promise<RecoveredCluster> {
   const { keyring, extracts, snapshot, chroot } = input;
-  const { clock } = DEFAULT_MACHINE;
+  const { clock } = REAL_MACHINE;
   const cluster = checkSameCluster(extracts);
   if (snapshot !== undefined && snapshot.tree.znodes.find(chroot + PATHS.cluster) === undefined) {
     throw configError(`the snapshot has no cluster at ${chroot}${PATHS.root}; check --chroot`);
@@ -186,6 +186,7 @@ async function withMonitor<T>(
   });
   const run = async (): Promise<T> => {
     const { clientAddress } = await runMonitor({
+      machine: REAL_MACHINE,
       config: { cfg, member: { id: 1, client: { host: "127.0.0.1", port: 0 } } },
       store,
       keyring,
@@ -194,7 +195,7 @@ async function withMonitor<T>(
       shutdown,
       fail,
     });
-    const session = { keyring, ...DEFAULT_MACHINE, sessionTimeoutMs: SESSION_TIMEOUT_MS };
+    const session = { keyring, ...REAL_MACHINE, sessionTimeoutMs: SESSION_TIMEOUT_MS };
     if (chroot !== "") {
       const root = openCoordinator({ ...session, coordinator: clientAddress });
       const createChroot = async () => {
@@ -204,7 +205,7 @@ async function withMonitor<T>(
       await createChroot().finally(() => root.close());
     }
     const client = openCoordinator({ ...session, coordinator: clientAddress + chroot });
-    return await body({ client, keyring }).finally(() => client.close());
+    return await body({ machine: REAL_MACHINE, client, keyring }).finally(() => client.close());
   };
   return await Promise.race([run(), failed]).finally(() => shutdown.close());
 }

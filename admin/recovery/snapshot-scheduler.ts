@@ -21,7 +21,7 @@ import { DEFAULT_GRACE_MS, type Job } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
-import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { BackupDownload } from "../../monitor/backup/backup-service.ts";
 import { findSnapshotPool, SnapshotPool, type StoredSnapshot } from "./snapshot-pool.ts";
 

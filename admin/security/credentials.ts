@@ -7,7 +7,7 @@ import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal, ROLES } from "../../cluster/base/principal.ts";
-import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import type { CoordinatorAccess } from "../../cluster/coordination/client-messenger.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import {
   type CredentialRecord,
@@ -262,7 +262,7 @@ export const removeJoinToken = defineOperation({
  * `hostName`, it lets that host rejoin once, with the roles in its record.
  */
 export async function createToken(
-  { client, keyring }: ControllerAccess,
+  { client, keyring }: CoordinatorAccess,
   wanted: readonly HostRole[] | undefined,
   lifetimeMs: number,
   uses?: number,

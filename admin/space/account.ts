@@ -1,8 +1,9 @@
 /** Breaks the disk usage down by purpose. It reads counters, and scans only within a small budget. */
+
+import { withDeadline } from "../../cluster/base/clock.ts";
 import { coalesce, waitForAll } from "../../cluster/base/concurrency.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { type OsdDfRow, poolDfRow } from "../../cluster/message/query.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { measureGarbage } from "../../gateway/store/collector.ts";
 import { estimateBallast, JOURNAL_BYTES } from "../../osd/store/disk-space.ts";
 import { storeUsage } from "../cluster/osds.ts";

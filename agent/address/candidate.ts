@@ -18,8 +18,9 @@ import { ADDRESS_PATH, CONNECTIONS_PATH } from "../../cluster/coordination/paths
 import { RegistrationWatch, readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/address.ts";
 import { holdsIp } from "../../cluster/net/floating-ip.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -263,7 +264,12 @@ export class AddressCandidate {
     const peer = servers.find(({ group }) => group?.name === DEFAULT_GROUP);
     const listen = peer && formatAddress(address, parseAddress(peer.address).port);
     await runCommand({ type: "checkServer", role, listen });
-    const credential = await issueDaemonCredential(this.#options, role, this.#name, [address]);
+    const credential = await issueDaemonCredential(
+      { ...this.#options, machine: REAL_MACHINE },
+      role,
+      this.#name,
+      [address],
+    );
     await runCommand({ type: "addServer", role, listen, credential });
   }
 }

@@ -1,9 +1,10 @@
 /** Decides whether a host can serve the clients of the floating address. */
 import { connect } from "node:net";
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 
 /** Covers a monitor election. */
 export const QUORUM_GRACE_MS = 10_000;
@@ -97,7 +98,7 @@ export class Eligibility {
       if (isOpen) this.#probeTimeout.observe(this.#nowMs() - startMs, this.#nowMs());
       return isOpen;
     });
-    return (await withDeadline(probe, this.#probeTimeout.currentMs(startMs))) ?? false;
+    return (await withDeadline(probe, this.#probeTimeout.currentMs(startMs), realClock)) ?? false;
   }
 }
 

@@ -6,12 +6,13 @@
  */
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type DiskReport, type DiskState, driveList } from "../../cluster/message/disk.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { encode, map, str, tryDecode } from "../../cluster/wire/codec.ts";
 import { IDENTITY_FILE, parseObject } from "../../osd/daemon/data-directory.ts";
 import { findMount, listDrives } from "../../osd/store/block-devices.ts";
@@ -71,7 +72,7 @@ export class DiskMonitor {
     this.#cache = data && tryDecode(drivesByFile, data);
     const probeAll = () => this.#listDisks().map((disk) => this.#probe(disk));
     this.#timer = setInterval(probeAll, PROBE_INTERVAL_MS).unref();
-    await withDeadline(Promise.all(probeAll()), 1_000);
+    await withDeadline(Promise.all(probeAll()), 1_000, realClock);
   }
 
   /** Resolves once the file is no longer written. It does not wait for probes, which can hang. */
@@ -123,7 +124,7 @@ export class DiskMonitor {
     disk.isProbing = true;
     // The probe is killed some time after the verdict, so that it does not keep the mount busy.
     const diagnosis = this.#diagnose(disk, 2 * hungAfterMs).finally(() => (disk.isProbing = false));
-    disk.verdict = withDeadline(diagnosis, hungAfterMs).then((state = "hung") => {
+    disk.verdict = withDeadline(diagnosis, hungAfterMs, realClock).then((state = "hung") => {
       const { osd, path, state: previous } = disk.report;
       if (state !== previous) log.warn(`disk ${path} of osd.${osd} is now ${state}`);
       disk.report = { ...disk.report, state };
@@ -174,7 +175,7 @@ export class DiskMonitor {
     const { drives } = disk.report;
     let smart: string | undefined;
     for (const { device } of drives.filter((drive) => supportsSmart(drive.device))) {
-      const read = () => withDeadline(readSmart(device), SMART_TIMEOUT_MS);
+      const read = () => withDeadline(readSmart(device), SMART_TIMEOUT_MS, realClock);
       const result = await this.#smartReads.run(read);
       if (result === SMART_PASSED) smart ??= result;
       else if (result) smart = drives.length > 1 ? `${device}: ${result}` : result;

@@ -6,7 +6,8 @@ import { basename, join } from "node:path";
 import { promisify } from "node:util";
 import { attempt, probePorts, STEP_TIMEOUT_MS } from "../../admin/cluster/probes.ts";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
-import { Keyring } from "../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { checkRevocation, type Revocations } from "../../cluster/auth/revocations.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
@@ -122,7 +123,7 @@ export function readCredentials(
   if (member?.hasClusterKey === false) names.push(`agent.${member.name}`);
   const samples = names.slice(0, MAX_HOST_ITEMS).map(async (name) => {
     const path = credentialPath(directory, name);
-    const credential = (await attempt(Keyring.open(path))).value?.credential;
+    const credential = (await attempt(readKeyring(path))).value?.credential;
     if (credential === undefined) return { name, error: `cannot load a credential from ${path}` };
     const error = checkRevocation(revocations, credential.principal, Date.now());
     return error ? { name, error } : { name, expiresMs: expiryOf(credential.certificate) };

@@ -11,7 +11,7 @@ import {
 import { AGENT_PORT, type Hosts, MAX_JOINED_HOSTS } from "../../cluster/coordination/host-store.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readConfinedFile } from "../../cluster/kv/path-owner.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import { bytes, decode, encode, list, record, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { tlsDirectory } from "../layout/layout.ts";

@@ -9,8 +9,8 @@ import { refusalError, usageError } from "../../cluster/base/operation-error.ts"
 import { isAgentAt } from "../../cluster/coordination/agent-requests.ts";
 import { type HostMove, requireDistinctAddresses } from "../../cluster/coordination/host-moves.ts";
 import { AGENT_PORT, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/address.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { readPeerCache } from "../doctor/peer-cache.ts";
 import { portOf } from "../layout/daemons.ts";
 import type { HostMembership, JoinedLayout, PendingMove } from "../layout/layout.ts";
@@ -82,7 +82,7 @@ export async function selectOccupied(keyring: Keyring, moves: readonly HostMove[
   const checks = moves.map(async (move) => {
     if (await isLocalAddress(move.from)) return [];
     const agent = { uuid: move.name, address: formatAddress(move.from, AGENT_PORT) };
-    const isThere = await isAgentAt({ ...agent, keyring, machine: DEFAULT_MACHINE });
+    const isThere = await isAgentAt({ ...agent, keyring, machine: REAL_MACHINE });
     return isThere ? [move] : [];
   });
   return (await Promise.all(checks)).flat();

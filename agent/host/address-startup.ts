@@ -20,7 +20,7 @@ import { commitMoves, describeMoves, readMoves } from "../../cluster/coordinatio
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { isInLocalSubnet } from "../../cluster/net/floating-ip.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
 import { LAYER, listDaemons } from "../layout/daemons.ts";
 import { writeConfigFiles, writeLayout } from "../layout/data-directory.ts";
@@ -82,8 +82,8 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   const daemons = listDaemons(layout, directory);
   for (const daemon of daemons) if (daemon.layer === LAYER.monitor) supervisor.run(daemon);
   const { coordinator, externalTls } = layout.member;
-  const client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
-  const access = { client, keyring };
+  const client = openCoordinator({ coordinator, keyring, log, ...REAL_MACHINE });
+  const access = { machine: REAL_MACHINE, client, keyring };
   const warn = createWarner(log);
   for (;;) {
     const outcome = await recordMove(access, layout, move).catch(warn);
@@ -95,7 +95,9 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   await moveFloatingAddresses(access, options, move.floating).catch(warn);
   for (const { name } of daemons.filter(({ layer }) => layer === LAYER.server)) {
     await openKeyring(credentialPath(directory, name))
-      .then((own) => renewForAddress({ client, keyring: own }, layout.address))
+      .then((own) =>
+        renewForAddress({ machine: REAL_MACHINE, client, keyring: own }, layout.address),
+      )
       .catch(warn);
   }
   if (!keyring.hasClusterKey && !externalTls) {

@@ -8,6 +8,7 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import {
   type ControllerAccess,
+  type CoordinatorAccess,
   withControllerClient,
 } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
@@ -99,7 +100,7 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
 
 /** Returns the token's record, or a refusal if the token is not valid now. */
 export async function findValidToken(
-  { client, keyring }: ControllerAccess,
+  { client, keyring }: CoordinatorAccess,
   secret: Uint8Array,
   verb = "add or replace",
 ) {
@@ -117,7 +118,7 @@ export async function findValidToken(
 
 /** Returns the token's record, or a refusal if it does not permit the request (invariant S5). */
 async function checkToken(
-  { client, keyring }: ControllerAccess,
+  { client, keyring }: CoordinatorAccess,
   request: JoinRequest,
   source: string,
 ) {

@@ -4,6 +4,7 @@
  */
 import { messageOf } from "../../cluster/base/error.ts";
 import { renewIfDue, renewIfExpired } from "../../cluster/coordination/credential-renewal.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { definitionOf, LAYER, listDaemons } from "../layout/daemons.ts";
 import { openKeyring } from "../layout/keyring.ts";
@@ -39,7 +40,10 @@ async function renew(client: ZooKeeperClient, name: string, options: RenewalOpti
     }
   }
   if (definitionOf(name).layer !== LAYER.server) return;
-  const hasNewAddress = await renewForAddress({ client, keyring }, layout.address);
+  const hasNewAddress = await renewForAddress(
+    { machine: REAL_MACHINE, client, keyring },
+    layout.address,
+  );
   if (hasNewAddress) await restartDaemon(name);
-  else await renewIfDue({ client, keyring });
+  else await renewIfDue({ machine: REAL_MACHINE, client, keyring });
 }

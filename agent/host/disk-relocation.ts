@@ -1,9 +1,10 @@
 /** Finds OSDs whose disks are mounted at each other's mount points (invariant S28). */
 import { basename, dirname, join } from "node:path";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { DiskReport } from "../../cluster/message/disk.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { IDENTITY_FILE, parseObject } from "../../osd/daemon/data-directory.ts";
 import { GENERATION_FILE, metadataPathOf } from "../../osd/store/metadata-device.ts";
 import { probeFile } from "../disks/probe.ts";
@@ -73,7 +74,7 @@ async function findCopies(stores: Map<string, unknown>, uuid: string, role: Disk
 
 async function probe(directory: string, file: string) {
   const reading = probeFile(join(directory, file), PROBE_TIMEOUT_MS);
-  const result = await withDeadline(reading, PROBE_TIMEOUT_MS);
+  const result = await withDeadline(reading, PROBE_TIMEOUT_MS, realClock);
   if (result === undefined) throw new ClusterError("TIMEOUT", `${directory} does not respond`);
   return result;
 }

@@ -5,7 +5,7 @@ import { keyIdOf, readPrincipal } from "../../cluster/auth/certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import type { JoinToken } from "../../cluster/coordination/join-tokens.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import {
   type Applicant,
   frameMessage,

@@ -9,9 +9,9 @@ import { isExpected } from "../../admin/core/context.ts";
 import { formatPrivateKey } from "../../cluster/auth/credential.ts";
 import type { Keyring, OwnCertificate } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { addressPrincipal } from "../../cluster/net/ledger.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import {
   type DiskKeyRequest,

@@ -10,7 +10,8 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { probePorts } from "../../admin/cluster/probes.ts";
 import type { RecoveredCluster, TreeEdit } from "../../admin/recovery/recover.ts";
-import { Keyring } from "../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
@@ -36,7 +37,7 @@ import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { asUser, readConfinedFile } from "../../cluster/kv/path-owner.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../monitor/daemon/monitor-process.ts";
@@ -173,7 +174,7 @@ export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayou
 
 /** The setup overwrites the host's key file, which may be the only copy of a newer key. */
 async function requireCurrentKey(directory: string, keyring: Keyring): Promise<void> {
-  const own = await Keyring.open(keyPath(directory)).catch(() => keyring);
+  const own = await readKeyring(keyPath(directory)).catch(() => keyring);
   const known = keyring.generations.map(generationIdOf);
   if (own.generations.every((each) => known.includes(generationIdOf(each)))) return;
   const hint = "Pass it as --key-file, or move it away if it is outdated.";

@@ -13,7 +13,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { type WaitOptions, waitUntil } from "../../admin/core/context.ts";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
-import { createKeyFile } from "../../cluster/auth/key-file.ts";
+import { createKeyFile, readKeyring } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
@@ -35,7 +35,7 @@ import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profil
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { asUser, type PathOwner, readConfinedFile } from "../../cluster/kv/path-owner.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
@@ -216,7 +216,7 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
   const hasKey = existsSync(keyPath(directory));
   const tls = hostTlsSettings(externalTls);
   const keyring = hasKey
-    ? await Keyring.open(keyPath(directory), tls)
+    ? await readKeyring(keyPath(directory), tls)
     : new Keyring(options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE), tls);
   await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   if (externalTls && !hasKey) {
@@ -275,7 +275,7 @@ async function admitFirstHost(
       await ensurePath(client, HOSTS_PATH);
       if (externalTls !== undefined) await start();
       const { id: cluster } = assertDefined(await readCluster(client), "the new cluster");
-      const context = { client, keyring, cluster, coordinator, externalTls };
+      const context = { machine: REAL_MACHINE, client, keyring, cluster, coordinator, externalTls };
       const result = await admitHost(context, applicant);
       if (result.type === "granted") return result;
       throw errorWithHint("REJECTED", result.message, `To start over, delete ${directory}.`);
@@ -539,7 +539,7 @@ export async function waitForDaemons(
     const client = openCoordinator({
       coordinator: connectStringOf(layout),
       keyring,
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
     });
     const whyNot = async () => {
       const { osds } = await readLatestMap(client);

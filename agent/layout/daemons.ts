@@ -6,7 +6,7 @@ import { DEFAULT_ISCSI_PORT } from "../../block/volume/initiators.ts";
 import type { SharedRole } from "../../cluster/coordination/credential-store.ts";
 import { AGENT_PORT } from "../../cluster/coordination/host-store.ts";
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 import { MIN_OSD_MEMORY } from "../../osd/config/osd-memory.ts";
 import {

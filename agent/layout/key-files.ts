@@ -1,6 +1,7 @@
 /** Reads and replaces all key files of a host, for a rotation of the cluster key. */
 import { join } from "node:path";
-import { formatKeyFile, readKeyFile, splitKeyFile } from "../../cluster/auth/key-file.ts";
+import { readKeyFile } from "../../cluster/auth/key-file.ts";
+import { formatKeyFile, splitKeyFile } from "../../cluster/auth/key-format.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { stageIdOf } from "../../cluster/coordination/key-rotation.ts";

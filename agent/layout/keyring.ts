@@ -3,7 +3,8 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
+import { type Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { findLayoutUid, isKelpDirectory, readLayout } from "./data-directory.ts";
@@ -36,7 +37,7 @@ export async function openKeyringAt(
   hosts?: readonly string[],
 ): Promise<Keyring> {
   const tls = await findTlsSettings(location);
-  const keyring = await Keyring.open(location.keyFile, { ...tls, hosts });
+  const keyring = await readKeyring(location.keyFile, { ...tls, hosts });
   // Load the X.509 library now, so that this does not count against a connection timeout.
   if (tls.mode === "always" || tls.coordinator === "always") await keyring.certificate();
   return keyring;

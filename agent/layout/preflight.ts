@@ -8,7 +8,7 @@ import { networkInterfaces } from "node:os";
 import { isAbsolute } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, isSystemError, usageError } from "../../cluster/base/operation-error.ts";
-import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../cluster/net/address.ts";
 import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 import { isWildcardHost } from "../../monitor/config/ensemble-config.ts";
 import { LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";

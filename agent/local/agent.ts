@@ -16,6 +16,7 @@ import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { emptiestHost, isUsableAsBucket } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
@@ -60,7 +61,13 @@ export class LocalAgent extends DaemonAgent<Layout> {
     const { keyring, fail } = this.options;
     this.#zookeeper = zookeeper;
     // Without the revocation list, the agent would refuse every admin credential.
-    const renewal = { keyring, fail, log: SILENT_LOG, shutdown: this.#renewal };
+    const renewal = {
+      machine: REAL_MACHINE,
+      keyring,
+      fail,
+      log: SILENT_LOG,
+      shutdown: this.#renewal,
+    };
     if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, renewal).catch(fail);
     for (const { host } of osdsOf(this.layout)) this.#registerHost(host);
     this.#startRepair(zookeeper);
@@ -115,7 +122,12 @@ export class LocalAgent extends DaemonAgent<Layout> {
     const { keyring, directory } = this.options;
     const client = this.#zookeeper;
     if (client === undefined) throw new OperationError("REJECTED", STILL_STARTING);
-    await reconcileCredentials({ client, keyring }, directory, layout, this.listDaemons());
+    await reconcileCredentials(
+      { machine: REAL_MACHINE, client, keyring },
+      directory,
+      layout,
+      this.listDaemons(),
+    );
   }
 
   /** Returns undefined if the cluster map is unreadable, so that an OSD can still be added. */
@@ -167,7 +179,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
     }
     const client = this.#zookeeper;
     if (client === undefined) return refuse(STILL_STARTING);
-    const { replica, key } = await chooseReplica({ client, keyring }, osd);
+    const { replica, key } = await chooseReplica({ machine: REAL_MACHINE, client, keyring }, osd);
     await this.saveLayout({ ...this.layout, corruptReplica: replica });
     const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
     let start: PendingStart;
@@ -196,7 +208,10 @@ export class LocalAgent extends DaemonAgent<Layout> {
     const { repairReplica } = await loadCorruption();
     for (;;) {
       try {
-        await repairReplica({ client, keyring }, replica, { signal, notify });
+        await repairReplica({ machine: REAL_MACHINE, client, keyring }, replica, {
+          signal,
+          notify,
+        });
         break;
       } catch (error) {
         if (!isExpected(error)) throw error;

@@ -6,7 +6,8 @@ import { readdir, rm } from "node:fs/promises";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
 import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
-import { Keyring } from "../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
@@ -167,7 +168,7 @@ async function readCurrentKeyId(
   hosts: readonly string[],
 ): Promise<string | undefined> {
   try {
-    const { credential } = await Keyring.open(path);
+    const { credential } = await readKeyring(path);
     if (credential === undefined) return undefined;
     const { certificate } = credential;
     const isCurrent = Date.now() < renewalTimeOf(certificate);

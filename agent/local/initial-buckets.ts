@@ -5,7 +5,7 @@ import { utf8 } from "../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { privateAcl } from "../../gateway/s3/access/acl.ts";
@@ -24,11 +24,11 @@ export async function withBuckets(
 ): Promise<void> {
   const closers: (() => Promise<void>)[] = [];
   const onClose: Session["onClose"] = (close) => closers.push(close);
-  const session = { ...access, machine: DEFAULT_MACHINE, label: "up", log: SILENT_LOG, onClose };
+  const session = { ...access, machine: REAL_MACHINE, label: "up", log: SILENT_LOG, onClose };
   try {
     await withRetries(access.client, () => loadRevocations(access));
     const client = await openOsds({ session });
-    await withControllerClient(access, (controller) =>
+    await withControllerClient(session, (controller) =>
       openPools({ zookeeper: access.client, client, controller, newId, isDataPoolOptional: true }),
     );
     await work((await openIndex({ session })).buckets);

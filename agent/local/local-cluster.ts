@@ -19,7 +19,7 @@ import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
@@ -143,7 +143,7 @@ export class LocalCluster {
     this.#zookeeper = openCoordinator({
       coordinator: connectStringOf(layout),
       keyring,
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
       sessionTimeoutMs: SESSION_MS,
     });
   }
@@ -164,7 +164,7 @@ export class LocalCluster {
     const firstDeferredLayer = layout.tls ? LAYER.osd : LAYER.server;
     const deferred = daemons.filter(({ layer }) => layer >= firstDeferredLayer);
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
-    const access = { client: this.#zookeeper, keyring };
+    const access = { machine: REAL_MACHINE, client: this.#zookeeper, keyring };
     await access.client.connected();
     await requireFinishedUpgrade(access.client);
     const { erasure } = layout;
@@ -250,18 +250,21 @@ export class LocalCluster {
       requireClean: running.length === osdsOf(layout).length,
     };
     const endMs = performance.now() + CLEAN_TIMEOUT_MS;
-    await withControllerClient({ client: this.#zookeeper, keyring }, async (controller) => {
-      for (;;) {
-        const response = await controller.request({ type: "queryStatus" });
-        const why =
-          response.type === "status" ? whyNotReady(response.status, expected) : response.type;
-        if (why === undefined) return;
-        if (performance.now() > endMs) {
-          notify(`the cluster is not yet clean: ${why}; see kelp status`);
-          return;
+    await withControllerClient(
+      { machine: REAL_MACHINE, client: this.#zookeeper, keyring },
+      async (controller) => {
+        for (;;) {
+          const response = await controller.request({ type: "queryStatus" });
+          const why =
+            response.type === "status" ? whyNotReady(response.status, expected) : response.type;
+          if (why === undefined) return;
+          if (performance.now() > endMs) {
+            notify(`the cluster is not yet clean: ${why}; see kelp status`);
+            return;
+          }
+          await delay(POLL_INTERVAL_MS);
         }
-        await delay(POLL_INTERVAL_MS);
-      }
-    });
+      },
+    );
   }
 }

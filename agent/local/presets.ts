@@ -5,7 +5,7 @@ import { type PublicAccess, withPublicAccess } from "../../admin/view/public-acc
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
 import { createKeyPair, newUser, type UserKey, validateUser } from "../../gateway/users/user.ts";
 import { addressOf, urlOf } from "../layout/daemons.ts";

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { isExpected } from "../../admin/core/context.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
@@ -22,7 +23,8 @@ import {
   createDeferredMessenger,
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { deleteOsdData } from "../../osd/daemon/data-directory.ts";
 import { HostInspector } from "../doctor/host-inspector.ts";
 import type { Daemon } from "../layout/daemons.ts";
@@ -107,6 +109,7 @@ export abstract class DaemonAgent<L extends Layout> {
     this.options = options;
     this.layout = layout;
     this.#messenger = createDeferredMessenger({
+      machine: REAL_MACHINE,
       name: agentName(layout.member?.name ?? layout.cluster),
       keyring,
       registry: agentRegistry,
@@ -274,7 +277,7 @@ export abstract class DaemonAgent<L extends Layout> {
     if (entry.isStopped) return done(`osd.${osd} is already stopped`, osd);
     await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: true }));
     const exit = this.options.supervisor[method](`osd.${osd}`).then(() => true);
-    const hasExited = await withDeadline(exit, OSD_EXIT_TIMEOUT_MS);
+    const hasExited = await withDeadline(exit, OSD_EXIT_TIMEOUT_MS, realClock);
     if (!hasExited) return stillRunning(osd);
     const outcome = method === "stop" ? "stopped" : "killed";
     const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
@@ -287,7 +290,7 @@ export abstract class DaemonAgent<L extends Layout> {
     const { supervisor } = this.options;
     const name = `osd.${osd}`;
     if (this.findOsd(osd)?.isStopped && (await supervisor.isRunning(name))) {
-      await withDeadline(supervisor.kill(name), OSD_EXIT_TIMEOUT_MS);
+      await withDeadline(supervisor.kill(name), OSD_EXIT_TIMEOUT_MS, realClock);
     }
   }
 

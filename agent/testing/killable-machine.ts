@@ -10,10 +10,11 @@ import type {
   StreamHandler,
   StreamNetwork,
 } from "../../cluster/net/stream.ts";
-import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 
 export class KillableMachine implements Machine {
-  readonly randomBytes = DEFAULT_MACHINE.randomBytes;
+  readonly randomBytes: Machine["randomBytes"];
+  readonly system: Machine["system"];
   readonly clock: Clock;
   readonly network: StreamNetwork;
   readonly #timers = new Set<Timer>();
@@ -21,7 +22,9 @@ export class KillableMachine implements Machine {
   readonly #streams = new Set<ByteStream>();
   readonly #killed = new AbortController();
 
-  constructor({ clock, network }: Machine = DEFAULT_MACHINE) {
+  constructor({ clock, network, randomBytes, system }: Machine) {
+    this.randomBytes = randomBytes;
+    this.system = system;
     this.clock = {
       nowMs: () => clock.nowMs(),
       wallMs: () => clock.wallMs(),

@@ -10,7 +10,7 @@ import { withControllerClient } from "../../cluster/coordination/client-messenge
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { runController } from "../../controller/daemon/controller-process.ts";
@@ -110,7 +110,7 @@ export class LocalDaemons {
     this.#zookeeper = openCoordinator({
       coordinator: this.#coordinator,
       keyring,
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
       sessionTimeoutMs: SESSION_MS,
     });
     await this.#zookeeper.connected();
@@ -211,7 +211,7 @@ export class LocalDaemons {
     const disk = this.#disks.get(osdId(id));
     assert(disk !== undefined, `osd.${id} must have a disk`);
     const shutdown = new Shutdown(SILENT_LOG);
-    const machine = new KillableMachine();
+    const machine = new KillableMachine(REAL_MACHINE);
     const running: LocalOsd = { machine, shutdown, store: undefined, daemon: undefined };
     this.#osds.set(osdId(id), running);
     const starting = runOsd({
@@ -259,7 +259,7 @@ export class LocalDaemons {
   async #createPools(client: ZooKeeperClient): Promise<void> {
     const { keyring } = this.#storage;
     if ((await readRecordedPools(client)) !== undefined) return;
-    await withControllerClient({ client, keyring }, async (controller) => {
+    await withControllerClient({ machine: REAL_MACHINE, client, keyring }, async (controller) => {
       const creating = Object.values(GATEWAY_POOL_NAMES).map((name) =>
         controller.request({
           type: "command",
@@ -303,7 +303,7 @@ export class LocalDaemons {
     const shutdown = new Shutdown(SILENT_LOG);
     this.#shutdowns.push(shutdown);
     const fail = (error: unknown): void => void this.#failures.push(error);
-    return { shutdown, fail, log: SILENT_LOG, version: RELEASE };
+    return { machine: REAL_MACHINE, shutdown, fail, log: SILENT_LOG, version: RELEASE };
   }
 
   #requireOsd(id: number) {

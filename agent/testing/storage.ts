@@ -1,14 +1,18 @@
 /** Storage for a test cluster: in memory, or in a data directory compatible with `kelp up`. */
 import { randomBytes, randomUUID } from "node:crypto";
+import { totalmem } from "node:os";
 import { join, resolve } from "node:path";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import { identifyMember, parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
-import { type MonitorConfig, readMonitorConfig } from "../../monitor/daemon/monitor-process.ts";
-import { directoryDisk, memoryDisk, type OsdDisk } from "../../osd/daemon/osd-disk.ts";
+import { readMonitorConfig } from "../../monitor/daemon/monitor-process.ts";
+import type { MonitorConfig } from "../../monitor/daemon/start-monitor.ts";
+import { directoryDisk } from "../../osd/daemon/directory-disk.ts";
+import { memoryDisk, type OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { addressOf, formatZooCfg } from "../layout/daemons.ts";
 import { readLocalLayout } from "../layout/data-directory.ts";
 import { daemonsOf, idOf, keyPath, type Layout, LOOPBACK } from "../layout/layout.ts";
@@ -58,8 +62,12 @@ export async function createMemoryStorage({
     keyring: new Keyring(randomBytes(CLUSTER_KEY_SIZE)),
     monitors: configs.map((config) => ({ config, store: new MemoryStore() })),
     listen: `${LOOPBACK}:0`,
-    diskOf: memoryDisk,
+    diskOf: createMemoryDisk,
   };
+}
+
+export function createMemoryDisk(name: string): OsdDisk {
+  return memoryDisk(name, { uuid: randomUUID(), totalBytes: totalmem() });
 }
 
 /** A standalone monitor has no peers, so it can bind any free port. */
@@ -113,7 +121,7 @@ async function lockAndOpen(
   );
   return {
     layout,
-    keyring: await Keyring.open(keyPath(directory), { mode: "auto", coordinator: "verified" }),
+    keyring: await readKeyring(keyPath(directory), { mode: "auto", coordinator: "verified" }),
     monitors: (await Promise.all(configs)).map((config) => ({ config })),
     listen: addressOf(layout, "gateway.1"),
     diskOf: (osd) => directoryDisk(join(directory, osd)),

@@ -6,7 +6,7 @@ import { keyPath } from "../../agent/layout/layout.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 
 const SESSION_TIMEOUT_MS = 30_000;
 
@@ -26,7 +26,7 @@ export async function withContext<T>(
 ): Promise<T> {
   const keyring = await openKeyring(keyFile);
   const client = openCoordinator({
-    ...DEFAULT_MACHINE,
+    ...REAL_MACHINE,
     coordinator,
     keyring,
     sessionTimeoutMs: SESSION_TIMEOUT_MS,
@@ -40,7 +40,7 @@ export async function withContext<T>(
         coordinator,
         client,
         keyring,
-        machine: DEFAULT_MACHINE,
+        machine: REAL_MACHINE,
         label: "bench",
         log: SILENT_LOG,
         fail,

@@ -23,6 +23,7 @@ import { epochRecord } from "../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ANY_VERSION } from "../../cluster/zookeeper/protocol/records.ts";
@@ -242,6 +243,7 @@ export class Site {
       this.traffic.subscriberBytes += bytes;
     };
     return openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
       coordinator: clientAddressOf(MONITOR),
       keyring: KEYRING,
       clock: this.meter.clockFor(owner),

@@ -3,6 +3,7 @@ import { epoch, osdId, peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { KEYRING } from "../../test/cluster/coordination/map-fixture.ts";
 
 const CONNECTION_COUNT = 100;
@@ -37,6 +38,7 @@ export async function measureSocketCost(roundCount: number): Promise<number> {
 
 function createMessenger(name: string) {
   const { attach } = createDeferredMessenger({
+    machine: REAL_MACHINE,
     name: peerName(name),
     keyring: KEYRING,
     registry: controllerRegistry,

@@ -3,9 +3,10 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdir, readFile, readlink } from "node:fs/promises";
 import { getSystemErrorName } from "node:util";
+import { withDeadline } from "../../cluster/base/clock.ts";
 import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 
 const SESSIONS = "/sys/class/iscsi_session";
 const BLOCK = "/sys/class/block";
@@ -106,7 +107,7 @@ export class Devices {
     const exited = once(child, "exit");
     try {
       await Promise.race([once(child.stdout, "data"), exited]);
-      const [status] = (await withDeadline(exited, OPEN_TIMEOUT_MS)) ?? [0];
+      const [status] = (await withDeadline(exited, OPEN_TIMEOUT_MS, realClock)) ?? [0];
       const code = status ? getSystemErrorName(-status) : `${child.signalCode}`;
       if (status === 0 || ABSENT.includes(code)) return false;
       if (code === "EBUSY") return true;

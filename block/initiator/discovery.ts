@@ -1,7 +1,7 @@
 /** A SendTargets client. iscsiadm can discover only under the host's own initiator name. */
 import { connect } from "node:net";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import {
   createHeader,
   encodeKeys,

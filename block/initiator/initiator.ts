@@ -14,7 +14,7 @@ import {
 } from "../../cluster/base/operation-error.ts";
 import { createDirectory, exists, ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { type IscsiAccess, parseTargetName } from "../volume/initiators.ts";
 import { Devices, disksOf, type Session } from "./devices.ts";

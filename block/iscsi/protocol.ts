@@ -1,7 +1,7 @@
 /** The formats of iSCSI PDUs and text keys (RFC 7143, sections 6 and 11). */
 import { isIPv4 } from "node:net";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { crc32c } from "../../cluster/wire/crc.ts";
 
 export const HEADER_SIZE = 48;

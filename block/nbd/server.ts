@@ -4,6 +4,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { configError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { LoadSource } from "../../cluster/coordination/load-meter.ts";
+import { isLoopbackHost, parseAddress } from "../../cluster/net/address.ts";
 import { Budget, REQUEST_MEMORY } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
 import { ChannelServer } from "../../cluster/net/channel-server.ts";
@@ -12,7 +13,7 @@ import {
   addressPrincipal,
   userPrincipal,
 } from "../../cluster/net/ledger.ts";
-import { isLoopbackHost, listenOn, parseAddress } from "../../cluster/net/tcp.ts";
+import { listenOn } from "../../cluster/net/tcp.ts";
 import type { TlsPolicy } from "../../cluster/net/tls.ts";
 import type { Volumes } from "../volume/volumes.ts";
 import { Exports } from "./exports.ts";

@@ -26,7 +26,7 @@ import {
   MAX_COMMAND_NAME_LENGTH,
   MAX_PREVIEWED_COMMANDS,
 } from "../../cluster/message/command.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { parseDuration } from "../args/parsers.ts";
 import {
   type ConfirmFlags,
@@ -104,7 +104,7 @@ export async function withContextOn<
   const note = (message: string) => progress.printLine(`kelp: ${message}`);
   const log = { ...SILENT_LOG, error: note, warn: note, info: note };
   const label = `kelp on ${hostname()} (pid ${process.pid})`;
-  const machine = DEFAULT_MACHINE;
+  const machine = REAL_MACHINE;
   const session = { ...cluster, machine, label, log, timeoutMs: flags.timeout, fail, onClose };
   const { role = "admin", name = userName() } = cluster.keyring.credential?.principal ?? {};
   const author = `${name}@${hostname()}`.slice(0, MAX_COMMAND_NAME_LENGTH);

@@ -9,6 +9,7 @@ import { type KeyLocation, openKeyringAt } from "../../agent/layout/keyring.ts";
 import { type HostMembership, isJoined } from "../../agent/layout/layout.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import {
   type ClusterIdentity,
   readCluster,
@@ -22,7 +23,8 @@ import {
 import { coordinatorNetwork, openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
@@ -111,6 +113,7 @@ export function resolveKeyFile(flags: CoordinatorFlags): string {
 export interface ClusterSession extends ClusterLocation {
   readonly client: ZooKeeperClient;
   readonly keyring: Keyring;
+  readonly machine: Machine;
   readonly cluster: ClusterIdentity;
 }
 
@@ -123,7 +126,8 @@ export async function withCluster<T>(
   const keyring = await openKeyringAt(location);
   return await withSession({ ...location, keyring }, async (client) => {
     const cluster = await readCluster(client);
-    if (cluster !== undefined) return await body({ ...location, client, keyring, cluster });
+    if (cluster !== undefined)
+      return await body({ ...location, machine: REAL_MACHINE, client, keyring, cluster });
     const hint =
       location.remedy === undefined
         ? "create one with kelp cluster init"
@@ -143,9 +147,9 @@ export async function withSession<T>(
   { coordinator, keyring, remedy, waitMs }: SessionOptions,
   body: (client: ZooKeeperClient) => Promise<T>,
 ): Promise<T> {
-  const client = openCoordinator({ coordinator, keyring, ...DEFAULT_MACHINE, renews: false });
+  const client = openCoordinator({ coordinator, keyring, ...REAL_MACHINE, renews: false });
   try {
-    const network = coordinatorNetwork(DEFAULT_MACHINE.network, keyring);
+    const network = coordinatorNetwork(REAL_MACHINE.network, keyring);
     await waitForSession(client, {
       server: coordinator,
       network,
@@ -153,7 +157,7 @@ export async function withSession<T>(
       remedy,
       waitMs,
     });
-    await prepareKeyring({ client, keyring });
+    await prepareKeyring({ machine: REAL_MACHINE, client, keyring });
     await requireFinishedUpgrade(client);
     return await body(client);
   } finally {
@@ -161,7 +165,7 @@ export async function withSession<T>(
   }
 }
 
-async function prepareKeyring(session: Pick<ClusterSession, "client" | "keyring">): Promise<void> {
+async function prepareKeyring(session: ControllerAccess): Promise<void> {
   await unlockKeyring(session);
   // A wrong key is reported later, with a better explanation.
   await withRetries(session.client, () => ignoreError("NOAUTH", loadRevocations(session)));

@@ -5,11 +5,13 @@ import { Option } from "@commander-js/extra-typings";
 import type { Log } from "../../cluster/base/log.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
+import { isLoopbackHost, parseAddress } from "../../cluster/net/address.ts";
 import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
-import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { deferIdleOptimization } from "../../cluster/runtime/gc-tuning.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { describeFailure, EXIT_CODE } from "../args/errors.ts";
@@ -33,6 +35,7 @@ export const addDaemonOptions = optionGroup(
 );
 
 export interface Foreground {
+  readonly machine: Machine;
   readonly log: Log;
   readonly shutdown: Shutdown;
   /**
@@ -72,7 +75,9 @@ export async function runInForeground(
     process.exit(exitCode);
   };
   try {
-    await start({ log, shutdown, fail }, (line) => process.stdout.write(line));
+    await start({ machine: REAL_MACHINE, log, shutdown, fail }, (line) =>
+      process.stdout.write(line),
+    );
   } catch (error) {
     await shutdown.close().catch(() => {});
     // A disconnect listener keeps the IPC channel, and so the process, alive.

@@ -27,7 +27,7 @@ import {
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { withTls } from "../../cluster/net/stream.ts";
 import type { TlsPolicy } from "../../cluster/net/tls.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
@@ -145,7 +145,7 @@ function createClient(
     () =>
       new ZooKeeperClient({
         ...target,
-        clock: DEFAULT_MACHINE.clock,
+        clock: REAL_MACHINE.clock,
         seed: randomBytes(6).readUIntBE(0, 6),
         ...(maxRequestSize === undefined ? {} : { maxRequestSize }),
         ...(onStatus === undefined ? {} : { onStatus }),
@@ -182,7 +182,9 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
     hasProbed = true;
     const members = await probeServers(options);
     if (!isLate && !members.every(({ problem }) => isTlsFailure(problem))) continue;
-    const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
+    const hung = await Promise.all(
+      members.map((member) => isHung(member, PROBE_TIMEOUT_MS, REAL_MACHINE)),
+    );
     deadlineMs *= 2;
     if (deadlineMs <= maxDeadlineMs && mayBeSlow(members, hung, client.lastFailure)) continue;
     if (client.status === "connected") continue;
@@ -192,7 +194,7 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
 
 function probeServers({ server, network }: WaitOptions): Promise<ProbedMember[]> {
   const probes = parseConnectString(server).servers.map((address) =>
-    probeMember({ name: address, address }, PROBE_TIMEOUT_MS, network),
+    probeMember({ name: address, address }, PROBE_TIMEOUT_MS, network, REAL_MACHINE.clock),
   );
   return Promise.all(probes);
 }
@@ -254,7 +256,7 @@ export async function openServerNetwork(
   flags: ConnectionFlags,
   { keyFile: defaultKeyFile, directory }: Partial<ServerLocation>,
 ): Promise<StreamNetwork> {
-  const { network } = DEFAULT_MACHINE;
+  const { network } = REAL_MACHINE;
   const { tlsCa, tlsCert, tlsKey } = flags;
   if (tlsKey !== undefined && tlsCert === undefined) throw usageError("--tls-key needs --tls-cert");
   if (tlsCa !== undefined) return withTls(network, await createPolicy(tlsCa, flags));

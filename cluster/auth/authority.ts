@@ -9,6 +9,7 @@
 import "reflect-metadata";
 import { generateKeyPairSync, type KeyObject, webcrypto, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
+import { hostname, networkInterfaces } from "node:os";
 import * as x509 from "@peculiar/x509";
 import type { Principal } from "../base/principal.ts";
 import { BACKDATE_MS, formatPrincipalUri, keyIdOf } from "./certificate.ts";
@@ -94,5 +95,14 @@ function leafFields(request: ServerRequest, principal?: Omit<Principal, "keyId">
         ...hosts.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
       ]),
     ],
+  };
+}
+
+/** Returns this host's name and addresses, for a certificate that a process issues to itself. */
+export function describeLocalHost(): { name: string; addresses: string[] } {
+  const interfaces = Object.values(networkInterfaces()).flatMap((each) => each ?? []);
+  return {
+    name: hostname().replaceAll(/[^\w.-]/g, "-"),
+    addresses: interfaces.map(({ address }) => address),
   };
 }

@@ -5,9 +5,9 @@
  *   kelp://monitor/host1?self-issued
  */
 import { createHash, type KeyObject, type X509Certificate } from "node:crypto";
-import { isIP } from "node:net";
 import { usageError } from "../base/operation-error.ts";
 import { type Principal, ROLES } from "../base/principal.ts";
+import { isIpv4, normalizeIpv6 } from "../net/address.ts";
 
 const URI_PREFIX = "URI:kelp://";
 /** Length of a key ID in hexadecimal digits (128 bits). */
@@ -53,7 +53,10 @@ export function keyIdOf(publicKey: KeyObject): string {
 
 /** Matches an IP address or a DNS name as browsers do, which ignore the common name. */
 export function coversHost(certificate: X509Certificate, host: string): boolean {
-  if (isIP(host) !== 0) return !host.includes("%") && certificate.checkIP(host) !== undefined;
+  // A certificate cannot name an IPv6 zone.
+  if (host.includes("%")) return false;
+  const isIp = isIpv4(host) || normalizeIpv6(host) !== undefined;
+  if (isIp) return certificate.checkIP(host) !== undefined;
   return certificate.checkHost(host, { subject: "never", partialWildcards: false }) !== undefined;
 }
 

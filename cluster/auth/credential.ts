@@ -5,7 +5,7 @@
 import { createPrivateKey, type KeyObject, type X509Certificate } from "node:crypto";
 import { formatPem } from "../base/der.ts";
 import type { Principal } from "../base/principal.ts";
-import { parseCertificate } from "../net/peer-certificate.ts";
+import { parseCertificate } from "../net/parse-certificate.ts";
 import { bytes, decode, encode, list, record, str, tuple } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import { readPrincipal } from "./certificate.ts";

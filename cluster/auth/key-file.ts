@@ -1,9 +1,6 @@
 /**
- * Key files, which only their owner may read. A key file holds a credential, or the cluster key as
- * hexadecimal digits. Only a rotation overwrites the cluster key, because losing it means losing
- * access to the cluster.
- *
- * During a rotation the file has a second generation, after a line `# next` or `# previous`.
+ * Reads and writes key files, which only their owner may read. Only a rotation overwrites the
+ * cluster key, because losing it means losing access to the cluster.
  */
 
 import { randomBytes } from "node:crypto";
@@ -23,33 +20,12 @@ import { writeDurableFile } from "../kv/durable-file.ts";
 import { findOwner, isRoot, readConfinedFile } from "../kv/path-owner.ts";
 import type { VfsFile } from "../kv/vfs.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
-import { type Credential, parseCredential } from "./credential.ts";
-import { isClusterKeySize } from "./secrets.ts";
+import { Keyring, type TlsSettings } from "./keyring.ts";
 
 /** Group and other permission bits. */
 const GROUP_AND_OTHER = 0o077;
 const GROUP_READ = 0o040;
 const MAX_FILE_SIZE = 128 << 10;
-
-/** The generations in a key file. At most one of `next` and `previous` is set. */
-export interface KeySet<T> {
-  readonly current: T;
-  readonly next?: T | undefined;
-  readonly previous?: T | undefined;
-}
-
-export function splitKeyFile(text: string): KeySet<string> {
-  const separator = /^# (next|previous)\r?\n/m.exec(text);
-  if (separator === null) return { current: text };
-  const current = text.slice(0, separator.index);
-  const other = text.slice(separator.index + separator[0].length);
-  return separator[1] === "next" ? { current, next: other } : { current, previous: other };
-}
-
-export function formatKeyFile({ current, next, previous }: KeySet<string>): string {
-  const parts = [current, next && `# next\n${next}`, previous && `# previous\n${previous}`];
-  return parts.map((part) => (part ? `${part.trimEnd()}\n` : "")).join("");
-}
 
 /**
  * Writes a cluster key, by default a new one. Throws CONFIG_INVALID if the file exists or cannot be
@@ -69,6 +45,15 @@ export async function writeNewKeyFile(path: string, text: string): Promise<void>
   } catch (cause) {
     throw createError(path, cause);
   }
+}
+
+/** Reads a cluster key or a credential. Throws CONFIG_INVALID. */
+export async function readKeyring(path: string, tls?: TlsSettings): Promise<Keyring> {
+  const storage = {
+    read: () => readKeyFile(path),
+    replace: (text: string, expected: string) => replaceKeyFile(path, text, expected),
+  };
+  return Keyring.parse(path, await storage.read(), tls, storage);
 }
 
 export async function readKeyFile(path: string): Promise<string> {
@@ -95,22 +80,6 @@ export function isPrivate(
 ): boolean {
   const allowed = uid === 0 && processUid !== 0 ? GROUP_READ : 0;
   return (mode & GROUP_AND_OTHER & ~allowed) === 0;
-}
-
-/** Returns the cluster key or the credential in the text of one generation. */
-export function parseKeyFile(path: string, text: string): Uint8Array | Credential {
-  if (text.includes("-----BEGIN")) {
-    const credential = parseCredential(text);
-    if (credential !== undefined) return credential;
-    throw configError(`${path} is damaged, or is not a credential from kelp auth create`);
-  }
-  const digits = text.trim();
-  if (!/^[0-9a-fA-F]+$/.test(digits) || !isClusterKeySize(digits.length / 2)) {
-    throw configError(
-      `${path} does not hold a cluster key: expected ${2 * CLUSTER_KEY_SIZE} hexadecimal digits, as printed by openssl rand -hex 32`,
-    );
-  }
-  return Buffer.from(digits, "hex");
 }
 
 /** Replaces the contents atomically, unless they are no longer `expected`. */

@@ -8,7 +8,6 @@
  * and encrypts with the current one, and accepts both. It needs a restart to change generations.
  */
 import type { KeyObject, X509Certificate } from "node:crypto";
-import { hostname, networkInterfaces } from "node:os";
 import { assert } from "../base/assert.ts";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError, configError, isClusterError } from "../base/error.ts";
@@ -16,14 +15,7 @@ import { describePrincipal, type Role } from "../base/principal.ts";
 import type { Authority } from "./authority.ts";
 import { renewalTimeOf } from "./certificate.ts";
 import { type Credential, formatCredential } from "./credential.ts";
-import {
-  formatKeyFile,
-  type KeySet,
-  parseKeyFile,
-  readKeyFile,
-  replaceKeyFile,
-  splitKeyFile,
-} from "./key-file.ts";
+import { formatKeyFile, type KeySet, parseKeyFile, splitKeyFile } from "./key-format.ts";
 import type { Revocations } from "./revocations.ts";
 import {
   deriveSecret,
@@ -63,7 +55,15 @@ export interface OwnCertificate {
   readonly authority: X509Certificate;
 }
 
+/** The file from which a keyring was read. Both methods throw CONFIG_INVALID. */
+export interface KeyStorage {
+  read(): Promise<string>;
+  /** Replaces the contents atomically, unless they are no longer `expected`. */
+  replace(text: string, expected: string): Promise<void>;
+}
+
 interface CredentialFile {
+  readonly storage: KeyStorage | undefined;
   readonly path: string;
   readonly text: string;
   readonly credential: Credential;
@@ -99,16 +99,11 @@ export class Keyring {
     }
   }
 
-  /** Reads a cluster key or a credential. Throws CONFIG_INVALID. */
-  static async open(path: string, tls?: TlsSettings): Promise<Keyring> {
-    return Keyring.parse(path, await readKeyFile(path), tls);
-  }
-
-  /** Throws CONFIG_INVALID. */
-  static parse(path: string, text: string, tls?: TlsSettings): Keyring {
+  /** Without `storage`, a credential is neither reloaded nor saved. Throws CONFIG_INVALID. */
+  static parse(path: string, text: string, tls?: TlsSettings, storage?: KeyStorage): Keyring {
     const toSource = (part: string) => {
       const parsed = parseKeyFile(path, part);
-      return parsed instanceof Uint8Array ? parsed : { path, text, credential: parsed };
+      return parsed instanceof Uint8Array ? parsed : { storage, path, text, credential: parsed };
     };
     const parts = splitKeyFile(text);
     const [next, previous] = [parts.next, parts.previous].map((part) =>
@@ -242,10 +237,10 @@ export class Keyring {
    */
   async reload(): Promise<string | undefined> {
     const before = this.#file;
-    if (before === undefined) return undefined;
-    const { path, credential: current } = before;
+    if (before?.storage === undefined) return undefined;
+    const { storage, path, credential: current } = before;
     try {
-      const text = await readKeyFile(path);
+      const text = await storage.read();
       if (text === before.text || this.#file !== before) return undefined;
       if (this.isRotating || splitKeyFile(text).current !== text) {
         return `${path} has changed during a rotation of the cluster key; restart to use it`;
@@ -254,7 +249,7 @@ export class Keyring {
       if (credential instanceof Uint8Array || !isSameHolder(credential, current)) {
         return `${path} no longer holds ${describePrincipal(current.principal)}; restart to use it`;
       }
-      this.#file = { path, text, credential };
+      this.#file = { ...before, text, credential };
       return undefined;
     } catch (error) {
       if (!isClusterError(error)) throw error;
@@ -267,8 +262,9 @@ export class Keyring {
   /** Tests whether a renewal could be saved, by rewriting the file. Returns the error, if any. */
   async checkWritable(): Promise<string | undefined> {
     if (this.#file === undefined) return undefined;
-    const { path, text } = this.#file;
-    return await replaceKeyFile(path, text, text).then(
+    const { storage, path, text } = this.#file;
+    if (storage === undefined) return `${path} is not a file`;
+    return await storage.replace(text, text).then(
       () => undefined,
       (error: ClusterError) => error.message,
     );
@@ -281,16 +277,14 @@ export class Keyring {
     if (file === undefined || !certificate.checkPrivateKey(file.credential.privateKey)) return;
     const credential = { ...file.credential, certificate };
     this.#file = { ...file, credential };
-    if (save) await replaceKeyFile(file.path, formatCredential(credential), file.text);
+    if (save) await file.storage?.replace(formatCredential(credential), file.text);
   }
 
   async #issueOwnCertificate(): Promise<OwnCertificate> {
     const authority = await this.authority();
-    const { publicKey, privateKey } = (await import("./authority.ts")).generateKeyPair();
-    const name = hostname().replaceAll(/[^\w.-]/g, "-");
-    const addresses = Object.values(networkInterfaces())
-      .flatMap((each) => each ?? [])
-      .map(({ address }) => address);
+    const { describeLocalHost, generateKeyPair } = await import("./authority.ts");
+    const { publicKey, privateKey } = generateKeyPair();
+    const { name, addresses } = describeLocalHost();
     const certificate = await authority.issue({
       role: "monitor",
       name,

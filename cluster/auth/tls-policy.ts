@@ -3,8 +3,7 @@ import type { KeyObject, X509Certificate } from "node:crypto";
 import { ClusterError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";
 import { describePrincipal, type Principal } from "../base/principal.ts";
-import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
-import { isLoopbackHost } from "../net/tcp.ts";
+import { isLoopbackHost } from "../net/address.ts";
 import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../net/tls.ts";
 import { expiryOf, keyIdOf, readPrincipal } from "./certificate.ts";
 import { formatPrivateKey } from "./credential.ts";
@@ -109,7 +108,12 @@ export class ClusterTlsPolicy implements TlsPolicy {
 
 /** Connections between messengers, which move to a Unix socket within a host. */
 export class MessengerTlsPolicy extends ClusterTlsPolicy {
-  readonly protocols = LOCAL_SOCKET_PROTOCOLS;
+  readonly protocols: string[] | undefined;
+
+  constructor(keyring: Keyring, localSocketProtocols: string[] | undefined) {
+    super(keyring);
+    this.protocols = localSocketProtocols;
+  }
 }
 
 /**

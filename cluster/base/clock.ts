@@ -39,3 +39,15 @@ export function exponentialBackoffMs(retry: number, firstMs: number, maxMs: numb
 export function yieldTurn(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.soon(resolve));
 }
+
+/** Resolves with undefined if the work takes longer. The work itself continues. */
+export function withDeadline<T>(
+  work: Promise<T>,
+  timeoutMs: number,
+  clock: Clock,
+): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const timer = clock.after(timeoutMs, () => resolve(undefined));
+    void work.then(resolve, reject).finally(() => timer.cancel());
+  });
+}

@@ -4,7 +4,7 @@ import { isClusterError } from "../base/error.ts";
 import { type OsdId, osdId, peerName } from "../base/ids.ts";
 import { OperationError } from "../base/operation-error.ts";
 import { type AgentDone, type AgentMessage, agentRegistry } from "../message/agent.ts";
-import { formatAddress } from "../net/tcp.ts";
+import { formatAddress } from "../net/address.ts";
 import type { TransportHandler } from "../net/transport.ts";
 import type { Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";

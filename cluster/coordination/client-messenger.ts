@@ -7,7 +7,7 @@ import { type ControllerMessage, controllerRegistry } from "../message/controlle
 import type { Messenger, MessengerOptions } from "../net/messenger.ts";
 import type { TransportHandler } from "../net/transport.ts";
 import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
-import { DEFAULT_MACHINE, type Machine } from "../runtime/machine.ts";
+import type { Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ControllerClient } from "./controller-client.ts";
 import { PATHS } from "./paths.ts";
@@ -15,7 +15,7 @@ import { PATHS } from "./paths.ts";
 export function createClientMessenger<M>(
   keyring: Keyring,
   { registry, handler }: Pick<MessengerOptions<M>, "registry" | "handler">,
-  machine = DEFAULT_MACHINE,
+  machine: Machine,
 ): Messenger<M> {
   const { attach } = createDeferredMessenger({
     machine,
@@ -30,14 +30,17 @@ export function createClientMessenger<M>(
   return attach(handler);
 }
 
-export interface ControllerAccess {
+export interface CoordinatorAccess {
   readonly client: ZooKeeperClient;
   readonly keyring: Keyring;
-  readonly machine?: Machine;
+}
+
+export interface ControllerAccess extends CoordinatorAccess {
+  readonly machine: Machine;
 }
 
 export function openControllerClient(access: ControllerAccess) {
-  const { client, keyring, machine = DEFAULT_MACHINE } = access;
+  const { client, keyring, machine } = access;
   const handler: TransportHandler<ControllerMessage> = {
     receive: () => {},
     handleRequest: async () => ({ message: { type: "notController" } }),

@@ -10,12 +10,17 @@ import { ClusterError, configError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { describePrincipal } from "../base/principal.ts";
 import { JobRunner } from "../jobs/job-runner.ts";
-import { parseCertificate } from "../net/peer-certificate.ts";
+import { parseCertificate } from "../net/parse-certificate.ts";
+import type { Machine } from "../runtime/machine.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../zookeeper/recipe/retry.ts";
-import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
+import {
+  type ControllerAccess,
+  type CoordinatorAccess,
+  withControllerClient,
+} from "./client-messenger.ts";
 import { CredentialStore, readCredential, wrappedKeysOf } from "./credential-store.ts";
 import { loginOf } from "./identity.ts";
 import { CREDENTIALS_PATH } from "./paths.ts";
@@ -24,7 +29,7 @@ const CHECK_INTERVAL_MS = 2_000;
 const RENEWAL_TIMEOUT_MS = 5_000;
 
 /** Gives the session of an admin or monitor credential the owner's access. Throws FORBIDDEN. */
-export async function unlockKeyring({ client, keyring }: ControllerAccess): Promise<void> {
+export async function unlockKeyring({ client, keyring }: CoordinatorAccess): Promise<void> {
   const { credential } = keyring;
   if (keyring.hasClusterKey || credential === undefined || credential.wrappingKeys.size === 0)
     return;
@@ -39,7 +44,7 @@ export async function unlockKeyring({ client, keyring }: ControllerAccess): Prom
 
 /** Loads the revocation list into the keyring, and optionally sets a watch on it. */
 export async function loadRevocations(
-  { client, keyring }: ControllerAccess,
+  { client, keyring }: CoordinatorAccess,
   watch?: () => void,
 ): Promise<void> {
   const node = await ignoreError("NONODE", client.getData(CREDENTIALS_PATH, { watch }));
@@ -80,7 +85,7 @@ export async function renewCertificate(session: ControllerAccess): Promise<void>
  * Renews the expired certificate of `holder` with the cluster key of `issuer`, and returns whether
  * it did. Throws FORBIDDEN if the credential was revoked or replaced (invariant S14).
  */
-export async function renewIfExpired(issuer: ControllerAccess, holder: Keyring): Promise<boolean> {
+export async function renewIfExpired(issuer: CoordinatorAccess, holder: Keyring): Promise<boolean> {
   const { credential } = holder;
   if (!credential || expiryOf(credential.certificate) > issuer.client.clock.wallMs()) return false;
   const renewed = await new CredentialStore(issuer).renew(credential.principal, true);
@@ -89,6 +94,7 @@ export async function renewIfExpired(issuer: ControllerAccess, holder: Keyring):
 }
 
 export interface RenewalOptions {
+  readonly machine: Machine;
   readonly keyring: Keyring;
   readonly log: Log;
   readonly shutdown: Pick<Shutdown, "register">;
@@ -98,9 +104,9 @@ export interface RenewalOptions {
 /** Keeps a daemon's keyring current. Resolves once it is unlocked and has the revocation list. */
 export async function startCredentialRenewal(
   client: ZooKeeperClient,
-  { keyring, log, shutdown, fail }: RenewalOptions,
+  { machine, keyring, log, shutdown, fail }: RenewalOptions,
 ): Promise<void> {
-  const session = { client, keyring };
+  const session = { client, keyring, machine };
   let onLoaded = (): void => {};
   const loaded = new Promise<void>((resolve) => (onLoaded = resolve));
   const reconciler: Reconciler = new Reconciler({

@@ -7,7 +7,7 @@ import { expiryOf, keyIdOf } from "../auth/certificate.ts";
 import { formatCredential } from "../auth/credential.ts";
 import { deriveKeyPair } from "../auth/derived-keys.ts";
 import { listRecipients, RECIPIENTS_ENTRY } from "../auth/disk-keys.ts";
-import { formatKeyFile } from "../auth/key-file.ts";
+import { formatKeyFile } from "../auth/key-format.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import {
   decodeRevocations,

@@ -9,7 +9,7 @@ import { readEnsembleConfig } from "../zookeeper/client/ensemble-config.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { readNode } from "../zookeeper/recipe/update-node.ts";
-import type { ControllerAccess } from "./client-messenger.ts";
+import type { CoordinatorAccess } from "./client-messenger.ts";
 import { CredentialStore } from "./credential-store.ts";
 import { addressesOf, ipOf, tryReadEndpoint } from "./endpoint.ts";
 import { hostRecord, MAX_JOINED_HOSTS, readJoinedHosts } from "./host-store.ts";
@@ -54,7 +54,7 @@ export function requireDistinctAddresses(
  * host that is no longer at `from`, so that a delayed command cannot undo a later one.
  */
 export async function commitMoves(
-  access: ControllerAccess,
+  access: CoordinatorAccess,
   moves: readonly HostMove[],
   { isOffline = false } = {},
 ): Promise<HostMove[]> {
@@ -65,7 +65,11 @@ export async function commitMoves(
   }
 }
 
-async function tryCommit(access: ControllerAccess, moves: readonly HostMove[], isOffline: boolean) {
+async function tryCommit(
+  access: CoordinatorAccess,
+  moves: readonly HostMove[],
+  isOffline: boolean,
+) {
   const { client } = access;
   await client.sync(HOSTS_PATH);
   // The version of this znode orders moves and joins, so no two hosts get one address.

@@ -9,7 +9,7 @@ import type { OsdInfo } from "../map/osd-info.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { AgentMessage } from "../message/agent.ts";
 import type { Command } from "../message/command.ts";
-import { parseAddress } from "../net/tcp.ts";
+import { parseAddress } from "../net/address.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { AGENT_TIMEOUT_MS, type AgentEndpoint, requestAgent } from "./agent-requests.ts";

@@ -6,13 +6,13 @@
  * gateway or a block or NFS server, as the account of its role. Only a key rotation signs in as "super",
  * which Kelp's monitors exempt from ACLs.
  */
-import { randomInt } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
 import { CoordinatorTlsPolicy } from "../auth/tls-policy.ts";
 import { toHex } from "../base/bytes.ts";
 import type { Clock } from "../base/clock.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
 import { type StreamNetwork, withTls } from "../net/stream.ts";
+import { type Machine, randomNumber } from "../runtime/machine.ts";
 import { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import type { StatusListener } from "../zookeeper/client/status-feed.ts";
 import { type Acl, digestId, formatAcl, PERMS } from "../zookeeper/protocol/acl.ts";
@@ -51,7 +51,6 @@ import {
 const THROTTLE_LOG_INTERVAL_MS = 10_000;
 /** Number of concurrent requests when updating ACLs. */
 const ACL_BATCH_SIZE = 64;
-const MAX_SEED = 2 ** 32;
 
 export type Account = "super" | "owner" | "reader" | "osd" | "gateway" | "nbd" | "nfs";
 /** The accounts that appear in ACLs. */
@@ -161,12 +160,10 @@ export function coordinatorNetwork(network: StreamNetwork, keyring: Keyring): St
   return withTls(network, new CoordinatorTlsPolicy(keyring));
 }
 
-export interface CoordinatorOptions {
+export interface CoordinatorOptions extends Machine {
   /** Connect string of Kelp's monitors or a ZooKeeper ensemble: `host:port,host:port/chroot`. */
   readonly coordinator: string;
   readonly keyring: Keyring;
-  readonly clock: Clock;
-  readonly network: StreamNetwork;
   /** Seeds the server order. Random by default. */
   readonly seed?: number | bigint;
   readonly sessionTimeoutMs?: number;
@@ -178,7 +175,14 @@ export interface CoordinatorOptions {
 
 /** Opens the process's coordinator session. It authenticates first on every connection. */
 export function openCoordinator(options: CoordinatorOptions): ZooKeeperClient {
-  const { coordinator, keyring, seed = randomInt(MAX_SEED), renews = true, log, ...rest } = options;
+  const {
+    coordinator,
+    keyring,
+    seed = randomNumber(options),
+    renews = true,
+    log,
+    ...rest
+  } = options;
   const client = new ZooKeeperClient({
     ...rest,
     servers: coordinator,

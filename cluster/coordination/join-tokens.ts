@@ -26,7 +26,7 @@ import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
-import type { ControllerAccess } from "./client-messenger.ts";
+import type { CoordinatorAccess } from "./client-messenger.ts";
 import { hostRoles } from "./host-store.ts";
 import { PATHS, TOKENS_PATH } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
@@ -69,7 +69,7 @@ export async function listTokens(client: ZooKeeperClient): Promise<Map<string, T
 
 /** Also deletes expired tokens. Throws OVERLOADED if MAX_TOKENS valid ones remain. */
 export async function storeToken(
-  { client, keyring }: ControllerAccess,
+  { client, keyring }: CoordinatorAccess,
   secret: Uint8Array,
   grant: TokenGrant,
 ) {
@@ -97,7 +97,7 @@ export async function revokeToken(client: ZooKeeperClient, id: string): Promise<
 
 /** Returns undefined if the token is unknown or revoked. The caller checks the expiry. */
 export async function findToken(
-  { client, keyring }: ControllerAccess,
+  { client, keyring }: CoordinatorAccess,
   secret: Uint8Array,
 ): Promise<TypeOf<typeof tokenRecord> | undefined> {
   const node = await withRetries(client, async () => {
@@ -114,7 +114,7 @@ export async function findToken(
  * Returns a transaction that counts one use, or undefined if the token has none left. The record
  * stays until it expires, so that an interrupted join can be repeated.
  */
-export async function spendToken({ client, keyring }: ControllerAccess, secret: Uint8Array) {
+export async function spendToken({ client, keyring }: CoordinatorAccess, secret: Uint8Array) {
   const token = await findToken({ client, keyring }, secret);
   if (token === undefined || token.usesLeft === 0) return undefined;
   const data = encode(tokenRecord, { ...token, usesLeft: token.usesLeft && token.usesLeft - 1 });

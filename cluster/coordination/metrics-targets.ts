@@ -10,7 +10,7 @@ import { hostname } from "node:os";
 import { equalBytes } from "../base/bytes.ts";
 import type { Log } from "../base/log.ts";
 import type { OsdMap } from "../map/osd-map.ts";
-import { formatAddress, parseAddress } from "../net/tcp.ts";
+import { formatAddress, parseAddress } from "../net/address.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import { encode, record, str, tryDecode } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";

@@ -1,7 +1,9 @@
 /** Probes monitors or ZooKeeper servers with the `srvr` command and diagnoses quorum loss. */
+
+import type { Clock } from "../base/clock.ts";
 import { formatQuantity } from "../base/format.ts";
 import type { StreamNetwork } from "../net/stream.ts";
-import { DEFAULT_MACHINE } from "../runtime/machine.ts";
+import type { Machine } from "../runtime/machine.ts";
 import { sendFourLetterWord } from "./four-letter-word.ts";
 
 const NOT_SERVING = "running, but not serving requests";
@@ -56,7 +58,7 @@ export async function probeMember(
   member: Pick<ProbedMember, "name" | "address">,
   timeoutMs: number,
   network: StreamNetwork,
-  clock = DEFAULT_MACHINE.clock,
+  clock: Clock,
 ): Promise<ProbedMember> {
   const response = await sendFourLetterWord(member.address, "srvr", { clock, network, timeoutMs });
   const closeReason = "text" in response ? response.closeReason : undefined;
@@ -91,15 +93,22 @@ function hasTimedOut({ problem = "" }: ProbedMember): boolean {
  * True if the server did not respond although its port is open. The kernel keeps accepting
  * connections for a suspended process.
  */
-export async function isHung(member: ProbedMember, timeoutMs: number): Promise<boolean> {
+export async function isHung(
+  member: ProbedMember,
+  timeoutMs: number,
+  { clock, network }: Machine,
+): Promise<boolean> {
   if (!hasTimedOut(member)) return false;
+  const timeout = new AbortController();
+  const timer = clock.after(timeoutMs, () => timeout.abort());
   try {
-    const signal = AbortSignal.timeout(timeoutMs);
-    const stream = await DEFAULT_MACHINE.network.connect(member.address, signal);
+    const stream = await network.connect(member.address, timeout.signal);
     stream.destroy();
     return true;
   } catch {
     return false;
+  } finally {
+    timer.cancel();
   }
 }
 

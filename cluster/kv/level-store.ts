@@ -13,6 +13,7 @@ import { join } from "node:path";
 import { Level, type Iterator as LevelIterator } from "level";
 import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError, type ClusterErrorCode, messageOf } from "../base/error.ts";
+import { isDiskFull } from "./disk-full.ts";
 import {
   createDirectory,
   ignoreMissing,
@@ -513,17 +514,4 @@ function storeError(error: unknown, action: string, directory: string): ClusterE
     `cannot ${action} the store in ${directory}: ${text}`,
     { cause: error },
   );
-}
-
-const MAX_CAUSE_DEPTH = 8;
-
-/** Recognizes ENOSPC and EDQUOT, by Node's error code or by the text of LevelDB's message. */
-export function isDiskFull(error: unknown): boolean {
-  let current = error;
-  for (let depth = 0; depth < MAX_CAUSE_DEPTH && current instanceof Error; depth++) {
-    if ("code" in current && (current.code === "ENOSPC" || current.code === "EDQUOT")) return true;
-    if (/No space left on device|Disk quota exceeded/i.test(current.message)) return true;
-    current = current.cause;
-  }
-  return false;
 }

@@ -7,8 +7,8 @@
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { formatAddress } from "./address.ts";
 import { attachReader } from "./socket-reader.ts";
-import { formatAddress } from "./tcp.ts";
 import { acceptTls, type TlsIdentity } from "./tls.ts";
 
 /** All sockets read into this buffer. Each read is consumed or copied before the next. */

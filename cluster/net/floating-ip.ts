@@ -3,8 +3,9 @@ import { connect, createServer, isIP, type Server, type ServerOpts, type Socket 
 import { networkInterfaces } from "node:os";
 import { setTimeout as delay, setImmediate } from "node:timers/promises";
 import type { Log } from "../base/log.ts";
+import { isLoopbackHost } from "./address.ts";
 import { isInRanges, parseIpRange } from "./ip-range.ts";
-import { isLoopbackHost, LISTEN_BACKLOG } from "./tcp.ts";
+import { LISTEN_BACKLOG } from "./tcp.ts";
 
 export const FLOATING_IP_POLL_MS = 250;
 export const MAX_RECORDED_CLIENTS = 1_024;

@@ -1,7 +1,6 @@
 /** CIDR ranges and single addresses, such as 203.0.113.0/24 or 2001:db8::/32, for access rules. */
-import { createRequire } from "node:module";
-import { isIPv6 } from "node:net";
-import type { IPv6 } from "ipaddr.js";
+import ipaddr, { type IPv6 } from "ipaddr.js";
+import { normalizeIpv6 } from "./address.ts";
 
 export interface IpRange {
   /** IPv4 addresses are mapped to ::ffff:a.b.c.d, as dual-stack sockets report them. */
@@ -12,9 +11,6 @@ export interface IpRange {
 
 const IPV6_BITS = 128;
 const IPV4_PREFIX_BITS = 96;
-
-/** Loaded on first use, because most processes that import this module never parse an address. */
-let parser: typeof IPv6 | undefined;
 
 export function parseIpRange(text: string): IpRange | undefined {
   const [, address = "", size] = /^([^/]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
@@ -64,7 +60,6 @@ function parseIp(text: string): IPv6 | undefined {
     return `${a}${b}:${c}${d}`;
   });
   // An octet above 255 yields a group of five digits, which is invalid.
-  if (!isIPv6(hex)) return undefined;
-  parser ??= createRequire(import.meta.url)("ipaddr.js").IPv6 as typeof IPv6;
-  return parser.parse(hex);
+  if (normalizeIpv6(hex) === undefined) return undefined;
+  return ipaddr.IPv6.parse(hex);
 }

@@ -3,9 +3,10 @@
  * `getPeerX509Certificate` leaks the peer's chain, and `getPeerCertificate` aborts Node 24.16 if a
  * name in that chain is not a string.
  */
-import { X509Certificate } from "node:crypto";
+import type { X509Certificate } from "node:crypto";
 import { TLSSocket } from "node:tls";
-import { childrenOf, formatPem, splitElements } from "../base/der.ts";
+import { childrenOf, splitElements } from "../base/der.ts";
+import { parseCertificate } from "./parse-certificate.ts";
 
 /** The field `peer` in OpenSSL's encoding of a session. */
 const SESSION_PEER_TAG = 0xa3;
@@ -19,11 +20,6 @@ export function readPeerCertificate(socket: TLSSocket): X509Certificate | undefi
   } catch {
     return undefined; // The peer gets only what it could have had without a certificate.
   }
-}
-
-/** Given DER directly, the constructor would prefer a PEM certificate that is embedded in it. */
-export function parseCertificate(der: Uint8Array): X509Certificate {
-  return new X509Certificate(formatPem("CERTIFICATE", der));
 }
 
 /** Every TLS client calls `getPeerCertificate`. This limits it to what a host name check needs. */

@@ -6,7 +6,6 @@
  */
 import { lookup as lookUpName } from "node:dns";
 import {
-  BlockList,
   connect,
   createServer,
   isIP,
@@ -15,7 +14,8 @@ import {
   type Socket,
 } from "node:net";
 import { TLSSocket } from "node:tls";
-import { ClusterError, configError, isClusterError } from "../base/error.ts";
+import { ClusterError, isClusterError } from "../base/error.ts";
+import { formatAddress, isLoopbackHost, parseAddress } from "./address.ts";
 import { acceptLocalSocket, dialLocalSocket, isLocalSession } from "./local-socket.ts";
 import { attachReader, SocketReader } from "./socket-reader.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
@@ -37,10 +37,6 @@ const REFUSAL_LINGER_MS = 1_000;
 export const LISTEN_BACKLOG = 4_096;
 export const HTTPS_PORT = 443;
 const TLS_REQUIRED = "this port requires TLS; use a credential or KELP_TLS=always";
-
-const LOOPBACK = new BlockList();
-LOOPBACK.addSubnet("127.0.0.0", 8);
-LOOPBACK.addAddress("::1", "ipv6");
 
 const lookup = shareLookups(lookUpName);
 
@@ -154,28 +150,6 @@ function describeError(error: Error & { reason?: string }): string {
 
 export function connectError(address: string, reason: string, cause?: unknown): ClusterError {
   return new ClusterError("UNREACHABLE", `cannot connect to ${address}: ${reason}`, { cause });
-}
-
-/** Does not resolve names, so the only loopback name is "localhost". */
-export function isLoopbackHost(host: string): boolean {
-  const version = isIP(host);
-  if (version === 0) return host === "localhost";
-  return LOOPBACK.check(host, version === 6 ? "ipv6" : "ipv4");
-}
-
-/** `host:port` or `[v6]:port`. */
-export function parseAddress(address: string): { host: string; port: number } {
-  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:[\]]+)):(\d{1,5})$/.exec(address);
-  const host = match?.[1] ?? match?.[2];
-  const port = Number(match?.[3]);
-  if (host === undefined || port > 65_535) {
-    throw configError(`invalid address "${address}": expected host:port`);
-  }
-  return { host, port };
-}
-
-export function formatAddress(host: string, port: number): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
 function toListener(server: Server): Listener {

@@ -11,10 +11,10 @@ import { Messenger, type MessengerOptions } from "../net/messenger.ts";
 import { withTls } from "../net/stream.ts";
 import type { TransportHandler } from "../net/transport.ts";
 import { SUPPORTED_PROTOCOL } from "../wire/handshake.ts";
-import { DEFAULT_MACHINE, type Machine } from "./machine.ts";
+import type { Machine } from "./machine.ts";
 
 export interface DeferredMessengerOptions<Message> {
-  readonly machine?: Machine;
+  readonly machine: Machine;
   readonly name: PeerName;
   readonly keyring: Keyring;
   readonly registry: MessengerOptions<Message>["registry"];
@@ -30,7 +30,7 @@ export interface DeferredMessenger<Message> {
 }
 
 export function createDeferredMessenger<Message>({
-  machine = DEFAULT_MACHINE,
+  machine,
   name,
   keyring,
   registry,
@@ -44,11 +44,12 @@ export function createDeferredMessenger<Message>({
   });
   const clusterKey = keyring.credential === undefined ? keyring.clusterKey : undefined;
   const otherKey = clusterKey && keyring.generations[1]?.clusterKey;
+  const tls = new MessengerTlsPolicy(keyring, machine.system?.localSocketProtocols);
   const messenger = new Messenger<Message>({
     identity: { name, clusterKey, otherKey, ...SUPPORTED_PROTOCOL },
     registry,
     clock: machine.clock,
-    network: withTls(machine.network, new MessengerTlsPolicy(keyring)),
+    network: withTls(machine.network, tls),
     log,
     prng: createPrng(machine.randomBytes(8).readBigUInt64LE()),
     randomBytes: machine.randomBytes,

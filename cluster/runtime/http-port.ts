@@ -6,8 +6,8 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Socket } from "node:net";
 import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
+import { formatAddress, parseAddress } from "../net/address.ts";
 import { ConnectionTable } from "../net/connection-table.ts";
-import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Metrics } from "./metrics.ts";
 import type { Shutdown } from "./shutdown.ts";
 

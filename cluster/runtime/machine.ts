@@ -1,14 +1,59 @@
-/** The clock, network and randomness of a process. Tests and the simulator inject their own. */
-import { randomBytes } from "node:crypto";
+/**
+ * The environment in which a daemon or a command runs. Production passes the one in real-machine.ts,
+ * and tests and the simulator pass their own. A daemon's storage is a separate argument, because it
+ * outlives the process.
+ */
 import type { Clock } from "../base/clock.ts";
 import type { StreamNetwork } from "../net/stream.ts";
-import { tcpNetwork } from "../net/tcp.ts";
-import { realClock } from "./real-clock.ts";
 
 export interface Machine {
   readonly clock: Clock;
   readonly network: StreamNetwork;
+  /** Generates secrets, nonces and IDs, so only the simulator may seed it (invariant A10). */
   readonly randomBytes: (size: number) => Buffer;
+  /** Undefined if there is no operating system to ask, as in the simulator. */
+  readonly system?: System | undefined;
 }
 
-export const DEFAULT_MACHINE: Machine = { clock: realClock, network: tcpNetwork, randomBytes };
+/** What a daemon reads from the operating system. */
+export interface System {
+  /** The ALPN list with which a TLS connection within this host moves to a Unix socket. */
+  readonly localSocketProtocols: string[] | undefined;
+  /** Resolves with undefined if the limit is unknown. */
+  readMaxOpenFiles(): Promise<number | undefined>;
+  /** Returns a function that measures the load since its previous call. */
+  createLoadGauge(): () => Promise<SystemLoad>;
+}
+
+export interface SystemLoad {
+  /** The share of the time in which the event loop was busy. */
+  readonly utilization: number;
+  /** Undefined if the system does not report it. */
+  readonly machine: MachineLoad | undefined;
+}
+
+export interface MachineLoad {
+  /** Shares of the whole machine, from 0 to 1. */
+  readonly cpu: number;
+  readonly memory: number;
+  /** The traffic and the speed of the busiest network link, in bytes per second. */
+  readonly receivedBytes: number;
+  readonly sentBytes: number;
+  readonly linkBytes: number | undefined;
+}
+
+export type RandomSource = Pick<Machine, "randomBytes">;
+
+export function randomHex({ randomBytes }: RandomSource, size: number): string {
+  return randomBytes(size).toString("hex");
+}
+
+/** Returns an integer from 1 to 2^48 - 1, which tells one run of a daemon from the next. */
+export function randomNonce({ randomBytes }: RandomSource): number {
+  return Math.max(1, randomBytes(6).readUIntBE(0, 6));
+}
+
+/** Returns an integer from 1 to 2^52. */
+export function randomNumber({ randomBytes }: RandomSource): number {
+  return 1 + Number(randomBytes(8).readBigUInt64BE() & ((1n << 52n) - 1n));
+}

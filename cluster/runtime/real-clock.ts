@@ -44,15 +44,3 @@ function alignDeadline(earliestAtMs: number, slackMs: number): number {
   }
   return earliestAtMs;
 }
-
-/** Resolves with undefined if the work takes longer. The work itself continues. */
-export function withDeadline<T>(
-  work: Promise<T>,
-  timeoutMs: number,
-  clock = realClock,
-): Promise<T | undefined> {
-  return new Promise((resolve, reject) => {
-    const timer = clock.after(timeoutMs, () => resolve(undefined));
-    void work.then(resolve, reject).finally(() => timer.cancel());
-  });
-}

@@ -1,13 +1,11 @@
 /**
- * Runs the balancer on a worker thread. The main thread pays for copying the input, so a task holds
+ * The balancer's task, for a worker thread. The main thread pays for copying the input, so a task holds
  * only what placement needs, with the large tables packed into typed arrays.
  */
 
-import type { Tinypool } from "tinypool";
 import { planRebuild, planUpmaps } from "../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
-import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { type OsdId, osdId, type PoolId, poolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../cluster/map/osd-map-placement.ts";
@@ -21,7 +19,6 @@ import {
   type UpmapPair,
 } from "../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
-import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import type { BalanceRequest } from "../core/controller-state.ts";
 
@@ -135,33 +132,4 @@ function toPairs(numbers: readonly number[]): UpmapPair[] {
     pairs.push({ from: osdId(numbers[at] ?? 0), to: osdId(numbers[at + 1] ?? 0) });
   }
   return pairs;
-}
-
-/** Runs `work` on a thread that exits when idle. It has room for a round and each kind of plan. */
-export class BalancerThread {
-  readonly #filename: string;
-  #pool: Tinypool | undefined;
-  #isClosed = false;
-
-  /** `module` is the compiled form of this file. */
-  constructor(module = locateEntryPoint("controller/daemon/balancer-worker.js")) {
-    this.#filename = module.href;
-  }
-
-  /** Rejects only with a ClusterError. */
-  async run(task: BalanceTask): Promise<UpmapChanges> {
-    const { Tinypool } = await import("tinypool");
-    if (this.#isClosed) throw new ClusterError("INTERRUPTED", "the balancer has stopped");
-    const options = { name: "work", minThreads: 0, maxThreads: 1, maxQueue: 3 };
-    // The pool replaces a thread that fails while it is idle.
-    this.#pool ??= new Tinypool({ filename: this.#filename, ...options }).on("error", () => {});
-    return await this.#pool.run(task).catch((cause: unknown) => {
-      throw new ClusterError("REMOTE_FAILED", messageOf(cause), { cause });
-    });
-  }
-
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    await this.#pool?.destroy();
-  }
 }

@@ -16,7 +16,7 @@ import {
 } from "../../cluster/message/query.ts";
 import { gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { HEALTH_CODES } from "../health/health-codes.ts";
-import type { RunningController } from "./controller-process.ts";
+import type { RunningController } from "./start-controller.ts";
 
 export interface MetricsSnapshot {
   readonly status: ClusterStatus;

@@ -2,7 +2,7 @@
 import { lookup } from "node:dns/promises";
 import type { VolumeEntry } from "../../admin/view/volume-schemas.ts";
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/address.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { type DriverKind, findUnsupported } from "../protocol/capabilities.ts";
 import type { StringMap } from "../protocol/protobuf.ts";

@@ -8,7 +8,7 @@ import type { Initiator } from "../../block/initiator/initiator.ts";
 import { parseTargetName } from "../../block/volume/initiators.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import type { DriverServer } from "../protocol/server.ts";
 
 /** Less than the time between two restarts in a rolling update of the chart's block servers. */

@@ -1,5 +1,6 @@
 /** The node service for shared volumes, which it mounts over NFSv4.1. */
-import { parseAddress } from "../../cluster/net/tcp.ts";
+
+import { parseAddress } from "../../cluster/net/address.ts";
 import { checkCapabilities, isReaderOnly } from "../protocol/capabilities.ts";
 import { formatSharedNodeId, isVolumeId, MAX_NODE_ADDRESSES } from "../protocol/names.ts";
 import { CsiError } from "../protocol/server.ts";

@@ -18,14 +18,13 @@ import {
   reportServiceLoad,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { FLOATING_IP_POLL_MS, type FloatingIp, holdsIp } from "../../cluster/net/floating-ip.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
-import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
+import { listenOn } from "../../cluster/net/tcp.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
-import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { checkName } from "../catalog/environment.ts";
 import { DEFAULT_GROUP } from "../catalog/record.ts";
@@ -71,7 +70,7 @@ export interface RunningNfsServer {
 
 /** Resolves when the server is accepting connections, or has become a standby. */
 export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsServer> {
-  const { log, shutdown, fail } = options;
+  const { machine, log, shutdown, fail } = options;
   const group = checkName("group", options.group ?? DEFAULT_GROUP);
   const zookeeper = await joinCluster("nfs", options);
   const cluster = assertDefined(await readCluster(zookeeper), "the cluster that was joined");
@@ -83,6 +82,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const meter = new LoadMeter("nfs");
   reportServiceLoad(options, zookeeper, { name: "an NFS server", meter });
   const { observe, onTenureFailure } = addNfsMetrics(metrics, state, meter);
+  const serverOptions = { ...machine, serverOwner, log, observe, observeAdmission };
   let member: GroupMember | undefined;
   const httpAddress = await serveMetrics(options, {
     metrics,
@@ -118,7 +118,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     fail,
     onTenureFailure,
     listen: async (exports) => {
-      const server = new NfsServer({ exports, serverOwner, clock, log, observe, observeAdmission });
+      const server = new NfsServer({ ...serverOptions, exports });
       const port = await openPort(server, address, floatingIp, options.rpcbind === true);
       state.serving = { server, exports };
       return {
@@ -154,7 +154,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
 
 async function connect(options: RunNfsOptions, zookeeper: ZooKeeperClient) {
   const { keyring, log, shutdown, fail, host } = options;
-  const machine = { ...DEFAULT_MACHINE, network: limitConnections(options.network ?? tcpNetwork) };
+  const machine = { ...options.machine, network: limitConnections(options.machine.network) };
   const io = processIo({ machine, keyring, log, fail });
   const connection = new FileSystemConnection({
     zookeeper,
@@ -172,7 +172,7 @@ async function connect(options: RunNfsOptions, zookeeper: ZooKeeperClient) {
 }
 
 function startAdminResponder(
-  { log, shutdown, fail }: RunNfsOptions,
+  { machine: { clock }, log, shutdown, fail }: RunNfsOptions,
   client: ZooKeeperClient,
   server: string,
   member: GroupMember,

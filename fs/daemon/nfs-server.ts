@@ -1,5 +1,6 @@
 /** Serves NFS versions 3 and 4, and MOUNT, on one TCP port. */
-import { randomBytes } from "node:crypto";
+
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { allowsHost, mergeAccessRules } from "../nfs/access.ts";
 import type { ExportTable } from "../nfs/exports.ts";
 import { createMountService } from "../nfs/mount.ts";
@@ -11,13 +12,14 @@ import { registerPrograms } from "../rpc/rpcbind.ts";
 import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
 
 export interface NfsServerOptions
-  extends Pick<RpcServerOptions, "clock" | "log" | "observe" | "observeAdmission"> {
+  extends RandomSource,
+    Pick<RpcServerOptions, "clock" | "log" | "observe" | "observeAdmission"> {
   readonly exports: ExportTable;
   readonly serverOwner: string;
 }
 
 export class NfsServer extends RpcServer {
-  constructor({ exports, serverOwner, ...options }: NfsServerOptions) {
+  constructor({ exports, serverOwner, randomBytes, ...options }: NfsServerOptions) {
     super({
       services: [
         createNfsService(exports),

@@ -1,7 +1,7 @@
 /** Registers programs with the host's rpcbind (RFC 1833), which tells clients their port. */
 import { connect, isIPv6 } from "node:net";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import { record, type TypeOf } from "../../cluster/wire/codec.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import {

@@ -1,7 +1,7 @@
 /** Recognizes the OSDs on this host. A wrong answer costs only a network hop. */
 import { networkInterfaces } from "node:os";
 import type { OsdFilter } from "../../client/local-reader.ts";
-import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../cluster/net/address.ts";
 
 /** Containers on one host have different addresses, and match by their CRUSH host instead. */
 export function matchLocalOsds(hostName: string, env = process.env): OsdFilter {

@@ -7,14 +7,13 @@
  */
 import type { ChildProcess } from "node:child_process";
 import type { Socket } from "node:net";
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import { type Clock, type Timer, withDeadline } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import type { RatePeers, RateUsage } from "../../cluster/net/rate-limiter.ts";
 import { MetricTotals } from "../../cluster/runtime/metric-totals.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
-import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { SHUTDOWN_TIMEOUT_MS } from "../../cluster/runtime/shutdown.ts";
 import type { QuotaReservation, QuotaReserver } from "../store/quota-accounts.ts";
 import type { PrimaryMessage, Query, WorkerMessage } from "./primary-link.ts";

@@ -16,13 +16,14 @@ import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/address.ts";
 import {
   type FloatingIp,
   FloatingPort,
   listenOnFloatingIp,
 } from "../../cluster/net/floating-ip.ts";
 import type { IpRange } from "../../cluster/net/ip-range.ts";
-import { formatAddress, HTTPS_PORT, parseAddress } from "../../cluster/net/tcp.ts";
+import { HTTPS_PORT } from "../../cluster/net/tcp.ts";
 import { recyclePayload } from "../../cluster/wire/payload-pool.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { formatRequest } from "../s3/protocol/request.ts";

@@ -7,7 +7,7 @@
  */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { WrappedKey } from "../../cluster/auth/secrets.ts";
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -17,7 +17,7 @@ import type { Messenger } from "../../cluster/net/messenger.ts";
 import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
 import type { InboundMessage, OutboundMessage } from "../../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import { optional, u32, u53 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -50,7 +50,7 @@ export interface BackupServiceOptions {
   readonly store: KvStore;
   readonly keyring: Keyring;
   readonly wrappedKeys: () => readonly WrappedKey[];
-  readonly clock: Clock;
+  readonly machine: Machine;
   readonly log: Log;
   /** Ends the process. */
   readonly fail: (error: unknown) => void;
@@ -70,17 +70,17 @@ export class BackupService {
   #accept: (stream: ByteStream) => void = (stream) => stream.destroy();
 
   private constructor(options: BackupServiceOptions) {
-    const { keyring, clock, log, fail } = options;
+    const { keyring, log, fail } = options;
     this.#options = options;
     // The client port owns the socket, so listening only records the callback for `accept`.
     const network: StreamNetwork = {
-      connect: DEFAULT_MACHINE.network.connect,
+      connect: options.machine.network.connect,
       listen: async (address, accept) => {
         this.#accept = accept;
         return { address, close: async () => {} };
       },
     };
-    const machine = { ...DEFAULT_MACHINE, clock, network };
+    const machine = { ...options.machine, network };
     const identity = { name: SERVICE_NAME, keyring, registry: backupRegistry };
     this.#messenger = createDeferredMessenger({ ...identity, machine, log, fail }).attach({
       receive: () => {},
@@ -116,7 +116,7 @@ export class BackupService {
       throw new ClusterError("REMOTE_FAILED", "the backup has timed out or was never started");
     }
     backup.idleTimer?.cancel();
-    backup.idleTimer = this.#options.clock.after(IDLE_TIMEOUT_MS, () => this.#end(from));
+    backup.idleTimer = this.#options.machine.clock.after(IDLE_TIMEOUT_MS, () => this.#end(from));
     backup.nextIndex += 1;
     const payload = await backup.file.read(CHUNK_BYTES).catch((error: unknown) => {
       this.#end(from);
@@ -133,7 +133,8 @@ export class BackupService {
   }
 
   #begin(client: PeerName, minZxid: number): void {
-    const { store, keyring, wrappedKeys, clock } = this.#options;
+    const { store, keyring, wrappedKeys, machine } = this.#options;
+    const { clock } = machine;
     this.#end(client);
     if (this.#backups.size >= MAX_BACKUPS) {
       throw new ClusterError("OVERLOADED", `${MAX_BACKUPS} backups are already in progress`);
@@ -158,6 +159,7 @@ export interface BackupSource {
   readonly client: ZooKeeperClient;
   readonly coordinator: string;
   readonly keyring: Keyring;
+  readonly machine: Machine;
 }
 
 /** Yields a snapshot file that includes every write acknowledged before the iteration starts. */
@@ -171,16 +173,20 @@ export class BackupDownload implements AsyncIterable<Uint8Array> {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
-    const { client, keyring } = this.#source;
+    const { client, keyring, machine } = this.#source;
     await withRetries(client, () => client.sync());
     const minZxid = client.lastZxid;
-    const messenger = createClientMessenger<BackupMessage>(keyring, {
-      registry: backupRegistry,
-      handler: {
-        receive: () => {},
-        handleRequest: () => Promise.reject(new ClusterError("REMOTE_FAILED", "not a server")),
+    const messenger = createClientMessenger<BackupMessage>(
+      keyring,
+      {
+        registry: backupRegistry,
+        handler: {
+          receive: () => {},
+          handleRequest: () => Promise.reject(new ClusterError("REMOTE_FAILED", "not a server")),
+        },
       },
-    });
+      machine,
+    );
     const readChunk = async (index: number): Promise<Uint8Array> => {
       const request = { message: { type: "readBackup", index, minZxid } } as const;
       const options = { timeoutMs: REQUEST_TIMEOUT_MS };

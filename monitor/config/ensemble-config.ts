@@ -1,5 +1,6 @@
 /** The server list in /zookeeper/config, and the edits that a `reconfig` request makes to it. */
-import { formatAddress } from "../../cluster/net/tcp.ts";
+
+import { formatAddress } from "../../cluster/net/address.ts";
 import { formatServer, parseServer, parseServerId, type ServerLine } from "./zoo-cfg-server.ts";
 
 /** Maximum servers after a change, including observers. */

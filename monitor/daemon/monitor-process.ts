@@ -1,76 +1,57 @@
 /**
- * Assembles a monitor process from a zoo.cfg: the store, the peer connections, and the client and
- * HTTP ports. It also sets their shutdown order.
+ * The shell around a monitor in a process: zoo.cfg and the files that it names, the LevelDB store,
+ * and the HTTP ports.
  */
-import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { getHeapStatistics } from "node:v8";
-import { Keyring } from "../../cluster/auth/keyring.ts";
-import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterError, configError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { createPrng } from "../../cluster/base/prng.ts";
-import { digestOf } from "../../cluster/coordination/identity.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import { asUser, findOwner } from "../../cluster/kv/path-owner.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
+import { formatAddress } from "../../cluster/net/address.ts";
 import type { AdmissionObserver } from "../../cluster/net/ledger.ts";
-import { Messenger } from "../../cluster/net/messenger.ts";
-import { type ByteStream, type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
-import type { TransportHandler } from "../../cluster/net/transport.ts";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
-import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { SUPPORTED_PROTOCOL } from "../../cluster/wire/handshake.ts";
-import { BackupService } from "../backup/backup-service.ts";
-import { formatEnsembleConfig, idsWithRole, peerAddressOf } from "../config/ensemble-config.ts";
 import { parseJaasUsers } from "../config/jaas.ts";
 import type { ConfigText } from "../config/properties.ts";
 import {
-  defaultClientAddress,
   findDynamicConfigFile,
   identifyMember,
-  type LocalMember,
   listServers,
   parseZooCfg,
   type ZooCfg,
 } from "../config/zoo-cfg.ts";
-import { currentServers } from "../core/reconfig.ts";
-import type { Membership } from "../message/paxos.ts";
-import { type MonitorMessage, monitorRegistry } from "../message/registry.ts";
-import type { NodeId } from "../paxos/state.ts";
 import { REJOIN_HINT } from "../replica/storage.ts";
-import { hasReservedCapacity } from "../tree/quota.ts";
-import type { TreeSettings } from "../tree/settings.ts";
-import type { Tree } from "../tree/state.ts";
 import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { createAdminServer } from "./admin-server.ts";
-import { ClientPort, capConnections, MAX_CONNECTIONS } from "./client-port.ts";
-import { ClientPortTlsPolicy, isExemptHost, listRoleDigests } from "./client-tls.ts";
-import { Monitor, type MonitorOptions, monitorName, parseMonitorName } from "./monitor.ts";
-import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
-import { PeerRoutes } from "./peer-routes.ts";
+import type { ClientPort } from "./client-port.ts";
+import { type Monitor, monitorName } from "./monitor.ts";
+import { KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
+import { describeProcess } from "./process-info.ts";
 import { SecurePortTlsPolicy } from "./secure-port.ts";
-import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
-import { followRevocations, readAdminWrappedKeys } from "./stored-credentials.ts";
+import {
+  ANY_HOST,
+  listMemberIds,
+  type MonitorConfig,
+  type StartedMonitor,
+  type StartMonitorOptions,
+  startMonitor,
+} from "./start-monitor.ts";
 
-const ANY_HOST = "0.0.0.0";
 const STORE_CACHE_BYTES = 8 << 20;
-/** As in ZooKeeper, read-only mode starts after a tick without a quorum, but no sooner than this. */
-const MIN_READ_ONLY_DELAY_MS = 2_000;
 /**
  * Default memory budget for the znode tree, and separately for watches. It is a small share of the
  * heap, because real usage can be several times the accounted bytes, and a snapshot transfer holds
@@ -80,11 +61,6 @@ const MEMORY_BUDGET_BYTES = Math.min(
   512 << 20,
   Math.floor(getHeapStatistics().heap_size_limit / 8),
 );
-
-export interface MonitorConfig {
-  readonly cfg: ZooCfg;
-  readonly member: LocalMember;
-}
 
 /** Throws CONFIG_INVALID listing every problem found. */
 export async function readZooCfg(path: string): Promise<ZooCfg> {
@@ -133,36 +109,22 @@ async function writeMyId(path: string, id: number): Promise<void> {
 /** An empty file in `dataDir` that records that the store has been created. */
 export const STORE_MARKER_FILE = "kelp.created";
 
-export interface RunningMonitor {
-  readonly monitor: Monitor;
+export interface RunningMonitor extends StartedMonitor {
   readonly keyring: Keyring | undefined;
-  /** The bound addresses. A monitor with only a secure port has it as `clientAddress` too. */
-  readonly clientAddress: string;
-  readonly secureAddress: string | undefined;
+  /** Both are undefined without an HTTP port. */
   readonly httpAddress: string | undefined;
-  /** Undefined without an HTTP port. */
   readonly metrics: Metrics | undefined;
 }
 
-export interface RunOptions {
-  /** The network for client and peer connections. */
-  readonly network?: StreamNetwork;
-  /** The clock of the replica and of its client sessions. */
-  readonly clock?: Clock;
-  readonly config: MonitorConfig;
-  /** Members to exclude when bootstrapping the ensemble (`kelp monitor form --without`). */
-  readonly absent?: readonly NodeId[];
-  /** Disaster recovery: make this monitor the only member of its ensemble. */
-  readonly forceStandalone?: boolean | undefined;
+export interface RunOptions
+  extends Pick<
+    StartMonitorOptions,
+    "machine" | "config" | "absent" | "forceStandalone" | "version" | "log" | "shutdown" | "fail"
+  > {
   /** Used instead of reading `kelp.clusterKeyFile`. */
   readonly keyring?: Keyring;
   /** Used instead of opening the store in the data directory. */
   readonly store?: KvStore;
-  readonly version: string;
-  readonly log: Log;
-  readonly shutdown: Shutdown;
-  /** Ends the process. */
-  readonly fail: (error: unknown) => void;
 }
 
 export async function runMonitor(options: RunOptions): Promise<RunningMonitor> {
@@ -182,81 +144,32 @@ function withRemedy(error: unknown): unknown {
 }
 
 async function run(options: RunOptions): Promise<RunningMonitor> {
-  const { config, version, log, shutdown, fail } = options;
-  const { cfg, member } = config;
-  const members = cfg.servers.length === 0 ? [member.id] : cfg.servers.map(({ id }) => id);
+  const { machine, config, log, shutdown } = options;
+  const { cfg } = config;
+  const members = listMemberIds(config);
   logStart(options, members);
   const keyring = options.keyring ?? (await loadKeyring(cfg, log));
-  const settings = buildTreeSettings(cfg, keyring);
-  const server = await buildServerOptions(cfg, keyring);
-  const { network = DEFAULT_MACHINE.network, clock = realClock } = options;
-  const secureNetwork = await openSecureNetwork(cfg, { network, keyring, log });
+  const sasl = await loadSaslOptions(cfg, machine);
+  const securePolicy =
+    cfg.secureClient && (await SecurePortTlsPolicy.open(cfg.secureClient, keyring, log));
   const isAlone = members.length === 1 || options.forceStandalone === true;
   const store = options.store ?? (await openRecordedStore(cfg, isAlone));
-  shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
-
-  const peers = createPeers(config, keyring, options);
-  const monitor: Monitor = await Monitor.start({
-    self: member.id,
-    members,
-    ...membershipOptions(config),
-    onMembership: peers.route,
-    absent: options.absent ?? [],
-    forceStandalone: options.forceStandalone,
-    store,
-    clock,
-    log,
-    randomNumber,
-    attach: peers.attach,
-    performClient: (effect) => clients.perform(effect),
-    server,
-    settings,
-    reapIntervalMs: cfg.reapIntervalMs,
-    fail,
-  });
-  const tree = (): Tree => monitor.state.server.tree;
-  if (keyring !== undefined) keyring.revocations = followRevocations(tree, cfg.chroot);
-  const maxOpenFiles = await readMaxOpenFiles();
-  const serverInfo = new ServerInfoCollector({
-    state: monitor.state,
-    cfg,
-    memberId: member.id,
-    client: member.client,
-    version,
-    clock,
-    maxOpenFiles,
-    rejectedCount: () => clients.rejectedCount,
-  });
   const metrics = new Metrics();
   const observe = addAdmissionMetrics(metrics);
-  const clients = new ClientPort({
-    observe,
-    network: openClientNetwork(config, { network, keyring, tree }),
-    clock,
-    log,
-    juteMaxBuffer: cfg.juteMaxBuffer,
-    maxConnectionsPerAddress: cfg.maxClientCnxns,
-    maxConnections: resolveMaxConnections(cfg.maxCnxns, maxOpenFiles, log),
-    hasReservedCapacity:
-      keyring &&
-      ((id) =>
-        hasReservedCapacity(settings, monitor.state.server.clients.get(id)?.identities ?? [])),
-    acceptFramed: keyring && (await serveBackups({ store, keyring, tree }, options)),
-    x509: cfg.secureClient && { superUser: cfg.x509SuperUser },
-    submit: (event) => monitor.submit(event),
-    waitForCapacity: () => monitor.waitForCapacity(),
-    serverInfo: () => serverInfo.collect(),
-    randomBytes: (size) => randomBytes(size),
+  const started = await startMonitor({
+    ...options,
+    store,
+    keyring,
+    sasl,
+    securePolicy,
+    memberNetwork: memberOnlyNetwork(machine, cfg, log),
+    memoryBudgetBytes: MEMORY_BUDGET_BYTES,
+    processInfo: describeProcess(cfg.storeDir),
+    observeAdmission: observe,
   });
-  // Within a phase, shutdown runs in reverse order: disconnect clients, transfer leadership, then
-  // close peer connections.
-  shutdown.register({ name: "members", phase: "drain", close: () => peers.close() });
-  shutdown.register({ name: "monitor", phase: "drain", close: () => monitor.close() });
-  shutdown.register({ name: "client port", phase: "stop accepting", close: () => clients.close() });
-  await peers.open(monitor.state.replica.consensus.membership);
-  const http = await openHttp(cfg, { monitor, clients, shutdown, metrics, observe });
-  await openAdminServer(options, monitor, serverInfo);
-  return { monitor, keyring, ...http, ...(await openClientPorts(clients, member, secureNetwork)) };
+  const http = await openHttp(cfg, { ...started, shutdown, metrics, observe });
+  await openAdminServer(options, started);
+  return { ...started, keyring, ...http };
 }
 
 function logStart({ config, version, log }: RunOptions, members: readonly number[]): void {
@@ -266,133 +179,17 @@ function logStart({ config, version, log }: RunOptions, members: readonly number
   for (const warning of cfg.warnings) log.warn(warning);
 }
 
-function openClientNetwork(
-  { cfg, member }: MonitorConfig,
-  {
-    network,
-    keyring,
-    tree,
-  }: { network: StreamNetwork; keyring: Keyring | undefined; tree(): Tree },
-): StreamNetwork {
-  const allowsAnonymous = (host: string) =>
-    !cfg.requiresCredential || isExemptHost(host, tree(), cfg.chroot, member.id);
-  return keyring ? withTls(network, new ClientPortTlsPolicy(keyring, allowsAnonymous)) : network;
-}
-
-async function openSecureNetwork(
-  { secureClient }: ZooCfg,
-  { network, keyring, log }: { network: StreamNetwork; keyring: Keyring | undefined; log: Log },
-): Promise<StreamNetwork | undefined> {
-  return (
-    secureClient && withTls(network, await SecurePortTlsPolicy.open(secureClient, keyring, log))
-  );
-}
-
-async function openClientPorts(
-  clients: ClientPort,
-  { client, secureClient }: LocalMember,
-  secureNetwork: StreamNetwork | undefined,
-): Promise<Pick<RunningMonitor, "clientAddress" | "secureAddress">> {
-  const secureAddress =
-    secureClient &&
-    (await clients.listen(
-      formatAddress(secureClient.host, secureClient.port),
-      assertDefined(secureNetwork, "the network of the secure port"),
-    ));
-  if (secureAddress !== undefined && client === secureClient)
-    return { clientAddress: secureAddress, secureAddress };
-  const clientAddress = await clients.listen(formatAddress(client.host, client.port));
-  return { clientAddress, secureAddress };
-}
-
-async function buildServerOptions(
+async function loadSaslOptions(
   cfg: ZooCfg,
-  keyring?: Keyring,
-): Promise<MonitorOptions["server"]> {
-  const clusterDigests = keyring?.generations.map((each) => digestOf(each, "owner")) ?? [];
-  return {
-    minSessionTimeoutMs: cfg.minSessionTimeoutMs,
-    maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
-    // Read-only clients poll with isro to find a server that has a quorum.
-    commandWhitelist: new Set([...cfg.commandWhitelist, ...(cfg.readOnlyMode ? ["isro"] : [])]),
-    limits: { requests: cfg.globalOutstandingLimit, watchBytes: MEMORY_BUDGET_BYTES },
-    readOnlyDelayMs: cfg.readOnlyMode
-      ? Math.max(cfg.tickTimeMs, MIN_READ_ONLY_DELAY_MS)
-      : undefined,
-    sasl: await loadSaslOptions(cfg),
-    superDigests: keyring?.generations.map((each) => digestOf(each, "super")),
-    roleDigests: keyring && listRoleDigests(keyring),
-    requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigests },
-  };
-}
-
-async function loadSaslOptions(cfg: ZooCfg): Promise<SaslOptions | undefined> {
+  { randomBytes }: Machine,
+): Promise<SaslOptions | undefined> {
   if (cfg.jaasFile === undefined) return undefined;
   return {
     users: parseJaasUsers(await readText(cfg.jaasFile, "kelp.jaasFile")),
     superUsers: cfg.saslSuperUsers,
     allowFailedClients: cfg.allowSaslFailedClients,
-    randomBytes: (size) => randomBytes(size),
+    randomBytes,
   };
-}
-
-function membershipOptions({
-  cfg,
-  member,
-}: MonitorConfig): Pick<MonitorOptions, "address" | "observers" | "reconfig"> {
-  const lines = listServers(cfg);
-  const own = lines.find(({ id }) => id === member.id);
-  // Clients learn addresses from the server lines, so the first change writes clientPort into
-  // them. Servers that share a host cannot all have that port.
-  const port = defaultClientAddress(cfg)?.port;
-  const servers = lines.map((server) => {
-    const host = server.addresses[0]?.host ?? "";
-    const isAlone = lines.every((other) => other === server || other.addresses[0]?.host !== host);
-    if (server.client !== undefined || port === undefined || !isAlone) return server;
-    return { ...server, client: { host, port } };
-  });
-  return {
-    address: own && peerAddressOf(own),
-    observers: cfg.observers.map(({ id }) => id),
-    reconfig: { isEnabled: cfg.reconfigEnabled, servers },
-  };
-}
-
-/**
- * Lowers the configured connection limit if clients could otherwise use up the store's file
- * descriptors.
- */
-function resolveMaxConnections(
-  maxCnxns: number,
-  maxOpenFiles: number | undefined,
-  log: Log,
-): number {
-  const requestedCount = maxCnxns === 0 ? MAX_CONNECTIONS : maxCnxns;
-  const allowedCount = capConnections(maxOpenFiles, requestedCount);
-  if (allowedCount < requestedCount) {
-    const reason = `the open file limit is ${maxOpenFiles} (ulimit -n)`;
-    log.warn(
-      `limiting client connections to ${allowedCount} instead of ${requestedCount}: ${reason}`,
-    );
-  }
-  return allowedCount;
-}
-
-/** Returns the function through which the client port hands over a backup's connection. */
-async function serveBackups(
-  { tree, ...source }: { store: KvStore; keyring: Keyring; tree: () => Tree },
-  { config, log, shutdown, fail }: RunOptions,
-): Promise<(stream: ByteStream) => void> {
-  const wrappedKeys = () => readAdminWrappedKeys(tree(), config.cfg.chroot);
-  const backups = await BackupService.start({
-    ...source,
-    wrappedKeys,
-    clock: realClock,
-    log,
-    fail,
-  });
-  shutdown.register({ name: "backups", phase: "stop accepting", close: () => backups.close() });
-  return (stream) => backups.accept(stream);
 }
 
 /** A monitor with no peer to sync from creates its store only once (invariant R8). */
@@ -427,13 +224,6 @@ export async function openStore(cfg: ZooCfg, { create = true } = {}): Promise<Kv
   }
 }
 
-interface Peers {
-  readonly attach: (handler: TransportHandler<MonitorMessage>) => Messenger<MonitorMessage>;
-  open(membership: Membership): Promise<void>;
-  readonly route: (membership: Membership) => void;
-  close(): Promise<void>;
-}
-
 /**
  * Returns undefined if no key file is configured. With several members, that requires
  * `kelp.allowUnauthenticatedPeers`.
@@ -462,7 +252,7 @@ export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Key
   // The embedded controller must not send its password to a process that has taken the port of a
   // stopped member (invariant S33). A clientPort accepts TLS in every mode.
   const coordinator = secureClient ? "always" : "verified";
-  const keyring = await Keyring.open(path, { mode: cfg.tls, hosts, coordinator });
+  const keyring = await readKeyring(path, { mode: cfg.tls, hosts, coordinator });
   if (!keyring.hasClusterKey) {
     const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;
     throw configError(problem);
@@ -471,73 +261,9 @@ export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Key
   return keyring;
 }
 
-function createPeers(
-  { cfg, member }: MonitorConfig,
-  keyring: Keyring | undefined,
-  { network = DEFAULT_MACHINE.network, log, fail }: RunOptions,
-): Peers {
-  const { servers } = cfg;
-  const clusterKey = keyring?.clusterKey ?? deriveKeyFromServers(servers);
-  const peerNetwork =
-    keyring === undefined
-      ? memberOnlyNetwork(network, cfg, log)
-      : withTls(network, new ClusterTlsPolicy(keyring));
-  let messenger: Messenger<MonitorMessage> | undefined;
-  const attached = () => assertDefined(messenger, "the monitor's messenger");
-  const routes = new PeerRoutes(
-    {
-      route: (id, address) => attached().route(monitorName(id), address),
-      isConnected: (id) => attached().keepConnected(monitorName(id)) !== undefined,
-    },
-    cfg.followsPeerAddresses ? servers : [],
-  );
-  const route = (membership: Membership): void => {
-    const current = currentServers(membership, listServers(cfg));
-    routes.setMembers(current.filter(({ id }) => id !== member.id));
-    if (idsWithRole(current, "participant").join() === servers.map(({ id }) => id).join()) return;
-    log.warn("zoo.cfg lists other members than /zookeeper/config; update its server lines");
-  };
-  return {
-    route,
-    attach: (handler) => {
-      const receive: typeof handler.receive = (received) => {
-        const { from, message } = received;
-        if (cfg.followsPeerAddresses && message.type === "hello")
-          routes.followClaim(parseMonitorName(from) ?? member.id, message.address);
-        return handler.receive(received);
-      };
-      messenger = new Messenger({
-        identity: {
-          name: monitorName(member.id),
-          clusterKey,
-          otherKey: keyring?.generations[1]?.clusterKey,
-          ...SUPPORTED_PROTOCOL,
-        },
-        registry: monitorRegistry,
-        network: peerNetwork,
-        clock: realClock,
-        log,
-        prng: createPrng(randomNumber()),
-        randomBytes: (size) => randomBytes(size),
-        handler: { ...handler, receive },
-        fail,
-      });
-      return messenger;
-    },
-    async open(membership) {
-      route(membership);
-      const address = listServers(cfg).find(({ id }) => id === member.id)?.addresses[0];
-      if (address === undefined) return;
-      const host = cfg.quorumListenOnAllIps ? ANY_HOST : address.host;
-      await messenger?.listen(formatAddress(host, address.peerPort));
-    },
-    close: async () => messenger?.close(),
-  };
-}
-
-function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): StreamNetwork {
+function memberOnlyNetwork({ network, clock }: Machine, cfg: ZooCfg, log: Log): StreamNetwork {
   const hosts = listServers(cfg).flatMap(({ addresses }) => addresses.map(({ host }) => host));
-  const knownHosts = new KnownHosts(hosts, realClock);
+  const knownHosts = new KnownHosts(hosts, clock);
   return restrictToKnownHosts(network, { knownHosts, log });
 }
 
@@ -563,38 +289,19 @@ async function openHttp(
 }
 
 async function openAdminServer(
-  { config, log, shutdown }: RunOptions,
-  monitor: Monitor,
-  serverInfo: ServerInfoCollector,
+  { machine, config, log, shutdown }: RunOptions,
+  { monitor, serverInfo }: StartedMonitor,
 ): Promise<void> {
   if (config.cfg.adminServer === undefined) return;
   const { host, port, commandUrl } = config.cfg.adminServer;
   const server = createAdminServer(commandUrl, () => ({
     state: monitor.state.server,
     info: serverInfo.collect(),
-    nowMs: realClock.nowMs(),
+    nowMs: machine.clock.nowMs(),
   }));
   const address = await server.listen(formatAddress(host, port));
   shutdown.register({ name: "admin server", phase: "stop accepting", close: () => server.close() });
   log.info(`AdminServer listening on http://${address}${commandUrl}`);
-}
-
-export function buildTreeSettings(cfg: ZooCfg, keyring?: Keyring): TreeSettings {
-  const servers = listServers(cfg);
-  return {
-    superDigest: cfg.superDigest ?? "",
-    skipAcl: cfg.skipAcl,
-    extendedTypes: cfg.extendedTypes,
-    ipv6Acls: true,
-    saslAcls: cfg.jaasFile !== undefined,
-    x509Acls: cfg.secureClient !== undefined,
-    pathQuotas: { isEnforced: cfg.enforceQuota },
-    quota: {
-      maxBytes: cfg.maxTreeBytes || MEMORY_BUDGET_BYTES,
-      clusterDigest: keyring === undefined ? "" : digestOf(keyring, "owner"),
-    },
-    config: Buffer.from(servers.length === 0 ? "" : formatEnsembleConfig(servers, 0)),
-  };
 }
 
 async function readText(path: string, description = "the configuration"): Promise<ConfigText> {
@@ -603,9 +310,4 @@ async function readText(path: string, description = "the configuration"): Promis
     throw configError(`cannot read ${description}: ${reason}`, cause);
   });
   return { path, text };
-}
-
-/** Returns a random integer in [1, 2^53). */
-export function randomNumber(): number {
-  return 1 + Number(randomBytes(8).readBigUInt64BE() & ((1n << 52n) - 1n));
 }

@@ -41,7 +41,7 @@ import { REJOIN_HINT, recoverReplica, snapshotRange } from "../replica/storage.t
 import type { TreeSettings } from "../tree/settings.ts";
 import { type ClientEffect, createServer, type ServerOptions } from "../zookeeper/server-state.ts";
 import { SessionTracker } from "../zookeeper/session-tracker.ts";
-import { type MembersOptions, verifyMembers } from "./store-admin.ts";
+import { type MembersOptions, verifyMembers } from "./stored-members.ts";
 
 /** Maximum queued events. When the queue is full, connections are paused. */
 const QUEUE_CAPACITY = 65_536;

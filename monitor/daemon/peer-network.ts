@@ -3,13 +3,11 @@
  * not belong to a member are closed before any data is read.
  */
 
-import { createHash } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
 import type { ByteStream, StreamNetwork } from "../../cluster/net/stream.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
-import { formatServer, type ServerLine } from "../config/zoo-cfg-server.ts";
 
 /** How long a lookup is reused. A member may move, and another host may then get its address. */
 const LOOKUP_TTL_MS = 5_000;
@@ -81,15 +79,4 @@ async function resolveHost(host: string): Promise<string[] | undefined> {
 /** Converts an IPv4-mapped IPv6 address to IPv4. */
 function normalizeHost(host: string): string {
   return host.startsWith("::ffff:") ? host.slice("::ffff:".length) : host;
-}
-
-// The peer key used with `kelp.allowUnauthenticatedPeers` is derived from the server lines. These
-// are not secret, so the key only prevents accidental connections between ensembles.
-
-/** The key does not depend on the order or formatting of the lines. */
-export function deriveKeyFromServers(servers: readonly Omit<ServerLine, "text">[]): Uint8Array {
-  const lines = servers.map((server) => `server.${server.id}=${formatServer(server)}`);
-  const hash = createHash("sha256").update("kelp ensemble key 1\n");
-  for (const line of lines.sort()) hash.update(`${line.length}:${line}\n`);
-  return hash.digest();
 }

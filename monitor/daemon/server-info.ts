@@ -1,8 +1,5 @@
 /** Collects the process and ensemble information that four-letter commands report. */
 
-import { readdir, stat } from "node:fs/promises";
-import { hostname, release } from "node:os";
-import { join } from "node:path";
 import { advertiseBuild } from "../../cluster/map/build.ts";
 import { parseEnsembleConfig } from "../config/ensemble-config.ts";
 import type { HostPort, ZooCfg } from "../config/zoo-cfg.ts";
@@ -25,9 +22,20 @@ export interface ServerInfoSources {
   readonly client: HostPort;
   readonly version: string;
   readonly clock: { nowMs(): number; wallMs(): number };
+  readonly processInfo: ProcessInfo;
   /** Undefined if unknown. */
   readonly maxOpenFiles: number | undefined;
   readonly rejectedCount: () => number;
+}
+
+/** What the operating system knows about the monitor's process. */
+export interface ProcessInfo {
+  /** Such as "Node v20.19.0". */
+  readonly runtime: string;
+  readonly hostName: string;
+  /** Returns the lines that `envi` prints after the versions. */
+  listEnvironment(): readonly (readonly [string, string])[];
+  sample(): Promise<Sample>;
 }
 
 interface Sample {
@@ -47,14 +55,19 @@ export class ServerInfoCollector {
   }
 
   collect(): ServerInfo {
-    const { memberId, client, version, clock } = this.#sources;
+    const { memberId, client, version, clock, processInfo } = this.#sources;
     const nowMs = clock.nowMs();
     if (nowMs - this.#sampledAtMs > SAMPLE_INTERVAL_MS) void this.#takeSample(nowMs);
     return {
-      version: `${ZOOKEEPER_VERSION}-kelp-${version}, built on Node ${process.version} as ${advertiseBuild(version)}`,
+      version: `${ZOOKEEPER_VERSION}-kelp-${version}, built on ${processInfo.runtime} as ${advertiseBuild(version)}`,
       mode: this.#mode(),
       wallMs: clock.wallMs(),
-      environment: environment(version),
+      environment: [
+        ["zookeeper.version", `${ZOOKEEPER_VERSION}-kelp-${version}`],
+        ["host.name", processInfo.hostName],
+        ["kelp.version", version],
+        ...processInfo.listEnvironment(),
+      ],
       cfg: this.#currentCfg(),
       configVersion: this.#sources.state.replica.consensus.membership.version,
       memberId,
@@ -117,35 +130,9 @@ export class ServerInfoCollector {
 
   async #takeSample(nowMs: number): Promise<void> {
     this.#sampledAtMs = nowMs;
-    const [dataBytes, openFiles] = await Promise.all([
-      directorySize(this.#sources.cfg.storeDir),
-      readdir("/proc/self/fd").catch(() => []),
-    ]);
-    this.#sample = { dataBytes, openFileCount: openFiles.length };
+    this.#sample = await this.#sources.processInfo.sample();
   }
 }
 
 /** Reported when the open file limit is unknown: Linux's default ceiling (fs.nr_open). */
 const DEFAULT_MAX_OPEN_FILES = 1_048_576;
-
-async function directorySize(directory: string): Promise<number> {
-  const names = await readdir(directory).catch(() => []);
-  const files = await Promise.all(
-    names.map((name) => stat(join(directory, name)).catch(() => undefined)),
-  );
-  return files.reduce((sum, file) => sum + (file?.size ?? 0), 0);
-}
-
-function environment(version: string): readonly (readonly [string, string])[] {
-  return [
-    ["zookeeper.version", `${ZOOKEEPER_VERSION}-kelp-${version}`],
-    ["host.name", hostname()],
-    ["kelp.version", version],
-    ["node.version", process.version],
-    ["os.name", process.platform],
-    ["os.arch", process.arch],
-    ["os.version", release()],
-    ["user.dir", process.cwd()],
-    ["os.memory.used", `${process.memoryUsage().rss >> 20}MB`],
-  ];
-}

@@ -2,7 +2,8 @@
  * The commands of ZooKeeper's AdminServer, with ZooKeeper 3.8's names and JSON fields. They report
  * the same data as the four-letter commands, but as in ZooKeeper, the whitelist does not apply.
  */
-import { formatAddress } from "../../cluster/net/tcp.ts";
+
+import { formatAddress } from "../../cluster/net/address.ts";
 import { peerAddressOf } from "../config/ensemble-config.ts";
 import { listServers } from "../config/zoo-cfg.ts";
 import { listEphemerals } from "../tree/mutation.ts";

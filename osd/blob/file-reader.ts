@@ -3,7 +3,7 @@ import { sizeOf } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { isDiskFull } from "../../cluster/kv/level-store.ts";
+import { isDiskFull } from "../../cluster/kv/disk-full.ts";
 import type { Vfs } from "../../cluster/kv/vfs.ts";
 import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
 import type { BlobSlice } from "./blob-store.ts";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { BLOCK_BYTES } from "./journal-file.ts";
+import { BLOCK_BYTES } from "./journal-block.ts";
 
 /** The transfer rate of a healthy hard disk that also has to seek. */
 const TRANSFER_BYTES_PER_MS = 100_000;

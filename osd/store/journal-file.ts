@@ -14,15 +14,14 @@
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { isDiskFull } from "../../cluster/kv/disk-full.ts";
 import { ignoreMissing, needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readDamagedFile } from "../../cluster/kv/level-check.ts";
-import { isDiskFull } from "../../cluster/kv/level-store.ts";
 import { O_DSYNC, O_RDWR, type Vfs, type VfsFile } from "../../cluster/kv/vfs.ts";
 import { allocateAligned, openDirect, writeDirect } from "../blob/direct-io.ts";
+import { BLOCK_BYTES, roundUpToBlock } from "./journal-block.ts";
 
-/** Journal alignment. A multiple of the sector size, so a write cannot tear earlier entries. */
-export const BLOCK_BYTES = 4096;
 /** Larger entries are rare, and go through the page cache. */
 const MAX_DIRECT_BYTES = 1 << 20;
 const SYNC_FLAGS = O_RDWR | O_DSYNC;
@@ -85,10 +84,6 @@ export async function openJournalFile(path: string, options: JournalOptions): Pr
   } catch (error) {
     throw fileError(error, "open", path);
   }
-}
-
-export function roundUpToBlock(size: number): number {
-  return Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
 }
 
 interface JournalHandles {

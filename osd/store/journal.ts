@@ -16,7 +16,8 @@ import { xxh64 } from "../../cluster/wire/checksum.ts";
 import type { Codec } from "../../cluster/wire/codec.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { BLOCK_BYTES, type JournalFile, roundUpToBlock } from "./journal-file.ts";
+import { BLOCK_BYTES, roundUpToBlock } from "./journal-block.ts";
+import type { JournalFile } from "./journal-file.ts";
 
 const CHECKSUM_SIZE = 8;
 const HEADER_SIZE = 28;

@@ -26,8 +26,8 @@ import type { OsdStat } from "../../cluster/message/osd-report.ts";
 import { withTls } from "../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import type { Registry } from "../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { buildBalanceTask, work } from "../../controller/daemon/balancer-worker.ts";
@@ -54,6 +54,7 @@ function fail(error: unknown): never {
 }
 
 export class KelpCluster {
+  readonly machine = REAL_MACHINE;
   readonly coordinator = new FakeCoordinator();
   keyFile!: string;
   keyring!: Keyring;
@@ -94,7 +95,7 @@ export class KelpCluster {
     this.client = openCoordinator({
       coordinator: address,
       keyring: this.keyring,
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
     });
     this.#cleanups.push(() => this.client.close());
     await initCluster(this.client, { id: CLUSTER_ID, wallMs: 1 });
@@ -116,7 +117,7 @@ export class KelpCluster {
       id: randomBytes(8).toString("hex"),
       clusterId: CLUSTER_ID,
       client: this.client,
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
       log: SILENT_LOG,
       address: await messenger.listen(`127.0.0.1:${port}`),
       attach,
@@ -224,7 +225,11 @@ export class KelpCluster {
   /** Creates a messenger that is closed with the cluster. */
   createMessenger<Message>(name: string, registry: Registry<Message>) {
     const options = { keyring: this.keyring, registry, log: SILENT_LOG, fail };
-    const deferred = createDeferredMessenger({ name: peerName(name), ...options });
+    const deferred = createDeferredMessenger({
+      machine: REAL_MACHINE,
+      name: peerName(name),
+      ...options,
+    });
     this.#cleanups.push(() => deferred.messenger.close(0));
     return deferred;
   }

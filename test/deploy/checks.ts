@@ -11,7 +11,7 @@ import {
 import { expect, onTestFinished } from "vitest";
 import type { OsdTree } from "../../cli/commands/osd/osd-tree.ts";
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { CookieClient } from "../admin/api/api-client.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
 import { run, type Shell } from "./containers.ts";
@@ -78,8 +78,7 @@ export async function checkDashboard(shell: Shell, address: string): Promise<voi
 
 /** Checks that a monitor ignores a client without a credential until the operator opens the port. */
 export async function checkZooKeeperPort(shell: Shell, address: string): Promise<void> {
-  const query = () =>
-    sendFourLetterWord(address, "srvr", { ...DEFAULT_MACHINE, timeoutMs: 30_000 });
+  const query = () => sendFourLetterWord(address, "srvr", { ...REAL_MACHINE, timeoutMs: 30_000 });
   expect(await query()).toMatchObject({ text: "" });
   await shell("kelp config set monitor anonymous-clients 0.0.0.0/0");
   await expect.poll(query).toEqual({ text: expect.stringContaining("Mode:") });

@@ -4,7 +4,7 @@
  * whenever it is marked up, and "epoch E" for every map.
  */
 
-import { Keyring } from "../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../cluster/auth/key-file.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -13,8 +13,9 @@ import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
+import { randomNumber } from "../../cluster/runtime/machine.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { randomNumber } from "../../monitor/daemon/monitor-process.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { OsdMembership } from "../../osd/daemon/membership.ts";
 
 const [coordinator = "", keyFile = "", uuid = "", host = ""] = process.argv.slice(2);
@@ -22,27 +23,31 @@ const { STUB_SESSION_TIMEOUT_MS: timeoutText = "4000" } = process.env;
 const SESSION_TIMEOUT_MS = Number(timeoutText);
 const BYTES = 2 ** 40;
 
-const keyring = await Keyring.open(keyFile);
+const keyring = await readKeyring(keyFile);
 const fail = (error: unknown): never => {
   process.stderr.write(`${error instanceof Error ? error.stack : String(error)}\n`);
   process.exit(1);
 };
 
 const client = openCoordinator({
+  randomBytes: REAL_MACHINE.randomBytes,
   coordinator,
   keyring,
   clock: realClock,
   network: tcpNetwork,
   sessionTimeoutMs: SESSION_TIMEOUT_MS,
 });
-const created = await withControllerClient({ client, keyring }, (controller) =>
-  controller.request({ type: "osdCreate", uuid, host, deviceClass: "", bytes: BYTES }),
+const created = await withControllerClient(
+  { machine: REAL_MACHINE, client, keyring },
+  (controller) =>
+    controller.request({ type: "osdCreate", uuid, host, deviceClass: "", bytes: BYTES }),
 );
 assert(created.type === "osdCreated", `osdCreate failed: ${JSON.stringify(created)}`);
 
 const { osd } = created;
 const name = peerName(`osd.${osd}`);
 const { messenger, attach } = createDeferredMessenger({
+  machine: REAL_MACHINE,
   name,
   keyring,
   registry: controllerRegistry,
@@ -54,7 +59,7 @@ let wasUp = false;
 const member: OsdMembership = new OsdMembership({
   osd,
   uuid,
-  nonce: randomNumber(),
+  nonce: randomNumber(REAL_MACHINE),
   host,
   deviceClass: "",
   bytes: BYTES,

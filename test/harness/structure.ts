@@ -54,6 +54,22 @@ export function buildImportGraph(tree: Tree): ImportGraph {
   return graph;
 }
 
+/** Returns the packages and Node modules that loading `roots` evaluates, each with one importer. */
+export function listLoadedPackages(tree: Tree, roots: readonly string[]): Map<string, string> {
+  const packages = new Map<string, string>();
+  const loaded = new Set(roots);
+  for (const path of loaded) {
+    const { module } = parseSync(path, tree.get(path) ?? "");
+    for (const { moduleRequest, entries } of module.staticImports) {
+      const specifier = moduleRequest.value;
+      if (entries.length > 0 && entries.every(({ isType }) => isType)) continue;
+      if (specifier.startsWith(".")) loaded.add(posix.join(posix.dirname(path), specifier));
+      else packages.set(specifier, path);
+    }
+  }
+  return packages;
+}
+
 export function findLayerViolations(graph: ImportGraph, layers: Layers): string[] {
   const findLayer = (path: string) =>
     Object.keys(layers).find((layer) => path.startsWith(`${layer}/`));

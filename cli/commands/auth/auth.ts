@@ -16,8 +16,7 @@ import {
   shareCredential,
 } from "../../../admin/security/credentials.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
-import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { createKeyFile, readKeyring } from "../../../cluster/auth/key-file.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
@@ -169,7 +168,7 @@ function registerIdempotentCommands(auth: Command): void {
 async function createKey(file: string, flags: OutputFlags): Promise<void> {
   const isNew = !existsSync(file);
   if (isNew) await createKeyFile(file);
-  else (await Keyring.open(file)).requireClusterKey();
+  else (await readKeyring(file)).requireClusterKey();
   await printLine(flags, { file, isNew }, `${file} (${isNew ? "created" : "existing"})`);
 }
 
@@ -201,7 +200,7 @@ async function requireReplaceable(
 
 async function isFileOf(name: string, path: string, { keyring }: ClusterSession): Promise<boolean> {
   const owners = keyring.generations.map((each) => digestOf(each, "owner"));
-  return (await Keyring.open(path)).generations.some(
+  return (await readKeyring(path)).generations.some(
     ({ credential }) =>
       credential?.principal.name === name && owners.includes(credential.ownerDigest),
   );

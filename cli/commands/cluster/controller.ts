@@ -12,11 +12,11 @@ import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.
 import { serveMetrics } from "../../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { addClusterMetrics } from "../../../controller/daemon/cluster-metrics.ts";
+import { runController } from "../../../controller/daemon/controller-process.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   type RunningController,
-  runController,
-} from "../../../controller/daemon/controller-process.ts";
+} from "../../../controller/daemon/start-controller.ts";
 import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";

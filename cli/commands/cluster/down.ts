@@ -10,10 +10,11 @@ import {
 } from "../../../agent/layout/data-directory.ts";
 import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { findRunningAgent } from "../../../agent/local/prepare-directory.ts";
+import { withDeadline } from "../../../cluster/base/clock.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
-import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { withContextOn } from "../../connect/controller.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
@@ -56,7 +57,8 @@ async function findStopRisk(dir: string, name: string): Promise<string | undefin
     await withSession({ ...access, waitMs: CHECK_TIMEOUT_MS }, (client) =>
       withContextOn({ ...access, client }, { timeout: CHECK_TIMEOUT_MS }, async (context) => {
         const check = requireOkToStop(context, name).then(() => true);
-        if (!(await withDeadline(check, CHECK_TIMEOUT_MS))) throw new Error("it does not respond");
+        if (!(await withDeadline(check, CHECK_TIMEOUT_MS, realClock)))
+          throw new Error("it does not respond");
       }),
     );
     return undefined;

@@ -7,6 +7,7 @@ import type { SupervisorOptions } from "../../../agent/supervisor/supervisor.ts"
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { protectTlsClients } from "../../../cluster/net/peer-certificate.ts";
 import { createLog } from "../../../cluster/runtime/pino-log.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { DaemonRunner } from "../../connect/foreground.ts";
 import { registerRun as gateway } from "../gateway/gateway-run.ts";
@@ -43,7 +44,8 @@ export function createInProcessLauncher(
       state = "stopped";
       onExit(reason);
     };
-    const runDaemon: DaemonRunner = (_, start) => start({ log, shutdown, fail }, onReady);
+    const runDaemon: DaemonRunner = (_, start) =>
+      start({ machine: REAL_MACHINE, log, shutdown, fail }, onReady);
     const command = new Command(verb);
     registerRun(command, version, runDaemon);
     command.parseAsync(args, { from: "user" }).catch((error) => state === "running" && fail(error));

@@ -25,8 +25,8 @@ import {
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { daemonsOf, keyPath, osdDirectory, osdsOf } from "../../../agent/layout/layout.ts";
 import { lockDirectory } from "../../../agent/layout/lock.ts";
-import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring, writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import {
@@ -142,7 +142,7 @@ async function recoverToFile(
 
 /** Accepts a file that already holds the key, so that a failed recovery can be repeated. */
 async function saveClusterKey(path: string, key: string): Promise<void> {
-  const existing = await Keyring.open(path).catch(() => undefined);
+  const existing = await readKeyring(path).catch(() => undefined);
   if (existing?.hasClusterKey && existing.exportClusterKeys() === key) return;
   await writeNewKeyFile(path, key);
 }

@@ -36,7 +36,7 @@ import { formatQuantity, shellQuote } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../../cluster/net/address.ts";
 import { locateInstalledFile } from "../../../cluster/runtime/installation.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";

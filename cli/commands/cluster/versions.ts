@@ -13,7 +13,7 @@ import {
 } from "../../../cluster/map/build.ts";
 import { FEATURES, type Feature } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../../controller/commands/format.ts";
 import {
@@ -89,7 +89,7 @@ export function registerVersions(program: Command): void {
 }
 
 async function readVersions(session: ClusterSession, map: OsdMap): Promise<VersionReport> {
-  const surveyed = await withRetries(session.client, () => surveyBuilds(session, DEFAULT_MACHINE));
+  const surveyed = await withRetries(session.client, () => surveyBuilds(session, REAL_MACHINE));
   const all = [...surveyed, ...listOsdBuilds(map)];
   const builds = KINDS.flatMap((kind) =>
     [...groupByVersion(all.filter((daemon) => daemon.kind === kind))].map(([version, daemons]) => ({

@@ -27,7 +27,7 @@ import {
   shellQuote,
 } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../../cluster/net/address.ts";
 import { checkComplete, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";

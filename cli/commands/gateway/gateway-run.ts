@@ -13,7 +13,7 @@ import {
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { advertiseBuild } from "../../../cluster/map/build.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { locateEntryPoint } from "../../../cluster/runtime/installation.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";

@@ -22,6 +22,7 @@ import {
 import { assignToProvisioner } from "../../../admin/security/assignment.ts";
 import { countAccountKeys, revokeCompromisedKey } from "../../../admin/security/compromised-key.ts";
 import type { KeyView, UserChange, UserView } from "../../../admin/view/schemas.ts";
+import { withDeadline } from "../../../cluster/base/clock.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import {
   formatCount,
@@ -35,7 +36,7 @@ import {
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { USER_ROLES } from "../../../cluster/base/principal.ts";
-import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { readSecret } from "../../args/map-file.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
@@ -257,7 +258,7 @@ function registerViews(user: Command): void {
         ? await perform(flags, revealUser, { user })
         : await perform(flags, getUser, { user });
       const count = await withContext(flags, (context) =>
-        withDeadline(countAccountKeys(context, found.id), ACCOUNT_TIMEOUT_MS),
+        withDeadline(countAccountKeys(context, found.id), ACCOUNT_TIMEOUT_MS, realClock),
       ).catch((error) => (isOperationError(error, "NO_GATEWAY") ? 0 : undefined));
       const tempUrlKeys = count === 0 ? undefined : (count ?? ("unknown" as const));
       await print(flags, { ...found, tempUrlKeys }, formatUser);

@@ -18,7 +18,7 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { asUser } from "../../../cluster/kv/path-owner.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
@@ -140,7 +140,7 @@ async function surveyOffline(keyring: Keyring, local: LocalHost): Promise<Omit<S
     uuid: layout.member?.name ?? layout.cluster,
     address: addressOf(layout, "agent"),
   };
-  const access = { keyring, machine: DEFAULT_MACHINE };
+  const access = { keyring, machine: REAL_MACHINE };
   if (layout.member === undefined) return { hosts: await surveyHosts(access, [own]) };
   const { value, error } = await attempt(readPeerCache(directory));
   keyring.revocations = () => value?.revocations;

@@ -10,7 +10,7 @@ import {
 } from "../../../agent/host/setup.ts";
 import { readJoinedLayout } from "../../../agent/layout/data-directory.ts";
 import { keyPath } from "../../../agent/layout/layout.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { isRotatedKey } from "../../../cluster/auth/secrets.ts";
 import { toUsageError, usageError } from "../../../cluster/base/operation-error.ts";
 import type { JoinToken } from "../../../cluster/coordination/join-tokens.ts";
@@ -39,10 +39,10 @@ async function readSavedKey({ encrypt, directory, disk = [], metadataDisk }: Boo
     .flat()
     .find((path) => !isDevicePath(path) || inspectDevice(path).signatures[0]?.type === "ext4");
   if (plain) throw usageError(`--encrypt needs blank devices, and ${plain} is not one`);
-  const keyring = await Keyring.open(encrypt);
+  const keyring = await readKeyring(encrypt);
   if (!keyring.hasClusterKey || keyring.isRotating || isRotatedKey(keyring.clusterKey))
     throw usageError(`${encrypt} is not a new cluster key; create one with kelp auth create-key`);
-  const own = existsSync(keyPath(directory)) ? await Keyring.open(keyPath(directory)) : keyring;
+  const own = existsSync(keyPath(directory)) ? await readKeyring(keyPath(directory)) : keyring;
   if (own.exportClusterKeys() === keyring.exportClusterKeys()) return keyring;
   throw usageError(`${keyPath(directory)} already holds another key; pass a copy of that one`);
 }

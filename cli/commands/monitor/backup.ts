@@ -20,6 +20,7 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
 import { asUser } from "../../../cluster/kv/path-owner.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import type { ByteSource } from "../../../monitor/backup/byte-source.ts";
@@ -66,7 +67,7 @@ function registerBackup(monitor: Command): void {
         const location = resolveCluster(flags);
         const source = { ...location, keyring: await openKeyringAt(location) };
         snapshot = await withSession(source, (client) =>
-          save(new BackupDownload({ ...source, client }), source.keyring),
+          save(new BackupDownload({ ...source, client, machine: REAL_MACHINE }), source.keyring),
         );
       } else {
         const { cfg, owner, keyring } = await openMonitor(config, flags.keyFile);

@@ -11,15 +11,17 @@ import { OperationError, usageError } from "../../../cluster/base/operation-erro
 import { FloatingIpWatch } from "../../../cluster/coordination/floating-address.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
-import { formatAddress } from "../../../cluster/net/tcp.ts";
+import { formatAddress } from "../../../cluster/net/address.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { addClusterMetrics } from "../../../controller/daemon/cluster-metrics.ts";
 import {
-  CONTROLLER_SESSION_TIMEOUT_MS,
   type RunControllerOptions,
-  type RunningController,
   runController as runControllerIn,
 } from "../../../controller/daemon/controller-process.ts";
+import {
+  CONTROLLER_SESSION_TIMEOUT_MS,
+  type RunningController,
+} from "../../../controller/daemon/start-controller.ts";
 import {
   advertisedControllerAddress,
   buildConnectString,
@@ -27,7 +29,6 @@ import {
 import { parseServerId } from "../../../monitor/config/zoo-cfg-server.ts";
 import { superviseController } from "../../../monitor/daemon/embedded-controller.ts";
 import {
-  type MonitorConfig,
   openMonitorKeyring,
   type RunningMonitor,
   readMonitorConfig,
@@ -35,6 +36,7 @@ import {
   runMonitor,
   STORE_MARKER_FILE,
 } from "../../../monitor/daemon/monitor-process.ts";
+import type { MonitorConfig } from "../../../monitor/daemon/start-monitor.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, type DaemonRunner, runInForeground } from "../../connect/foreground.ts";
@@ -148,7 +150,10 @@ async function openDashboard(
  */
 function runController(
   { cfg, member }: MonitorConfig,
-  options: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
+  options: Pick<
+    RunControllerOptions,
+    "machine" | "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail"
+  >,
   { dashboardUrl, floatingIp }: { dashboardUrl: string | undefined; floatingIp: FloatingIpWatch },
   { metrics, httpAddress }: RunningMonitor,
 ): void {

@@ -15,9 +15,9 @@ import {
   probeMember,
 } from "../../../cluster/coordination/monitor-probe.ts";
 import { becomeUser, type PathOwner } from "../../../cluster/kv/path-owner.ts";
+import { formatAddress, parseAddress } from "../../../cluster/net/address.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
-import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import {
   readEnsembleConfig,
@@ -71,7 +71,9 @@ function declareStatus(command: Command) {
 async function status(flags: Flags): Promise<void> {
   const { addresses, network } = await resolveMembers(flags);
   const probe = (targets: readonly MemberAddress[]): Promise<ProbedMember[]> =>
-    Promise.all(targets.map((member) => probeMember(member, PROBE_TIMEOUT_MS, network)));
+    Promise.all(
+      targets.map((member) => probeMember(member, PROBE_TIMEOUT_MS, network, REAL_MACHINE.clock)),
+    );
   const listed = await probe(addresses);
   const serving = listed.find(({ report }) => report !== undefined);
   const current = serving && (await readReconfiguredMembers(serving.address, network));
@@ -89,7 +91,7 @@ async function readReconfiguredMembers(
   server: string,
   network: StreamNetwork,
 ): Promise<MemberAddress[] | undefined> {
-  const { clock } = DEFAULT_MACHINE;
+  const { clock } = REAL_MACHINE;
   let attemptCount = 0;
   const client: ZooKeeperClient = new ZooKeeperClient({
     servers: server,
@@ -144,7 +146,7 @@ async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags, owner: PathOwn
     return await openServerNetwork(flags, { keyFile: fromEnvironment });
   const { openMonitorKeyring } = await loadMonitor();
   becomeUser(owner);
-  return coordinatorNetwork(DEFAULT_MACHINE.network, await openMonitorKeyring(cfg, clusterKeyFile));
+  return coordinatorNetwork(REAL_MACHINE.network, await openMonitorKeyring(cfg, clusterKeyFile));
 }
 
 function parseMember(text: string): MemberAddress {

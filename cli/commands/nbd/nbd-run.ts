@@ -5,7 +5,7 @@ import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { BLOCK_SESSION_TIMEOUT_MS, runBlockServer } from "../../../block/daemon/block-process.ts";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";

@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError } from "@commander-js/extra-typings"
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
 import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { formatAddress, isLoopbackHost, parseAddress } from "../../../cluster/net/tcp.ts";
+import { formatAddress, isLoopbackHost, parseAddress } from "../../../cluster/net/address.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import {
   type ObjectName,

@@ -14,7 +14,7 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../../cluster/net/address.ts";
 import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
 import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xml.ts";
 import { formatWebsiteUrl } from "../../../gateway/s3/protocol/website.ts";

@@ -10,10 +10,11 @@ import {
   PROTOCOL_COLUMNS,
   type Top,
 } from "../../../admin/view/load.ts";
+import { withDeadline } from "../../../cluster/base/clock.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { pause } from "../../../cluster/base/waiters.ts";
-import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { parseTime } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -59,7 +60,7 @@ function showLive(flags: ControllerFlags): Promise<void> {
     signal.addEventListener("abort", terminal.close);
     draw();
     while (!signal.aborted) {
-      const next = await withDeadline(read().catch(messageOf), STALE_AFTER_MS);
+      const next = await withDeadline(read().catch(messageOf), STALE_AFTER_MS, realClock);
       const problem = `These figures are not current: ${next ?? "the cluster does not respond"}`;
       top = typeof next === "object" ? next : { ...top, problem };
       draw();

@@ -14,7 +14,7 @@ import {
   type RegisteredDaemon,
   readRegistrations,
 } from "../../../cluster/coordination/registration.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../../cluster/net/address.ts";
 import { print } from "../../output/output.ts";
 import { volumeCommand, withVolumes } from "./session.ts";
 

@@ -15,7 +15,7 @@ import {
 } from "../../../client/s3/protocol/xml-reader.ts";
 import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../../cluster/net/address.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
 import { REPLICA_HEADER } from "../../service/replica-protocol.ts";
 import { checkStream } from "../../service/sites.ts";

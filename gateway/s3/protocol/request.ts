@@ -2,7 +2,7 @@
 
 import { decodeForm } from "../../../client/s3/protocol/uri.ts";
 import { trimTrailing } from "../../../cluster/base/bytes.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { isLoopbackHost } from "../../../cluster/net/address.ts";
 
 /** A request as received, before it is decoded or authenticated. */
 export interface HttpRequest {

@@ -7,7 +7,7 @@ import { STARTUP_GRACE_MS, startQuorumAlerts } from "../../../admin/alerts/quoru
 import { SILENT_LOG as log } from "../../../cluster/base/log.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { readMonitorConfig, runMonitor } from "../../../monitor/daemon/monitor-process.ts";
 import { KEYRING as keyring } from "../../cluster/coordination/map-fixture.ts";
@@ -30,7 +30,15 @@ async function startMonitor(id: number, servers: readonly string[]) {
   const shutdown = new Shutdown(log);
   onCleanup(() => shutdown.close());
   const fail = (error: unknown) => expect.unreachable(String(error));
-  const running = await runMonitor({ config, keyring, version: "1", log, shutdown, fail });
+  const running = await runMonitor({
+    machine: REAL_MACHINE,
+    config,
+    keyring,
+    version: "1",
+    log,
+    shutdown,
+    fail,
+  });
   return { ...running, ...config, id, shutdown, state: running.monitor.state };
 }
 
@@ -44,7 +52,7 @@ test("one of two restarted survivors reports the loss of quorum", {
   const all = await Promise.all(IDS.map((id) => startMonitor(id, servers)));
   await expect.poll(() => all.every(({ state }) => state.isServing), POLL).toBe(true);
   const coordinator = `${all[0]?.clientAddress}`;
-  const client = openCoordinator({ coordinator, keyring, ...DEFAULT_MACHINE });
+  const client = openCoordinator({ coordinator, keyring, ...REAL_MACHINE });
   await initCluster(client, { id: "1", wallMs: 1 });
   const destination = parseDestination({ id: "a", name: "a", url: "https://example.com" });
   await updateDestinations({ client, keyring }, () => [destination]);

@@ -10,7 +10,7 @@ import { deriveRoleSecrets } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OIDC_PATH } from "../../../cluster/coordination/paths.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { openIssuers } from "../../../gateway/oidc/issuers.ts";
 import { openClientSecret, readProviders } from "../../../gateway/oidc/provider.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
@@ -42,7 +42,7 @@ async function start(settings: object = ROLES, name = "corp", keyring = cluster.
     client,
     keyring,
     coordinator: "",
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     label: "",
     log: SILENT_LOG,
     fail() {},

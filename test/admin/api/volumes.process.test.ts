@@ -9,7 +9,7 @@ import { processIo } from "../../../client/service-connection.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { registerDaemon } from "../../../cluster/coordination/registration.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { apiClient, apiKeyOf, basicHeader, createUser } from "./api-client.ts";
 
@@ -32,9 +32,9 @@ async function request(line: string, body?: object) {
 async function connect() {
   const keyring = await openKeyring(keyPath(cluster.info.dir));
   const coordinator = cluster.info.zookeeper;
-  const zookeeper = openCoordinator({ ...DEFAULT_MACHINE, coordinator, keyring });
+  const zookeeper = openCoordinator({ ...REAL_MACHINE, coordinator, keyring });
   const shared = { log: SILENT_LOG, fail: (error: unknown) => expect.unreachable(String(error)) };
-  const io = processIo({ ...shared, keyring });
+  const io = processIo({ machine: REAL_MACHINE, ...shared, keyring });
   const connection = new BlockConnection({ ...shared, zookeeper, io, label: "nbd on h1" });
   onTestFinished(() => connection.close().then(() => zookeeper.close()));
   await connection.client.ready();

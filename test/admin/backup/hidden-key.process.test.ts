@@ -11,12 +11,12 @@ import { openIndex } from "../../../admin/s3/gateway.ts";
 import { createRemote, removeRemote, updateRemote } from "../../../admin/s3/remotes.ts";
 import { startReplication, stopReplication } from "../../../admin/s3/replication.ts";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { deriveGatewaySecrets } from "../../../cluster/auth/secrets.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { RemoteStore } from "../../../gateway/remotes/remote-store.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { openStore } from "./attack.ts";
@@ -33,15 +33,15 @@ async function createKeys(user: string) {
 
 async function openSession(): Promise<Session> {
   const { coordinator, keyFile } = resolveCluster({ dir: cluster.directory });
-  const access = { coordinator, keyring: await Keyring.open(keyFile) };
-  const client = openCoordinator({ ...access, ...DEFAULT_MACHINE, sessionTimeoutMs: 30_000 });
+  const access = { coordinator, keyring: await readKeyring(keyFile) };
+  const client = openCoordinator({ ...access, ...REAL_MACHINE, sessionTimeoutMs: 30_000 });
   onTestFinished(() => client.close());
   await client.connected();
   const fail = (error: unknown) => expect.fail(String(error));
   return {
     ...access,
     client,
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     label: "test",
     log: SILENT_LOG,
     fail,

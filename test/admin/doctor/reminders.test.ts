@@ -7,6 +7,7 @@ import { updateDestinations } from "../../../admin/alerts/destination-store.ts";
 import { OperationContext, type Session } from "../../../admin/core/context.ts";
 import { listReminders } from "../../../admin/doctor/reminders.ts";
 import { updatePlan } from "../../../admin/repository/plan.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { unlockKeyring } from "../../../cluster/coordination/credential-renewal.ts";
@@ -43,7 +44,7 @@ test("only a copy of the current key counts as saved", async () => {
   expect(await check(copy)).toBe(0);
   expect(await listCodes()).not.toContain("KEY_UNSAVED");
   await setDestination("https://example.com");
-  expect(await listCodes(await Keyring.open(credential))).toEqual(["NO_BACKUPS"]);
+  expect(await listCodes(await readKeyring(credential))).toEqual(["NO_BACKUPS"]);
   for (const rotated of [new Keyring(kelp.keyring.clusterKey, undefined, { next }), next])
     expect(await listCodes(rotated)).toContain("KEY_UNSAVED");
 });

@@ -15,7 +15,7 @@ import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { applyRecord } from "../../../cluster/map/epoch-record.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { FakeCoordinator } from "../../cli/kelp-command.ts";
 import { startMap } from "../../cluster/map/random-edits.ts";
 import { uuidOf } from "../../harness/uuid-of.ts";
@@ -25,7 +25,7 @@ const keyring = new Keyring(new Uint8Array(32).fill(7));
 const coordinator = FakeCoordinator.forEachTest();
 let access: TreeAccess;
 beforeEach(async () => {
-  const client = openCoordinator({ coordinator: coordinator.address, keyring, ...DEFAULT_MACHINE });
+  const client = openCoordinator({ coordinator: coordinator.address, keyring, ...REAL_MACHINE });
   access = { client, acl: client.aclFor(PATHS.map) };
   await initCluster(client, { id: "c", wallMs: 0 });
 });

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, test } from "vitest";
 import { keyPath } from "../../../agent/layout/layout.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
 import { RUNNING_RESTORES_PATH } from "../../../cluster/coordination/paths.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
@@ -119,7 +119,7 @@ test("a corrupt record stops its restore, and does not block a revocation", asyn
   await setLimits("hal", 1);
   const { id } = await post(api("hal"), input);
   await expect.poll(() => listRunning(api("hal")), POLL).toMatchObject([{ id }]);
-  const auth = `--auth digest:${loginOf(await Keyring.open(keyPath(cluster.directory)), "owner")}`;
+  const auth = `--auth digest:${loginOf(await readKeyring(keyPath(cluster.directory)), "owner")}`;
   await kelp(`znode create ${RUNNING_RESTORES_PATH}/stray junk ${auth}`);
   const { accessKey } = await kelp("user key create hal");
   await kelp(`user key rm hal ${accessKey} --compromised --yes`);

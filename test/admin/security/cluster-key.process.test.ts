@@ -52,7 +52,7 @@ import {
 } from "../../../cluster/coordination/paths.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { type AgentMessage, CLUSTER_KEY_FILE } from "../../../cluster/message/agent.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ControllerState } from "../../../controller/core/controller-state.ts";
@@ -119,7 +119,7 @@ async function startAgent(keyring: Keyring, joined?: Partial<Layout>) {
   const [location] = (await readAgents(cluster.owner.client)).values();
   const endpoint = {
     ...assertDefined(location, "the agent"),
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     keyring: cluster.owner.keyring,
   };
   const send = (message: AgentMessage) => requestAgent(endpoint, message);

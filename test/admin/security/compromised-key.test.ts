@@ -29,7 +29,7 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
 import { readIndexTime } from "../../../gateway/store/bucket-history.ts";
@@ -48,12 +48,12 @@ async function startSite() {
   const daemons = new LocalDaemons(storage);
   const { address, zookeeper } = await daemons.start("us-east-1");
   const access = { coordinator: zookeeper, keyring: storage.keyring };
-  const client = openCoordinator({ ...access, ...DEFAULT_MACHINE, sessionTimeoutMs: 30_000 });
+  const client = openCoordinator({ ...access, ...REAL_MACHINE, sessionTimeoutMs: 30_000 });
   const closers: (() => Promise<void>)[] = [];
   const session: Session = {
     ...access,
     client,
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     label: "test",
     log: SILENT_LOG,
     fail: (error) => expect.unreachable(String(error)),

@@ -23,6 +23,7 @@ import {
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { parseEnsembleConfig } from "../../../monitor/config/ensemble-config.ts";
 import { PeerRoutes } from "../../../monitor/daemon/peer-routes.ts";
@@ -78,7 +79,8 @@ test("a host without the cluster key waits until its address is recorded", async
   const { fixture, client, commit } = await setUp();
   const move = { hosts: [{ name: "a", from: A, to: C }], floating: [], isOffline: false };
   const keyring = { hasClusterKey: false } as Keyring;
-  const mayStart = () => fixture.until(recordMove({ client, keyring }, layoutAt(C, B), move));
+  const mayStart = () =>
+    fixture.until(recordMove({ machine: REAL_MACHINE, client, keyring }, layoutAt(C, B), move));
   await commit(SWAP);
   expect(await mayStart()).toBe("waiting");
   await commit([{ name: "a", from: B, to: C }]);

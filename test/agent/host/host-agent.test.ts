@@ -31,6 +31,7 @@ import { parseToken } from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, REPLACE_LOCK_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
@@ -529,6 +530,7 @@ describe("disk replace", () => {
       { publish: createAlertPublisher(context, "controller.a") },
     );
     const checks = new DiskChecks({
+      machine: REAL_MACHINE,
       jobs,
       ...context,
       name: peerName("controller.a"),
@@ -703,6 +705,7 @@ test("the controller reports the failing job of an agent without the cluster key
   const context = { client, keyring, coordinator: "", log: SILENT_LOG, fail: () => {} };
   const jobs = createJobRunner(realClock);
   const checks = new DiskChecks({
+    machine: REAL_MACHINE,
     ...context,
     jobs,
     name: peerName("controller.a"),

@@ -4,7 +4,8 @@ import { copyFileSync, readFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { beforeEach, expect, test } from "vitest";
 import { formatPrivateKey } from "../../../cluster/auth/credential.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { CREDENTIALS_PATH } from "../../../cluster/coordination/paths.ts";
 import { decodeRefusal } from "../../../cluster/net/tls.ts";
@@ -137,7 +138,7 @@ longTest(
     await putEncryptedObjects(openS3(s3, await first.run("kelp auth ca")));
     const stolen = await Promise.all(
       ["var/lib/kelp/key", "var/lib/kelp/tls/osd.0.pem", "mnt/alice"].map((path) =>
-        Keyring.open(first.pathOf(path)),
+        readKeyring(first.pathOf(path)),
       ),
     );
     await host(5).run("kelp down --yes");

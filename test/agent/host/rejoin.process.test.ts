@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { checkNamespaceSupport } from "../../harness/cluster/net-hosts.ts";
@@ -85,10 +85,10 @@ async function takeSnapshot(host: Machine, kept: number): Promise<void> {
 
 /** Replaces each certificate of a stopped host with one for the same key that has expired. */
 async function expireCredentials(host: Machine, keyFile: string): Promise<void> {
-  const authority = await (await Keyring.open(keyFile)).authority();
+  const authority = await (await readKeyring(keyFile)).authority();
   const directory = host.pathOf("var/lib/kelp/tls");
   for (const file of readdirSync(directory).filter((name) => name.split(".").length === 3)) {
-    const keyring = await Keyring.open(join(directory, file));
+    const keyring = await readKeyring(join(directory, file));
     const { principal, privateKey } = assertDefined(keyring.credential, file);
     const validity = { issuedAtMs: Date.now() - 86_400_000, lifetimeMs: 1_000 };
     const request = {

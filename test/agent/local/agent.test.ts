@@ -15,7 +15,7 @@ import {
   runAgentCommand,
 } from "../../../cluster/coordination/agent-requests.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -57,7 +57,7 @@ beforeEach(async () => {
   const options = { directory, layout: { ...layout, ports }, keyring, supervisor, shutdown };
   const agent = await startStubAgent(options);
   onTestFinished(() => agent.close());
-  endpoint = { keyring, machine: DEFAULT_MACHINE, uuid: "one", address: `127.0.0.1:${port}` };
+  endpoint = { keyring, machine: REAL_MACHINE, uuid: "one", address: `127.0.0.1:${port}` };
 });
 const osd = osdId(1);
 const send = (message: AgentMessage) => runAgentCommand(endpoint, message, DEADLINE_MS);
@@ -173,7 +173,7 @@ test("without an agent, a request returns undefined and a command times out", as
   const [port] = await freePorts(1);
   const endpoint = {
     keyring: new Keyring(new Uint8Array(32)),
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     uuid: "one",
     address: `127.0.0.1:${port}`,
   };

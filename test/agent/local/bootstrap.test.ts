@@ -10,7 +10,7 @@ import {
 import { initCluster, readCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { configPath, PATHS } from "../../../cluster/coordination/paths.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { FakeCoordinator } from "../../cli/kelp-command.ts";
@@ -19,7 +19,7 @@ const keyring = new Keyring(new Uint8Array(32).fill(7));
 const coordinator = FakeCoordinator.forEachTest();
 let client: ZooKeeperClient;
 beforeEach(() => {
-  client = openCoordinator({ coordinator: coordinator.address, keyring, ...DEFAULT_MACHINE });
+  client = openCoordinator({ coordinator: coordinator.address, keyring, ...REAL_MACHINE });
 });
 afterEach(() => client.close());
 

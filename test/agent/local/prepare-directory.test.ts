@@ -7,7 +7,7 @@ import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { hostCount } from "../../../agent/local/local-layout.ts";
 import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -87,10 +87,10 @@ test("kelp up --fresh deletes nothing without confirmation", async () => {
 
 test("--fresh creates a new ID and key", async () => {
   const first = await prepareDirectory(directory, { port: 0 }, notify);
-  const key = (await Keyring.open(join(directory, "key"))).clusterKey;
+  const key = (await readKeyring(join(directory, "key"))).clusterKey;
   const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
   expect(second.cluster).not.toBe(first.cluster);
-  expect((await Keyring.open(join(directory, "key"))).clusterKey).not.toEqual(key);
+  expect((await readKeyring(join(directory, "key"))).clusterKey).not.toEqual(key);
 });
 
 test.each([
@@ -126,7 +126,7 @@ test("--fresh keeps unrelated files next to a cluster", async () => {
 test("does not modify a running cluster, even with --fresh", async () => {
   const layout = await prepareDirectory(directory, { port: 0 }, notify);
   expect(await findRunningAgent(directory)).toBeUndefined();
-  const keyring = await Keyring.open(join(directory, "key"));
+  const keyring = await readKeyring(join(directory, "key"));
   const agent = await startStubAgent({ directory, layout, keyring, notify });
   onTestFinished(() => agent.close());
   expect(await findRunningAgent(directory)).toMatchObject({

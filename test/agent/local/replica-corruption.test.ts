@@ -4,7 +4,7 @@ import { newLayout } from "../../../agent/local/local-layout.ts";
 import * as corruption from "../../../agent/local/replica-corruption.ts";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { freePorts } from "../../harness/free-ports.ts";
@@ -29,7 +29,7 @@ async function startAgent() {
   onTestFinished(() => agent.close());
   const endpoint = {
     keyring: kelp.keyring,
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     uuid: "one",
     address: `127.0.0.1:${port}`,
   };

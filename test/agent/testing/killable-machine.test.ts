@@ -2,14 +2,14 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { KillableMachine } from "../../../agent/testing/killable-machine.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { type ByteStream, isConnectionRefused } from "../../../cluster/net/stream.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 
 const NEVER = new AbortController().signal;
 const ANY_PORT = "127.0.0.1:0";
 
 let machine: KillableMachine;
 beforeEach(() => {
-  machine = new KillableMachine();
+  machine = new KillableMachine(REAL_MACHINE);
 });
 afterEach(() => machine.kill());
 
@@ -34,17 +34,17 @@ test("accepts and opens connections", async () => {
     stream.end();
   });
   expect(await readToEnd(await network.connect(listener.address, NEVER))).toBe("hello");
-  expect(await readToEnd(await DEFAULT_MACHINE.network.connect(listener.address, NEVER))).toBe(
+  expect(await readToEnd(await REAL_MACHINE.network.connect(listener.address, NEVER))).toBe(
     "hello",
   );
 });
 
 test("kill closes connections and listeners", async () => {
   const listener = await machine.network.listen(ANY_PORT, (stream) => void readToEnd(stream));
-  const peer = readToEnd(await DEFAULT_MACHINE.network.connect(listener.address, NEVER));
+  const peer = readToEnd(await REAL_MACHINE.network.connect(listener.address, NEVER));
   await machine.kill();
   expect(await peer).toBe("");
-  const attempt = DEFAULT_MACHINE.network.connect(listener.address, NEVER);
+  const attempt = REAL_MACHINE.network.connect(listener.address, NEVER);
   expect(await attempt.then(() => false, isConnectionRefused)).toBe(true);
   await expect(machine.network.connect(listener.address, NEVER)).rejects.toThrow("was killed");
 });
@@ -57,7 +57,7 @@ test("no timer fires after kill", async () => {
   await machine.kill();
   clock.after(1, () => fired.push("after"));
   await new Promise<void>((resolve) => {
-    DEFAULT_MACHINE.clock.after(10, resolve);
+    REAL_MACHINE.clock.after(10, resolve);
   });
   expect(fired).toEqual([]);
 });

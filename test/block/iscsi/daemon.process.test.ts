@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import type { IscsiAccess } from "../../../block/volume/initiators.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 import { fromHex, IscsiClient } from "./iscsi-client.ts";

@@ -6,7 +6,7 @@ import { connect, type Socket } from "node:net";
 import { NO_TAG, OPCODE } from "../../../block/iscsi/protocol.ts";
 import type { IscsiAccess } from "../../../block/volume/initiators.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { crc32c } from "../../../cluster/wire/crc.ts";
 
 export const CLOSED = "the connection was closed";

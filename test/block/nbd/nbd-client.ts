@@ -11,7 +11,7 @@ import {
   OPTION,
   OPTION_REPLY,
 } from "../../../block/nbd/protocol.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 
 export const CLOSED = "the server closed the connection";
 

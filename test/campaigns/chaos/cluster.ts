@@ -35,7 +35,8 @@ import {
 import { updateLayout, withOsd } from "../../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { Supervisor } from "../../../agent/supervisor/supervisor.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { setCentralConfig } from "../../../cluster/coordination/central-config.ts";
@@ -53,6 +54,7 @@ import type { ClusterStatus } from "../../../cluster/message/query.ts";
 import type { Messenger } from "../../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { NFS } from "../../../fs/nfs/protocol.ts";
@@ -128,13 +130,17 @@ export class ChaosCluster {
     // Registered after the supervisor's exit handler, which kills the daemons first.
     process.once("exit", this.#removeDisks);
     this.#session = this.openSession();
-    this.#messenger = createClientMessenger<ControllerMessage>(resources.keyring, {
-      registry: controllerRegistry,
-      handler: {
-        receive: () => {},
-        handleRequest: async () => ({ message: { type: "notController" } }),
+    this.#messenger = createClientMessenger<ControllerMessage>(
+      resources.keyring,
+      {
+        registry: controllerRegistry,
+        handler: {
+          receive: () => {},
+          handleRequest: async () => ({ message: { type: "notController" } }),
+        },
       },
-    });
+      REAL_MACHINE,
+    );
     this.#controller = new ControllerClient({
       client: this.#session,
       transport: this.#messenger,
@@ -154,7 +160,7 @@ export class ChaosCluster {
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);
     if (options.diskOf) await linkStores(directory, layout, options.diskOf);
-    const keyring = await Keyring.open(keyPath(directory));
+    const keyring = await readKeyring(keyPath(directory));
     const cluster = new ChaosCluster(options, { layout, keyring, net });
     try {
       await withTimeout(START_TIMEOUT_MS, cluster.#startDaemons(print));
@@ -230,6 +236,7 @@ export class ChaosCluster {
   /** Opens a ZooKeeper session with the monitors. */
   openSession(): ZooKeeperClient {
     return openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
       coordinator: connectStringOf(this.#layout),
       keyring: this.#keyring,
       clock: realClock,

@@ -3,7 +3,7 @@
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 
 /** Stands for the monitor that runs the active controller when the fault is injected. */
 export const CONTROLLER = "the controller";

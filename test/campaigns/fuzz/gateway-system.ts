@@ -14,7 +14,7 @@ import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { signToken, startFakeIssuer } from "../../gateway/oidc/fake-issuer.ts";
 import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
@@ -116,7 +116,7 @@ export async function startRgwSystem(onFailure: (reason: string) => void): Promi
   const client = openCoordinator({
     coordinator: zookeeper,
     keyring,
-    ...DEFAULT_MACHINE,
+    ...REAL_MACHINE,
     sessionTimeoutMs: SESSION_MS,
   });
   const shutdown = new Shutdown(SILENT_LOG);

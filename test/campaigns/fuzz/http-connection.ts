@@ -1,6 +1,6 @@
 /** A minimal HTTP client that can send arbitrary bytes, which node:http refuses to do. */
 import { connect, type Socket } from "node:net";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import type { Outcome } from "./runner.ts";
 
 /** Longer than the gateway takes to return 503 when the cluster is slow. */

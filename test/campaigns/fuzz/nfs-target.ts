@@ -1,4 +1,6 @@
 /** Fuzzes an NFS server in this process, in front of an in-memory file system. */
+
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { inspect } from "node:util";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
@@ -55,6 +57,7 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
   };
   const exported = new MemoryExport("fuzz", { clock: realClock, log });
   const server = new NfsServer({
+    randomBytes,
     serverOwner: "test",
     exports: tableOf([exported]),
     clock: realClock,

@@ -1,5 +1,6 @@
 /** An in-memory NFS server with two clients: the fuzzer's, and a bystander on another host. */
 import { deepStrictEqual, rejects } from "node:assert";
+import { randomBytes } from "node:crypto";
 import { inspect } from "node:util";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { Prng } from "../../../cluster/base/prng.ts";
@@ -32,7 +33,7 @@ export async function startServer(prng: Prng, onFailure: (reason: string) => voi
   const options = { clock: realClock, log: { ...SILENT_LOG, warn } };
   const exported = new MemoryExport("fuzz", { onDamage: onFailure, ...options });
   const exports = tableOf([exported], realClock);
-  const server = new NfsServer({ exports, serverOwner: "fuzz", ...options });
+  const server = new NfsServer({ exports, serverOwner: "fuzz", randomBytes, ...options });
   const address = await server.listen("127.0.0.1:0");
   const bystander = await Bystander.start(address);
   const rpc = new RpcClient(address, {

@@ -19,7 +19,7 @@ import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { randomChance } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { updateProviders } from "../../../gateway/oidc/provider.ts";
@@ -40,12 +40,12 @@ export async function startStateTarget(onFailure: (reason: string) => void): Pro
     coordinator: (await cluster.start("us-east-1")).zookeeper,
     keyring: storage.keyring,
   };
-  const client = openCoordinator({ ...access, ...DEFAULT_MACHINE, sessionTimeoutMs: 30_000 });
+  const client = openCoordinator({ ...access, ...REAL_MACHINE, sessionTimeoutMs: 30_000 });
   const closers: (() => Promise<void>)[] = [];
   const session: Session = {
     ...access,
     client,
-    machine: DEFAULT_MACHINE,
+    machine: REAL_MACHINE,
     label: "fuzz",
     log: SILENT_LOG,
     fail: (error) => onFailure(String(error)),

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { listRecipients } from "../../../cluster/auth/disk-keys.ts";
+import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
@@ -123,7 +124,7 @@ describeWithLinux("devices", () => {
       host.run(
         `cat ${file} >/var/lib/kelp/key && systemctl restart kelp-disk-keys && grep -o 'recipient[^,]*' /var/lib/kelp-disks/*.json`,
       );
-    const { clusterKey } = await Keyring.open(join(root, "real.key"));
+    const { clusterKey } = await readKeyring(join(root, "real.key"));
     const forged = new Keyring(generateNextKey(clusterKey));
     writeFileSync(join(root, "forged.key"), forged.exportClusterKeys());
     const [real, other] = listRecipients(forged);

@@ -1,8 +1,10 @@
 /** Stores in memory that know their size. */
+
+import { createMemoryDisk } from "../../../agent/testing/storage.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { memoryDisk, NO_JOURNAL, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
+import { NO_JOURNAL, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 
 /** A full OSD stays so until it is one point below the limit. */
@@ -65,7 +67,7 @@ export class SmallDisk {
       // A store without a compactor would free extents only once hundreds have been deleted.
       return Object.assign(store, { reclaim: () => store.sweep() });
     };
-    this.disk = { ...memoryDisk(`${host}:/mnt/disk`), open };
+    this.disk = { ...createMemoryDisk(`${host}:/mnt/disk`), open };
   }
 
   get usedRatio(): number {

@@ -15,8 +15,8 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { RELEASE } from "../../../cluster/map/build.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { runController } from "../../../controller/daemon/controller-process.ts";
 import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
@@ -120,7 +120,7 @@ export class Site {
 
   connect() {
     const access = { coordinator: this.addresses.monitor, keyring: this.#storage.keyring };
-    return openCoordinator({ ...access, ...DEFAULT_MACHINE, sessionTimeoutMs: 10_000 });
+    return openCoordinator({ ...access, ...REAL_MACHINE, sessionTimeoutMs: 10_000 });
   }
 
   /** Adds a disk to each host. */
@@ -140,7 +140,13 @@ export class Site {
       if (this.#daemons.get(name) === shutdown) this.#options.fail(error);
     };
     const common = {
-      ...{ coordinator: monitor, keyring, sessionTimeoutMs: 10_000, version: RELEASE },
+      ...{
+        machine: REAL_MACHINE,
+        coordinator: monitor,
+        keyring,
+        sessionTimeoutMs: 10_000,
+        version: RELEASE,
+      },
       ...{ shutdown, fail, log: this.#createLog(name), host: "host0", http: undefined },
     };
     if (name === "monitor") {
@@ -150,7 +156,7 @@ export class Site {
       const running = await runMonitor({
         ...common,
         config: own,
-        clock: this.#options.time.monitorClock,
+        machine: { ...REAL_MACHINE, clock: this.#options.time.monitorClock },
         store: this.monitorStore.open(),
       });
       while (running.monitor.whyNotServing !== undefined) await sleep(realClock, 10);
@@ -216,7 +222,7 @@ export class Site {
     const closers = [() => client.close()];
     const session = {
       ...{ coordinator: this.addresses.monitor, client, keyring: this.#storage.keyring },
-      ...{ machine: DEFAULT_MACHINE, label: "test", log: SILENT_LOG, fail: () => {} },
+      ...{ machine: REAL_MACHINE, label: "test", log: SILENT_LOG, fail: () => {} },
       onClose: (close: () => Promise<void>) => void closers.unshift(close),
     };
     try {

@@ -9,7 +9,7 @@ import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { type HostMembership, keyPath, layoutPath } from "../../../agent/layout/layout.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { withSession } from "../../../cli/connect/coordinator.ts";
-import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import { createKeyFile, readKeyring } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { HANDSHAKE_RECORD } from "../../../cluster/net/tls.ts";
@@ -122,7 +122,7 @@ test.each([
   await createStorageHost();
   vi.stubEnv("KELP_TLS", "off");
   vi.stubEnv("KELP_COORDINATOR_TLS", "off");
-  const keyring = await Keyring.open(outsideKey);
+  const keyring = await readKeyring(outsideKey);
   writeFileSync(join(root, "snapshot"), await snapshotFileOf(new TreeFixture().tree, { keyring }));
   await kelp(`${command} --key-file ${outsideKey}`);
   expectOnlyHandshakes();
@@ -132,7 +132,7 @@ test("a layout cannot declare its address an external ZooKeeper for a key from e
   await createStorageHost({ externalTls: "off" });
   vi.stubEnv("KELP_COORDINATOR_TLS", "off");
   const admin = join(root, "admin.pem");
-  const text = await credentialText(await Keyring.open(outsideKey), "admin", "ann");
+  const text = await credentialText(await readKeyring(outsideKey), "admin", "ann");
   writeFileSync(admin, text, { mode: 0o600 });
   for (const keyFile of [outsideKey, admin])
     expect(await kelp(`disk ls --key-file ${keyFile}`)).toMatchObject({ exitCode: INVALID });
@@ -143,7 +143,7 @@ test("a layout cannot declare its address an external ZooKeeper for a key from e
 test("a storage host that plants a key gets no password from a resumed rotation", async () => {
   await createStorageHost({ hasClusterKey: true, externalTls: "off" });
   await createKeyFile(keyPath(directory));
-  const { clusterKey, tls } = await Keyring.open(outsideKey);
+  const { clusterKey, tls } = await readKeyring(outsideKey);
   const next = new Keyring(generateNextKey(clusterKey));
   const text = new Keyring(clusterKey, tls, { next }).exportClusterKeys();
   writeFileSync(join(root, "new.key"), text, { mode: 0o600 });

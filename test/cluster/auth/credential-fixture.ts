@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { generateKeyPair } from "../../../cluster/auth/authority.ts";
 import { formatCredential } from "../../../cluster/auth/credential.ts";
-import { parseKeyFile } from "../../../cluster/auth/key-file.ts";
+import { parseKeyFile } from "../../../cluster/auth/key-format.ts";
 import { Keyring, type TlsSettings } from "../../../cluster/auth/keyring.ts";
 import { deriveRoleSecrets, generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
@@ -12,6 +12,7 @@ import type { Role } from "../../../cluster/base/principal.ts";
 import type { Messenger } from "../../../cluster/net/messenger.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 
 export const HOUR_MS = 3_600_000;
@@ -56,7 +57,7 @@ export async function issueKeyring(...args: Parameters<typeof credentialText>): 
   const [path, text] = ["/nonexistent", await credentialText(...args)];
   const credential = parseKeyFile(path, text);
   assert(!(credential instanceof Uint8Array), "the text must be a credential");
-  const keyring = new Keyring({ path, text, credential });
+  const keyring = new Keyring({ storage: undefined, path, text, credential });
   keyring.revocations = () => new Map();
   return keyring;
 }
@@ -71,7 +72,14 @@ export function openMessenger<Message>(
   const fail = (error: unknown): never => {
     throw error;
   };
-  const options = { name: peerName(name), keyring, registry, log: SILENT_LOG, fail };
+  const options = {
+    machine: REAL_MACHINE,
+    name: peerName(name),
+    keyring,
+    registry,
+    log: SILENT_LOG,
+    fail,
+  };
   return createDeferredMessenger(options).attach({
     receive: () => {},
     handleRequest: async ({ message, payload }) => ({ message, payload }),

@@ -10,7 +10,7 @@ import { journalClass } from "../../../client/class/catalog-journal.ts";
 import type { ClassMethod } from "../../../client/class/class-method.ts";
 import { spaceClass } from "../../../client/class/space.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
-import { parseKeyFile } from "../../../cluster/auth/key-file.ts";
+import { parseKeyFile } from "../../../cluster/auth/key-format.ts";
 import { decodeRevocations, encodeRevocations } from "../../../cluster/auth/revocations.ts";
 import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -22,7 +22,7 @@ import { type ControllerMessage, controllerRegistry } from "../../../cluster/mes
 import { CLIENT_MESSAGES, type ObjectStep, objectStep } from "../../../cluster/message/osd-op.ts";
 import { OSD_REPORTS } from "../../../cluster/message/osd-report.ts";
 import { QUERIES } from "../../../cluster/message/query.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { decodeRefusal, encodeRefusal } from "../../../cluster/net/tls.ts";
 import { type Codec, decode, encode, tryDecode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";

@@ -1,13 +1,12 @@
 import { chmod, readdir, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import { createKeyFile, isPrivate } from "../../../cluster/auth/key-file.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { createKeyFile, isPrivate, readKeyring } from "../../../cluster/auth/key-file.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
-const readClusterKey = async (path: string) => (await Keyring.open(path)).clusterKey;
+const readClusterKey = async (path: string) => (await readKeyring(path)).clusterKey;
 
 test.each([
   ["640", 0, 1000, true],

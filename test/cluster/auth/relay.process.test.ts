@@ -8,8 +8,9 @@ import { connect, createServer, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
-import { parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { SecureCluster } from "./secure-cluster.ts";
 

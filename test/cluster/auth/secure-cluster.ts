@@ -6,10 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { addressOf, connectStringOf, serverLineOf } from "../../../agent/layout/daemons.ts";
 import { type Layout, LOOPBACK } from "../../../agent/layout/layout.ts";
-import { embeddedMonitorConfigs } from "../../../agent/testing/storage.ts";
+import { createMemoryDisk, embeddedMonitorConfigs } from "../../../agent/testing/storage.ts";
 import { ClusterClient } from "../../../client/cluster-client.ts";
-import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import { Keyring, type TlsSettings } from "../../../cluster/auth/keyring.ts";
+import { createKeyFile, readKeyring } from "../../../cluster/auth/key-file.ts";
+import type { Keyring, TlsSettings } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -34,17 +34,15 @@ import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import type { InboundMessage, TransportHandler } from "../../../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
-import { DEFAULT_MACHINE, type Machine } from "../../../cluster/runtime/machine.ts";
+import type { Machine } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
-import {
-  type RunningController,
-  runController,
-} from "../../../controller/daemon/controller-process.ts";
+import { runController } from "../../../controller/daemon/controller-process.ts";
+import type { RunningController } from "../../../controller/daemon/start-controller.ts";
 import { runMonitor } from "../../../monitor/daemon/monitor-process.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { type RunningOsd, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { type Outcome, runInProcess } from "../../cli/kelp-command.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
@@ -78,7 +76,7 @@ export class SecureCluster {
 
   private constructor({ mode = "auto", network = tcpNetwork }: SecureClusterOptions) {
     this.#mode = mode;
-    this.#machine = { ...DEFAULT_MACHINE, network };
+    this.#machine = { ...REAL_MACHINE, network };
   }
 
   static async start(options: SecureClusterOptions = {}): Promise<SecureCluster> {
@@ -128,7 +126,7 @@ export class SecureCluster {
   }
 
   open(name: string): Promise<Keyring> {
-    return Keyring.open(this.pathOf(name), { mode: this.#mode });
+    return readKeyring(this.pathOf(name), { mode: this.#mode });
   }
 
   async issue(name: string, role: Role, spec: Partial<CredentialSpec> = {}): Promise<void> {
@@ -145,15 +143,15 @@ export class SecureCluster {
     const { keyring } = options;
     const client = openCoordinator({ ...options, ...machine });
     shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
-    await startCredentialRenewal(client, { keyring, shutdown, log, fail });
-    return { client, keyring };
+    await startCredentialRenewal(client, { machine: this.#machine, keyring, shutdown, log, fail });
+    return { machine: this.#machine, client, keyring };
   }
 
   async startOsd(keyName: string): Promise<RunningOsd> {
     const host = `host${this.#shutdowns.length}`;
     return await runOsd({
       ...(await this.#daemonOptions(keyName)),
-      disk: memoryDisk(host),
+      disk: createMemoryDisk(host),
       osd: undefined,
       host,
       deviceClass: "",
@@ -239,7 +237,7 @@ export class SecureCluster {
         config,
         keyring: await this.open("key"),
         store: this.#reopenStore(index),
-        network: this.#machine.network,
+        machine: this.#machine,
         version: "test",
       }),
     );

@@ -4,7 +4,7 @@ import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
 import { BUILDS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
 import { registeredDaemon } from "../../../cluster/coordination/registration.ts";
 import { advertiseBuild } from "../../../cluster/map/build.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { freePorts } from "../../harness/free-ports.ts";
@@ -25,7 +25,7 @@ async function survey(...banners: (string | undefined)[]) {
   );
   const coordinator = (await Promise.all(addresses)).join(",");
   const { client, keyring } = kelp;
-  const daemons = await surveyBuilds({ client, keyring, coordinator }, DEFAULT_MACHINE);
+  const daemons = await surveyBuilds({ client, keyring, coordinator }, REAL_MACHINE);
   return daemons.map(({ kind, version }) => [kind, version]);
 }
 

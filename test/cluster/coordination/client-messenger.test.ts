@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { createClientMessenger } from "../../../cluster/coordination/client-messenger.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 
 const handler = {
   receive: () => {},
@@ -9,10 +10,14 @@ const handler = {
 };
 
 function messenger(secret: number): ReturnType<typeof createClientMessenger<ControllerMessage>> {
-  return createClientMessenger(new Keyring(new Uint8Array(32).fill(secret)), {
-    registry: controllerRegistry,
-    handler,
-  });
+  return createClientMessenger(
+    new Keyring(new Uint8Array(32).fill(secret)),
+    {
+      registry: controllerRegistry,
+      handler,
+    },
+    REAL_MACHINE,
+  );
 }
 
 test("uses a unique client name and needs the cluster key", async () => {

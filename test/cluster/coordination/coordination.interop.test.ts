@@ -39,6 +39,7 @@ import { advertiseBuild } from "../../../cluster/map/build.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
@@ -71,6 +72,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
   } = {}): ZooKeeperClient {
     const coordinator = ensemble().connectString;
     const client = openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
       coordinator,
       keyring,
       clock: realClock,

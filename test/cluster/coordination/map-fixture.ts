@@ -15,6 +15,7 @@ import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { selectUndoEntries } from "../../../cluster/map/undo.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { GatedNetwork } from "../../harness/gated-network.ts";
@@ -93,6 +94,7 @@ export class MapFixture extends ClientFixture {
     this.#connectCount += 1;
     const network = new GatedNetwork(this.network.host(peerName(`client.t${this.#connectCount}`)));
     const client = openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
       coordinator: ADDRESSES.join(","),
       keyring,
       clock: this.clock,

@@ -41,10 +41,10 @@ describe.skipIf(!canMount)("names that change (needs root)", () => {
     const script = `
       import { probe } from "${compiledPath("cluster/coordination/probe.js")}";
       import { ClusterError } from "${compiledPath("cluster/base/error.js")}";
-      import { DEFAULT_MACHINE } from "${compiledPath("cluster/runtime/machine.js")}";
+      import { REAL_MACHINE } from "${compiledPath("cluster/runtime/real-machine.js")}";
       const transport = { route() {}, request: () => Promise.reject(new ClusterError("TIMEOUT", "")) };
       for (const host of ["127.0.0.2", "localhost", "osd", "unknown"])
-        console.log(await probe({ ...DEFAULT_MACHINE, transport, address: host + ":${port}" }));`;
+        console.log(await probe({ ...REAL_MACHINE, transport, address: host + ":${port}" }));`;
     const { stdout } = await spawnNode(["--input-type=module", "--eval", script]).waitForExit();
     expect(stdout).toBe("refused\nrefused\ntimeout\ntimeout\n");
   });

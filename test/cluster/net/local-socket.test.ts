@@ -7,14 +7,19 @@ import { pipeline } from "node:stream";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ClusterTlsPolicy, MessengerTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
-import { deriveRendezvous, isLocalSession } from "../../../cluster/net/local-socket.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
+import {
+  deriveRendezvous,
+  isLocalSession,
+  LOCAL_SOCKET_PROTOCOLS,
+} from "../../../cluster/net/local-socket.ts";
 import type { ByteStream } from "../../../cluster/net/stream.ts";
-import { listenOn, parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { listenOn, tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { acceptTls, type TlsPolicy } from "../../../cluster/net/tls.ts";
 import { issueKeyring, newClusterKeyring, rotationStages } from "../auth/credential-fixture.ts";
 
 const keyring = newClusterKeyring({ mode: "always" });
-const policy = new MessengerTlsPolicy(keyring);
+const policy = new MessengerTlsPolicy(keyring, LOCAL_SOCKET_PROTOCOLS);
 const ignore = (): void => {};
 const closed = (socket: Socket) =>
   new Promise((resolve) => socket.on("error", ignore).once("close", resolve).resume());
@@ -65,15 +70,22 @@ const isBound = (path: string) => readFileSync("/proc/net/unix", "utf8").include
 describe.runIf(process.platform === "linux")("a connection within a host", () => {
   test("moves to a Unix socket, and keeps the peer's role", async () => {
     const { address, accepted } = await startEchoServer();
-    const gateway = new MessengerTlsPolicy(await issueKeyring(keyring, "gateway", "gw"));
+    const gateway = new MessengerTlsPolicy(
+      await issueKeyring(keyring, "gateway", "gw"),
+      LOCAL_SOCKET_PROTOCOLS,
+    );
     expect(await echo(address, gateway)).toBe("unix");
     expect(accepted.map(({ tls }) => tls?.principal?.role)).toEqual(["gateway"]);
   });
 
   test("moves during a key rotation", async () => {
     const { accept, switched } = rotationStages(keyring);
-    const { address } = await startEchoServer(new MessengerTlsPolicy(accept));
-    expect(await echo(address, new MessengerTlsPolicy(switched))).toBe("unix");
+    const { address } = await startEchoServer(
+      new MessengerTlsPolicy(accept, LOCAL_SOCKET_PROTOCOLS),
+    );
+    expect(await echo(address, new MessengerTlsPolicy(switched, LOCAL_SOCKET_PROTOCOLS))).toBe(
+      "unix",
+    );
   });
 
   test.each([
@@ -93,7 +105,10 @@ describe.runIf(process.platform === "linux")("a connection within a host", () =>
 
   test("gets no Unix socket without a valid certificate", async () => {
     const { address } = await startEchoServer();
-    const { path } = await beginMove(address, new MessengerTlsPolicy(newClusterKeyring()));
+    const { path } = await beginMove(
+      address,
+      new MessengerTlsPolicy(newClusterKeyring(), LOCAL_SOCKET_PROTOCOLS),
+    );
     expect(isBound(path)).toBe(false);
   });
 
@@ -117,7 +132,7 @@ describe.runIf(process.platform === "linux")("a connection within a host", () =>
   });
 
   test("falls back to TLS if another process has taken the name of a server that gave up", async () => {
-    const identity = await new MessengerTlsPolicy(keyring).identity();
+    const identity = await new MessengerTlsPolicy(keyring, LOCAL_SOCKET_PROTOCOLS).identity();
     const serve = (secure: TLSSocket): void => {
       if (!isLocalSession(secure)) return void pipeline(secure, secure, ignore);
       const impostor = createServer((socket) => {
@@ -130,7 +145,7 @@ describe.runIf(process.platform === "linux")("a connection within a host", () =>
   });
 
   test("can be cancelled while the server does not answer", async () => {
-    const identity = await new MessengerTlsPolicy(keyring).identity();
+    const identity = await new MessengerTlsPolicy(keyring, LOCAL_SOCKET_PROTOCOLS).identity();
     const dial = new AbortController();
     const abort = () => dial.abort();
     const address = await listen((socket) => acceptTls(socket, identity, abort, policy.protocols));

@@ -17,6 +17,7 @@ import {
   type TransportHandler,
 } from "../../../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { MessageOf, Registry } from "../../../cluster/wire/registry.ts";
 import {
   A,
@@ -301,6 +302,7 @@ describe("a deferred messenger", () => {
       },
     };
     const deferred = createDeferredMessenger({
+      machine: REAL_MACHINE,
       name,
       keyring: new Keyring(KEY),
       registry,

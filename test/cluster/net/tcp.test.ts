@@ -2,12 +2,13 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Waiters } from "../../../cluster/base/waiters.ts";
+import { formatAddress, parseAddress } from "../../../cluster/net/address.ts";
 import {
   type ByteStream,
   CONNECTION_REFUSED,
   isConnectionRefused,
 } from "../../../cluster/net/stream.ts";
-import { formatAddress, parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 
 const NEVER_ABORTED = new AbortController().signal;

@@ -4,8 +4,8 @@ import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
+import { BalancerThread } from "../../../controller/daemon/balancer-thread.ts";
 import {
-  BalancerThread,
   type BalanceTask,
   buildBalanceTask,
   MAX_CHANGES_PER_RUN,

@@ -10,7 +10,7 @@ import { expect, onTestFinished, vi } from "vitest";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { KillableMachine } from "../../../agent/testing/killable-machine.ts";
-import { createMemoryStorage } from "../../../agent/testing/storage.ts";
+import { createMemoryDisk, createMemoryStorage } from "../../../agent/testing/storage.ts";
 import { requirePool } from "../../../cli/commands/pool/pool-list.ts";
 import { withOsds } from "../../../cli/connect/controller.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -26,14 +26,14 @@ import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { RELEASE } from "../../../cluster/map/build.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { runController } from "../../../controller/daemon/controller-process.ts";
-import { type MonitorConfig, runMonitor } from "../../../monitor/daemon/monitor-process.ts";
+import { runMonitor } from "../../../monitor/daemon/monitor-process.ts";
+import type { MonitorConfig } from "../../../monitor/daemon/start-monitor.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { runOsd } from "../../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
@@ -71,7 +71,7 @@ export function disableBackupSchedule(): void {
 export class FaultyOsd {
   readonly toMonitors = new GatedNetwork(tcpNetwork);
   readonly toDataPorts = new GatedNetwork(tcpNetwork);
-  disk = memoryDisk("/mnt/disk");
+  disk = createMemoryDisk("/mnt/disk");
   host: string;
   usedPercent = 0;
   /** The part of `usedPercent` that is the OSD's store. It is not reported unless it is set. */
@@ -92,7 +92,7 @@ export class FaultyOsd {
 
   async start(version = RELEASE): Promise<void> {
     const machine = new KillableMachine({
-      ...DEFAULT_MACHINE,
+      ...REAL_MACHINE,
       clock: { ...realClock, wallMs: () => Date.now() + this.clockSkewMs },
       network: {
         listen: tcpNetwork.listen,
@@ -154,6 +154,7 @@ interface Monitor {
 }
 
 export class FaultyCluster {
+  readonly machine = REAL_MACHINE;
   readonly osds: FaultyOsd[] = [];
   monitors: Monitor[] = [];
   coordinator = "";
@@ -196,7 +197,7 @@ export class FaultyCluster {
     vi.stubEnv("KELP_COORDINATOR", this.coordinator);
     vi.stubEnv("KELP_KEY_FILE", keyFile);
     const options = this.daemonOptions();
-    this.client = openCoordinator({ ...options, ...DEFAULT_MACHINE });
+    this.client = openCoordinator({ ...options, ...REAL_MACHINE });
     options.shutdown.register({ name: "client", phase: "drain", close: () => this.client.close() });
     await initCluster(this.client, { id: storage.layout.cluster, wallMs: Date.now() });
     await this.run("config set controller balancer off");
@@ -227,6 +228,7 @@ export class FaultyCluster {
     const shutdown = new Shutdown(SILENT_LOG);
     shutdowns.push(shutdown);
     return {
+      machine: REAL_MACHINE,
       coordinator: this.coordinator,
       keyring: this.keyring,
       sessionTimeoutMs: 10_000,

@@ -4,10 +4,10 @@ import { describe, expect, test, vi } from "vitest";
 import { ADVICE } from "../../../admin/view/advice.ts";
 import type { Incident } from "../../../admin/view/incidents.ts";
 import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
+import { createMemoryDisk } from "../../../agent/testing/storage.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { RepairHistory } from "../../../osd/daemon/repair-history.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
@@ -145,7 +145,7 @@ describe("an OSD that is down", () => {
   test("is replaced without an agent", async () => {
     const { kelp, osd, verify } = await start(3);
     await osd(1).kill();
-    osd(1).disk = memoryDisk("/mnt/new");
+    osd(1).disk = createMemoryDisk("/mnt/new");
     const options = { subject: "osd.1", confirm: true, finish: () => osd(1).start(), verify };
     await followIncident(kelp, "unmanagedOsdDown", "kelp disk replace SUBJECT", options);
   });

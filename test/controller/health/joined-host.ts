@@ -6,15 +6,16 @@ import { queryDisks } from "../../../admin/cluster/disks.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
+import { createMemoryDisk } from "../../../agent/testing/storage.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { claimDirectory, recordOsd, storeDirectory } from "../../../osd/daemon/data-directory.ts";
-import { memoryDisk, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
+import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { type FaultyCluster, FaultyOsd } from "./faulty-cluster.ts";
 
@@ -43,7 +44,7 @@ export async function joinHost(cluster: FaultyCluster) {
     const entry = readLayout(directory)?.daemons.find((each) => each.name === daemon);
     const path = assertDefined(entry?.disk, `the disk of ${daemon}`);
     const found = await claimDirectory(path, clusterId);
-    const store = stores.get(found.uuid) ?? memoryDisk(path);
+    const store = stores.get(found.uuid) ?? createMemoryDisk(path);
     stores.set(found.uuid, store);
     await mkdir(storeDirectory(path), { recursive: true });
     const osd = new FaultyOsd(idOf(daemon), cluster);
@@ -96,7 +97,7 @@ export async function joinHost(cluster: FaultyCluster) {
     await rename(disk, join(directory, `before-${successor}`));
     await (successor === "empty" ? mkdir(disk) : symlink(disk, disk));
     const location = assertDefined((await readAgents(client)).get(name), "the agent");
-    await queryDisks({ ...location, keyring, machine: DEFAULT_MACHINE }, osdId(0));
+    await queryDisks({ ...location, keyring, machine: REAL_MACHINE }, osdId(0));
   };
   return { disk, spare, swapDisk };
 }

@@ -5,6 +5,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { MAX_FILE_SYSTEMS } from "../../../cluster/map/pool-info.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { fileSystemRecord } from "../../../fs/catalog/record.ts";
@@ -26,7 +27,7 @@ beforeAll(async () => {
   await cluster.issue("nfs", "nfs");
   const { client: zookeeper, keyring } = cluster.owner;
   const common = { log: SILENT_LOG, fail: (error: unknown) => cluster.failures.push(error) };
-  const io = processIo({ ...common, keyring });
+  const io = processIo({ machine: REAL_MACHINE, ...common, keyring });
   connection = new FileSystemConnection({ ...common, zookeeper, io, label: "test" });
   await connection.client.waitForEpoch(cluster.map.epoch);
 });

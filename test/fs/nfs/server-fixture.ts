@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { expect, onTestFinished } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { NfsServer } from "../../../fs/daemon/nfs-server.ts";
@@ -12,7 +13,13 @@ export async function startNfsServer() {
   const exports = [home, new MemoryExport("work")];
   const clock = new FakeClock();
   const table = tableOf(exports, clock);
-  const server = new NfsServer({ serverOwner: "test", exports: table, clock, log: SILENT_LOG });
+  const server = new NfsServer({
+    serverOwner: "test",
+    exports: table,
+    clock,
+    randomBytes,
+    log: SILENT_LOG,
+  });
   const address = await server.listen("127.0.0.1:0");
   onTestFinished(async () => {
     await server.close();

@@ -3,7 +3,7 @@ import { randomInt } from "node:crypto";
 import { connect, type Socket } from "node:net";
 import { concatBytes, transientBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { TransientMap } from "../../../cluster/base/transient-map.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { uninitializedBytes } from "../../../cluster/wire/writer.ts";

@@ -12,7 +12,7 @@ import {
 } from "../../../cluster/auth/https-certificate.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { httpRequest, signV4 } from "../s3/auth/signer.ts";
 import { HttpFixture, headerText, RawConnection } from "./http-fixture.ts";

@@ -4,7 +4,7 @@ import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import fastify from "fastify";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 import { sendStream } from "../../../gateway/http/server.ts";
 import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";

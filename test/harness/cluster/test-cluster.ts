@@ -81,6 +81,7 @@ import {
   type DeferredMessenger,
 } from "../../../cluster/runtime/deferred-messenger.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
@@ -364,6 +365,7 @@ export class TestCluster {
   /** Opens a coordinator session, which the caller must close. */
   openSession(): ZooKeeperClient {
     return openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
       coordinator: this.coordinator,
       keyring: this.#keyring,
       clock: realClock,
@@ -516,6 +518,7 @@ export class TestCluster {
 
   #createMessenger<Message>(registry: Registry<Message>): DeferredMessenger<Message> {
     return createDeferredMessenger({
+      machine: REAL_MACHINE,
       name: peerName(`client.${randomBytes(8).toString("hex")}`),
       keyring: this.#keyring,
       registry,

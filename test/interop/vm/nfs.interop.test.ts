@@ -5,7 +5,7 @@ import { link, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, test, vi } from "vitest";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { interopTool } from "../../harness/interop.ts";

@@ -6,7 +6,7 @@ import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Machine } from "../../agent/host/machine.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -51,7 +51,7 @@ export class Site {
     const keyring = await openKeyring(this.host(1).pathOf("var/lib/kelp/key"));
     const agent = {
       keyring,
-      machine: DEFAULT_MACHINE,
+      machine: REAL_MACHINE,
       uuid: `host${number}`,
       address: `${this.ipOf(number)}:${AGENT_PORT}`,
     };

@@ -9,7 +9,6 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { CREDENTIALS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
@@ -42,6 +41,8 @@ try:
 except NoAuthError:
     print("done")
 client.stop()`;
+
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 
 const utf8 = (utf8String: string) => [{ utf8String }];
 /** Needs escapes, a multi-valued component and an attribute without an RFC 2253 keyword. */
@@ -227,7 +228,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
     expect(readFileSync(path("out"), "utf8")).toBe(contents);
 
     const keyring = await openKeyring(path("osd.key"));
-    const osd = openCoordinator({ ...DEFAULT_MACHINE, coordinator: servers[0] ?? "", keyring });
+    const osd = openCoordinator({ ...REAL_MACHINE, coordinator: servers[0] ?? "", keyring });
     onTestFinished(() => osd.close());
     const attempts = [osd.getData(PATHS.user), osd.getChildren(PATHS.user)].map(outcomeOf);
     for (const znode of [PATHS.map, PATHS.config, CREDENTIALS_PATH]) {

@@ -2,7 +2,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { digestOf, openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { existsRequest, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
 import { PROVISIONAL_TIMEOUT_MS } from "../../../monitor/daemon/client-port.ts";
@@ -225,12 +225,12 @@ test("watch capacity is reserved for the cluster, and a refused client logs why"
   server.tree.settings = { ...server.tree.settings, quota };
   const log = { ...SILENT_LOG, warn: vi.fn() };
   const outsider = openCoordinator({
-    ...DEFAULT_MACHINE,
+    ...REAL_MACHINE,
     coordinator,
     keyring: new Keyring(new Uint8Array(32)),
     log,
   });
-  const daemon = openCoordinator({ ...DEFAULT_MACHINE, coordinator, keyring });
+  const daemon = openCoordinator({ ...REAL_MACHINE, coordinator, keyring });
   const watch = (): void => {};
   await outsider.exists("/".padEnd(2_800, "x"), { watch });
   for (const path of ["/a", "/b"]) {

@@ -16,17 +16,18 @@ import {
 import { type StreamNetwork, withTls } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import type { TlsPolicy } from "../../../cluster/net/tls.ts";
+import { randomNumber } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import {
-  buildTreeSettings,
   type RunningMonitor,
-  randomNumber,
   readMonitorConfig,
   readZooCfg,
   runMonitor,
 } from "../../../monitor/daemon/monitor-process.ts";
+import { buildTreeSettings } from "../../../monitor/daemon/start-monitor.ts";
 import { issueKeyring } from "../../cluster/auth/credential-fixture.ts";
 import { fourLetterWord } from "../../harness/cluster/four-letter-word.ts";
 import { freePorts } from "../../harness/free-ports.ts";
@@ -79,7 +80,7 @@ describe("a monitor's configuration", () => {
 
   test("is published at /zookeeper/config in ZooKeeper's format", async () => {
     await writeFile(path, inDirectory("server.2=b:1:2;2182", "server.1=a:1:2;2181"));
-    const { config } = buildTreeSettings(await readZooCfg(path));
+    const { config } = buildTreeSettings(await readZooCfg(path), undefined, 1 << 20);
     expect(Buffer.from(config).toString()).toBe(
       "server.1=a:1:2:participant;0.0.0.0:2181\nserver.2=b:1:2:participant;0.0.0.0:2182\nversion=0",
     );
@@ -105,7 +106,7 @@ describe("a monitor's configuration", () => {
 
 test("randomNumber returns positive safe integers", () => {
   for (let count = 0; count < 1_000; count++) {
-    const number = randomNumber();
+    const number = randomNumber(REAL_MACHINE);
     expect(Number.isSafeInteger(number) && number > 0).toBe(true);
   }
 });
@@ -131,6 +132,7 @@ describe("a running monitor", () => {
       inDirectory(`clientPort=${port}`, "clientPortAddress=127.0.0.1", ...more),
     );
     const running = await runMonitor({
+      machine: REAL_MACHINE,
       config: await readMonitorConfig(path),
       version: "1.2.3",
       log,
@@ -203,7 +205,12 @@ describe("a running monitor", () => {
     await outsider.create("/a", data);
     await expect(outsider.create("/b", data)).rejects.toMatchObject({ code: "QUOTAEXCEEDED" });
     for (let count = 0; count < 6; count++) await new RawClient(servers).connect();
-    const daemon = openCoordinator({ ...machine, coordinator: servers, keyring });
+    const daemon = openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
+      ...machine,
+      coordinator: servers,
+      keyring,
+    });
     await daemon.create("/b", data);
     await new RawClient(servers).closed();
     expect(daemon.status).toBe("connected");
@@ -254,8 +261,12 @@ describe("a running monitor", () => {
       "sessionRequireClientSASLAuth=true",
     );
     const options = { network: tcpNetwork, clock: realClock, coordinator: running.clientAddress };
-    const daemon = openCoordinator({ ...options, keyring });
-    const outsider = openCoordinator({ ...options, keyring: new Keyring(new Uint8Array(32)) });
+    const daemon = openCoordinator({ randomBytes: REAL_MACHINE.randomBytes, ...options, keyring });
+    const outsider = openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
+      ...options,
+      keyring: new Keyring(new Uint8Array(32)),
+    });
     await daemon.create("/a");
     await expect(outsider.exists("/a")).rejects.toThrow("kelp.clusterKeyFile");
     await Promise.all([daemon.close(), outsider.close()]);

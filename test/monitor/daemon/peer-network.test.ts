@@ -3,11 +3,8 @@ import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { parseServer, type ServerLine } from "../../../monitor/config/zoo-cfg-server.ts";
-import {
-  deriveKeyFromServers,
-  KnownHosts,
-  restrictToKnownHosts,
-} from "../../../monitor/daemon/peer-network.ts";
+import { deriveKeyFromServers } from "../../../monitor/daemon/ensemble-key.ts";
+import { KnownHosts, restrictToKnownHosts } from "../../../monitor/daemon/peer-network.ts";
 
 const FROZEN_CLOCK = { nowMs: () => 0 };
 

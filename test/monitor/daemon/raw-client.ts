@@ -1,7 +1,7 @@
 /** A raw socket client that buffers its input and waits for complete packets. */
 
 import { connect, type Socket } from "node:net";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { PacketDecoder } from "../../../cluster/zookeeper/protocol/packets.ts";
 import { connectPacket } from "../zookeeper/server-fixture.ts";
 

@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { connect } from "node:tls";
 import { beforeEach, expect, test, vi } from "vitest";
 import { type ConnectionFlags, withClient } from "../../../cli/connect/zookeeper.ts";
-import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { createKeyFile, readKeyring } from "../../../cluster/auth/key-file.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { loginOf, openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { readMonitorConfig, runMonitor } from "../../../monitor/daemon/monitor-process.ts";
 import { MAX_SUBJECT_BYTES } from "../../../monitor/daemon/secure-port.ts";
@@ -58,7 +58,7 @@ async function start(...lines: string[]): Promise<void> {
   const fail = (error: unknown): never => {
     throw error;
   };
-  await runMonitor({ config, version: "", log: SILENT_LOG, shutdown, fail });
+  await runMonitor({ machine: REAL_MACHINE, config, version: "", log: SILENT_LOG, shutdown, fail });
 }
 
 const withCertificate = (pem: string | undefined): ConnectionFlags => ({
@@ -81,8 +81,8 @@ function whoAmI(flags: ConnectionFlags): Promise<string> {
 }
 
 async function issueCredential(): Promise<{ store: CredentialStore; keyring: Keyring }> {
-  const keyring = await Keyring.open(path("key"), { mode: "always" });
-  const client = openCoordinator({ ...DEFAULT_MACHINE, coordinator: server, keyring });
+  const keyring = await readKeyring(path("key"), { mode: "always" });
+  const client = openCoordinator({ ...REAL_MACHINE, coordinator: server, keyring });
   cleanUp(() => client.close());
   const store = new CredentialStore({ client, keyring });
   const prepared = await store.prepare("o", { role: "osd", pools: [], hosts: [], lifetimeMs: 1e7 });

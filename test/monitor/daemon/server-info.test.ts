@@ -7,6 +7,7 @@ import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import type { MonitorState } from "../../../monitor/core/monitor-state.ts";
 import { capConnections, RESERVED_FILE_DESCRIPTORS } from "../../../monitor/daemon/client-port.ts";
+import { describeProcess } from "../../../monitor/daemon/process-info.ts";
 import { ServerInfoCollector } from "../../../monitor/daemon/server-info.ts";
 import { addServerMetrics } from "../../../monitor/daemon/server-metrics.ts";
 import { becomeLeader } from "../../../monitor/paxos/leader.ts";
@@ -43,6 +44,7 @@ describe("server info", () => {
       version: "1.2.3",
       clock: { nowMs: () => nowMs, wallMs: () => 1_700_000_000_000 + nowMs },
       maxOpenFiles: 1_024,
+      processInfo: describeProcess(directory),
       rejectedCount: () => 7,
     });
   }

@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { setStoreAside, verifyMembers } from "../../../monitor/daemon/store-admin.ts";
+import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
+import { verifyMembers } from "../../../monitor/daemon/stored-members.ts";
 import { IDENTITY_KEY, type Identity, readIdentity } from "../../../monitor/paxos/keys.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 

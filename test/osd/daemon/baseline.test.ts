@@ -16,7 +16,7 @@ import { corruptStoredObject } from "../../../agent/local/replica-corruption.ts"
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { refuseOutdatedOsds, requireBaseline } from "../../../osd/daemon/baseline.ts";
 import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
-import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { directoryDisk } from "../../../osd/daemon/directory-disk.ts";
 import { fsckDirectory } from "../../../osd/store/offline-store.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { keyOf, writeFull } from "../../harness/conformance/object-store-suite.ts";

@@ -1,10 +1,11 @@
 import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
+import { createMemoryDisk } from "../../../agent/testing/storage.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { directoryDisk } from "../../../osd/daemon/directory-disk.ts";
 import { DiskWatchdog, HANG_TIMEOUT_MS } from "../../../osd/daemon/disk-watchdog.ts";
-import { directoryDisk, memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { SpaceReclaimer } from "../../../osd/daemon/space-reclaimer.ts";
 import type { ObjectStore, ReclaimOptions } from "../../../osd/store/object-store.ts";
 import { objectStoreSuite } from "../../harness/conformance/object-store-suite.ts";
@@ -169,7 +170,7 @@ describe("an OSD's disk", () => {
   });
 
   objectStoreSuite("the object store of a memory disk", async () => {
-    const disk = memoryDisk("osd.0");
+    const disk = createMemoryDisk("osd.0");
     const identity = await disk.claim("ours");
     let store: ObjectStore | undefined;
     return {
@@ -183,7 +184,7 @@ describe("an OSD's disk", () => {
   });
 
   test("a memory disk keeps its identity and closes the previous store when reopened", async () => {
-    const disk = memoryDisk("osd.0");
+    const disk = createMemoryDisk("osd.0");
     const identity = await disk.claim("ours");
     const former = await disk.open(identity);
     await disk.record(identity, osdId(3));

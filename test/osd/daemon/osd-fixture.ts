@@ -17,6 +17,7 @@ import {
   type DeferredMessenger,
 } from "../../../cluster/runtime/deferred-messenger.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
@@ -135,6 +136,7 @@ export class OsdFixture {
 
   #openCoordinator(): ZooKeeperClient {
     return openCoordinator({
+      randomBytes: REAL_MACHINE.randomBytes,
       coordinator: this.cluster.coordinator.address,
       keyring: this.cluster.keyring,
       clock: realClock,
@@ -145,6 +147,7 @@ export class OsdFixture {
   #createMessenger<Message>(name: string, registry: Registry<Message>): DeferredMessenger<Message> {
     const { keyring } = this.cluster;
     return createDeferredMessenger({
+      machine: REAL_MACHINE,
       name: peerName(name),
       keyring,
       registry,

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { Compactor } from "../../../osd/store/compactor.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { openLevelStores } from "../../../osd/store/level-object-store.ts";
 import { nodePlatform } from "../../../osd/store/store-platform.ts";
@@ -30,7 +31,7 @@ async function fillStore({ count = 24, size = MIB } = {}) {
     const limits = { freeBytes, metaFreeBytes: freeBytes };
     const compaction = { ...nodePlatform, ...levels, extents: levels.blobs, ...limits };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
-    const store = await openObjectStore({ ...levels, space, compaction });
+    const store = await openObjectStore({ ...levels, space, compactor: new Compactor(compaction) });
     return { levels, store };
   };
   let { levels, store } = await open();

@@ -6,9 +6,9 @@ import { beforeEach, describe, expect, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
-import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { directoryDisk } from "../../../osd/daemon/directory-disk.ts";
 import type { Finding } from "../../../osd/store/fsck.ts";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
 import {
   closeLevelStores,
   openLevelObjectStore,

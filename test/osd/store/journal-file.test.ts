@@ -3,7 +3,8 @@ import { open, readdir, readFile, readlink, realpath, truncate } from "node:fs/p
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
+import { openJournalFile } from "../../../osd/store/journal-file.ts";
 import { nodePlatform } from "../../../osd/store/store-platform.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";

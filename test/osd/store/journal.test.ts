@@ -3,7 +3,8 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomBytes, randomInt } from "../../../cluster/base/prng.ts";
 import { bytes, decode } from "../../../cluster/wire/codec.ts";
 import { findEntries, type Journal, openJournal } from "../../../osd/store/journal.ts";
-import { BLOCK_BYTES, type JournalFile } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
+import type { JournalFile } from "../../../osd/store/journal-file.ts";
 
 const ID = 7n;
 const BLOCKS = 16;

@@ -18,7 +18,7 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import {
   countCommitted,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
-import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { directoryDisk } from "../../../osd/daemon/directory-disk.ts";
 import { DiskSpace } from "../../../osd/store/disk-space.ts";
 import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";

@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.ts";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import type { CrashCase } from "../../sim/engine/crash-points.ts";
 import { FileStoreHost } from "./file-store-host.ts";

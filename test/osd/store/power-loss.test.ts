@@ -1,6 +1,6 @@
 /** Durability and I/O budgets of the on-disk store, on the simulated file system. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { NO_DISK_FAULTS } from "../../sim/engine/disk.ts";
 import { FileStoreHost } from "./file-store-host.ts";

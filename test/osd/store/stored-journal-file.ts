@@ -5,7 +5,8 @@
  */
 
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
-import { BLOCK_BYTES, type JournalFile } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
+import type { JournalFile } from "../../../osd/store/journal-file.ts";
 
 const ID = 0x6b65_6c70_6a6f_7572n;
 /** Small, so that tests wrap around it. */

@@ -28,7 +28,7 @@ import { storedLogEntry } from "../../../osd/pg/state/pg-log.ts";
 import { decodeHead, type StoredHead } from "../../../osd/store/head-record.ts";
 import { allocatorState } from "../../../osd/store/id-allocator.ts";
 import { findEntries } from "../../../osd/store/journal.ts";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
 import { ALLOCATOR_KEY, callerKey, objectKey } from "../../../osd/store/meta-keys.ts";
 import { listExtents } from "../../../osd/store/object-data.ts";
 import { positionOf } from "../../../osd/store/position.ts";

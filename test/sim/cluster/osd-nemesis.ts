@@ -14,7 +14,7 @@ import {
   randomPick,
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
-import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-block.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import { listDurableTables, META } from "../../osd/store/sim-platform.ts";
 import type { CallKind } from "../engine/file-system.ts";

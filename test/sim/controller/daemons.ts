@@ -28,7 +28,13 @@ import { Controller } from "../../../controller/daemon/controller.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
-import { NULL_HANDLER, type SimEnv, type SimNode, sleepRandom } from "../engine/process.ts";
+import {
+  machineOf,
+  NULL_HANDLER,
+  type SimEnv,
+  type SimNode,
+  sleepRandom,
+} from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import { AppliedLog } from "../monitor/applied-log.ts";
@@ -64,10 +70,9 @@ export function randomNonce(env: SimEnv<never>): number {
 
 export function connectZooKeeper(env: SimEnv<never>, coordinator: string): ZooKeeperClient {
   return openCoordinator({
+    ...machineOf(env),
     coordinator,
     keyring: KEYRING,
-    clock: env.clock,
-    network: env.streams,
     seed: randomU32(env.prng),
     sessionTimeoutMs: SESSION_TIMEOUT_MS,
     onStatus: ({ status, reason }) => env.log.debug(status, { reason }),

@@ -11,11 +11,12 @@ import type { Clock } from "../../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import type { Log, LogFields } from "../../../cluster/base/log.ts";
-import { forkPrng, type Prng } from "../../../cluster/base/prng.ts";
+import { forkPrng, type Prng, randomBytes } from "../../../cluster/base/prng.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import type { Vfs } from "../../../cluster/kv/vfs.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import type { Transport, TransportHandler } from "../../../cluster/net/transport.ts";
+import type { Machine } from "../../../cluster/runtime/machine.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import type { CrashMode } from "./channel.ts";
 import type { SimDisk } from "./disk.ts";
@@ -43,6 +44,11 @@ export interface SimEnv<Message> {
   attach(handler: TransportHandler<Message>): Transport<Message>;
   /** Terminates the process, as a daemon does on a fatal error. */
   exit(reason: unknown): void;
+}
+
+/** Returns the environment in which the production start-up code runs. The seed determines it. */
+export function machineOf({ clock, streams, prng }: SimEnv<never>): Machine {
+  return { clock, network: streams, randomBytes: (size) => Buffer.from(randomBytes(prng, size)) };
 }
 
 export type Boot<Message> = (env: SimEnv<Message>) => void | Promise<void>;

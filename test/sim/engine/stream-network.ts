@@ -11,13 +11,13 @@
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import { type Prng, randomBetween } from "../../../cluster/base/prng.ts";
+import { formatAddress, parseAddress } from "../../../cluster/net/address.ts";
 import {
   type ByteStream,
   CONNECTION_REFUSED,
   type Listener,
   type StreamNetwork,
 } from "../../../cluster/net/stream.ts";
-import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import { type CrashMode, Partition, type PartitionMode } from "./channel.ts";
 import type { Scheduler } from "./scheduler.ts";

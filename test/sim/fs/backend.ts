@@ -43,10 +43,7 @@ export class FullFileCluster extends FullCluster implements FileBackend {
 
   async connect(env: SimEnv<never>, newId: () => string): Promise<Connection> {
     const options = this.prepareConnection(env, { log: env.log, newId });
-    const { client, environment } = new FileSystemConnection({
-      ...options,
-      randomBytes: (size) => randomBytes(env.prng, size),
-    });
+    const { client, environment } = new FileSystemConnection(options);
     await waitForCatalog(client, FS_SERVICE);
     const listen = async () => ({ close: async () => {} });
     return {

@@ -17,9 +17,9 @@ import {
   randomChance,
   randomPick,
 } from "../../../cluster/base/prng.ts";
+import { parseAddress } from "../../../cluster/net/address.ts";
 import { Messenger } from "../../../cluster/net/messenger.ts";
 import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
-import { parseAddress } from "../../../cluster/net/tcp.ts";
 import type {
   InboundMessage,
   OutboundMessage,

@@ -22,7 +22,7 @@ import {
 import { createPools } from "../cluster/operator.ts";
 import { type OsdFault, OsdNemesis } from "../cluster/osd-nemesis.ts";
 import { connectZooKeeper, createMessenger, poolCreateCommand } from "../controller/daemons.ts";
-import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
+import { machineOf, type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 
@@ -108,6 +108,7 @@ export class FullCluster implements Backend {
       io: {
         clock: env.clock,
         newId,
+        randomBytes: machineOf(env).randomBytes,
         createTransport: (name, { registry, handler }) => {
           const messenger = createMessenger(env, { registry, handler, name });
           if ((registry as unknown) !== controllerRegistry) return messenger;

@@ -7,7 +7,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: "disk/creates-missing-database",
     invariant: "R8: an OSD that has an ID creates no part of its store.",
-    file: "osd/daemon/osd-disk.ts",
+    file: "osd/daemon/directory-disk.ts",
     find: "create: osd === undefined",
     replace: "create: true",
     killedBy: { test: STORE_TEST, title: "does not create a missing partitions" },

@@ -31,7 +31,7 @@ export const OLD_STORE_MUTANTS: readonly Mutant[] = [
   {
     name: "old-stores/starts-unchecked",
     invariant: "C12: an OSD checks its directory before it changes a byte.",
-    file: "osd/daemon/osd-disk.ts",
+    file: "osd/daemon/directory-disk.ts",
     find: "await requireBaseline(directory);",
     replace: "void requireBaseline;",
     killedBy: { test: TEST, title: "is refused unchanged" },
@@ -39,7 +39,7 @@ export const OLD_STORE_MUTANTS: readonly Mutant[] = [
   {
     name: "old-stores/keeps-format-3",
     invariant: "R17: an OSD records format 4 before its first bulk-loaded table.",
-    file: "osd/daemon/osd-disk.ts",
+    file: "osd/daemon/directory-disk.ts",
     find: "return await upgradeFormat(directory, BULK_LOAD_FORMAT);",
     replace: "return await upgradeFormat(directory, BULK_LOAD_FORMAT - 1);",
     killedBy: { test: TEST, title: "never got a map" },

@@ -14,7 +14,7 @@ import {
   readCredential,
 } from "../../../../cluster/coordination/credential-store.ts";
 import { DIRECTORIES, PATHS } from "../../../../cluster/coordination/paths.ts";
-import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../../cluster/runtime/real-machine.ts";
 import { BackupDownload } from "../../../../monitor/backup/backup-service.ts";
 import { decodeSnapshot } from "../../../../monitor/backup/snapshot-file.ts";
 import { startStubAgent } from "../../../agent/local/stub-agent.ts";
@@ -139,7 +139,7 @@ test("an agent accepts an admin credential", async () => {
   onTestFinished(() => agent.close());
   agent.register(cluster.owner.client);
   const { keyring } = await cluster.connect("admin");
-  const endpoint = { keyring, machine: DEFAULT_MACHINE, uuid: "one", address: `127.0.0.1:${port}` };
+  const endpoint = { keyring, machine: REAL_MACHINE, uuid: "one", address: `127.0.0.1:${port}` };
   expect(await requestAgent(endpoint, { type: "queryAgent" }, 30_000)).toMatchObject({
     type: "agent",
   });

@@ -2,8 +2,7 @@ import { existsSync } from "node:fs";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
-import { Keyring } from "../../../../cluster/auth/keyring.ts";
+import { createKeyFile, readKeyring } from "../../../../cluster/auth/key-file.ts";
 import { createAclPolicy } from "../../../../cluster/coordination/identity.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { FakeCoordinator, type Outcome, runInProcess } from "../../kelp-command.ts";
@@ -37,7 +36,7 @@ describe("kelp cluster init", () => {
     expect(out).toContain(`export KELP_COORDINATOR=${coordinator.address}\n`);
     expect(out).toContain(`export KELP_KEY_FILE=${keyFile}\n`);
     expect((await stat(keyFile)).mode & 0o777).toBe(0o600);
-    const acl = createAclPolicy(await Keyring.open(keyFile))("/kelp/cluster");
+    const acl = createAclPolicy(await readKeyring(keyFile))("/kelp/cluster");
     expect(coordinator.server.nodes.get("/kelp/cluster")?.acl).toEqual(acl);
     expect(out).not.toContain((await readFile(keyFile, "utf8")).trim());
   });
@@ -47,7 +46,7 @@ describe("kelp cluster init", () => {
     const { out, exitCode } = await cluster("init", "--json");
     expect(exitCode).toBe(0);
     expect(JSON.parse(out)).toMatchObject({ keyFile, isNewKey: false, format: 1 });
-    expect(Buffer.from((await Keyring.open(keyFile)).clusterKey).equals(key)).toBe(true);
+    expect(Buffer.from((await readKeyring(keyFile)).clusterKey).equals(key)).toBe(true);
   });
 
   test("fails without creating a key if a cluster exists", async () => {

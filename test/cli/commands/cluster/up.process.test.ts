@@ -17,7 +17,7 @@ import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
 import { fetchBounded } from "../../../../cluster/net/bounded-fetch.ts";
-import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../../cluster/runtime/real-machine.ts";
 import { signingClient } from "../../../admin/api/api-client.ts";
 import { spawnKelp } from "../../../harness/cluster/daemon.ts";
 import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
@@ -98,7 +98,7 @@ test("starts a cluster, restarts crashed daemons and leaves no processes behind"
     );
     expect(dir).toBe(directory);
     for (const monitor of zookeeper.split(",")) {
-      const options = { ...DEFAULT_MACHINE, timeoutMs: 10_000 };
+      const options = { ...REAL_MACHINE, timeoutMs: 10_000 };
       expect(await sendFourLetterWord(monitor, "ruok", options)).toEqual({ text: "imok" });
     }
     const client = clientOf(s3);

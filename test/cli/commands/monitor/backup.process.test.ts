@@ -9,7 +9,7 @@ import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../../cluster/auth/keyring.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { openCoordinator } from "../../../../cluster/coordination/identity.ts";
-import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
+import { REAL_MACHINE } from "../../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../../cluster/runtime/shutdown.ts";
 import { OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { sequenceOf } from "../../../../cluster/zookeeper/protocol/path.ts";
@@ -66,14 +66,18 @@ async function start(...ids: number[]) {
   const failures: unknown[] = [];
   const options = { shutdown, log: SILENT_LOG, version: "1", fail: failures.push.bind(failures) };
   for (const id of ids) {
-    await runMonitor({ ...options, config: await readMonitorConfig(configOf(id)) });
+    await runMonitor({
+      machine: REAL_MACHINE,
+      ...options,
+      config: await readMonitorConfig(configOf(id)),
+    });
   }
   cleanUp(() => shutdown.close());
   return { failures, stop: () => shutdown.close() };
 }
 
 function connect(coordinator: string) {
-  const client = openCoordinator({ coordinator, keyring, ...DEFAULT_MACHINE });
+  const client = openCoordinator({ coordinator, keyring, ...REAL_MACHINE });
   cleanUp(() => client.close());
   return client;
 }
@@ -151,10 +155,21 @@ test("a backup is the state at one zxid, however slowly it is read", async () =>
   const paths = ["/a", "/b", "/c", "/d"];
   for (const path of paths) await client.create(path, Buffer.alloc(300_000, 0));
   async function* readWhileWriting() {
-    for await (const chunk of new BackupDownload({ client, coordinator, keyring })) {
+    for await (const chunk of new BackupDownload({
+      machine: REAL_MACHINE,
+      client,
+      coordinator,
+      keyring,
+    })) {
       for (const path of paths) await client.setData(path, Buffer.alloc(300_000, 1));
       // Starting a second backup waits until those writes are in the checkpoint.
-      for await (const _ of new BackupDownload({ client, coordinator, keyring })) break;
+      for await (const _ of new BackupDownload({
+        machine: REAL_MACHINE,
+        client,
+        coordinator,
+        keyring,
+      }))
+        break;
       yield chunk;
     }
   }
@@ -163,7 +178,9 @@ test("a backup is the state at one zxid, however slowly it is read", async () =>
   expect(values).toEqual([0, 0, 0, 0]);
 
   const downloads = Array.from({ length: MAX_BACKUPS + 1 }, () =>
-    new BackupDownload({ client, coordinator, keyring })[Symbol.asyncIterator](),
+    new BackupDownload({ machine: REAL_MACHINE, client, coordinator, keyring })[
+      Symbol.asyncIterator
+    ](),
   );
   const outcomes = await Promise.allSettled(downloads.map((download) => download.next()));
   await Promise.all(downloads.map((download) => download.return(undefined)));
