@@ -177,7 +177,7 @@ export class ClusterClient {
 
   /**
    * Whether the object, or by default any object of the pool, is in a lost PG that has not been
-   * checked. Call it after reading metadata and before deleting data on that basis (invariant C15).
+   * checked. Call it after reading metadata and before deleting data on that basis (invariant L15).
    */
   mayHaveReverted(pool: PoolId, object?: string): boolean {
     const { map } = this;
@@ -405,7 +405,7 @@ export class ClusterClient {
     const { payload, deadlineMs, signal } = operation.request;
     const { attempt } = operation;
     const remainingMs = Math.max(0, deadlineMs - this.#clock.nowMs());
-    // The OSD verifies a resent read itself, and so finds and repairs any damage (invariant R18).
+    // The OSD verifies a resent read itself, and so finds and repairs any damage (invariant D18).
     const allowsUnverified = attempt === 1 && message.steps.at(-1)?.type === "read";
     const outgoing = payload === undefined ? { message, allowsUnverified } : { message, payload };
     const options = { timeoutMs: remainingMs + TRANSPORT_GRACE_MS, ...(signal && { signal }) };

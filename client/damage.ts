@@ -83,7 +83,7 @@ export interface CheckContext {
   readonly isSelected?: ((pool: PoolId, object: string) => boolean) | undefined;
   /** Receives each finding at once, so that a checker does not have to retain it. */
   readonly report: (finding: Finding) => void;
-  /** Resolves once the record is durable. Call it before a repair hides the loss (invariant C30). */
+  /** Resolves once the record is durable. Call it before a repair hides the loss (invariant L30). */
   readonly recordLoss: (subject: Subject, message: string, location?: Location) => Promise<void>;
   /** Called with the number of items examined since the previous call. */
   readonly onProgress: (count: number) => void;

@@ -104,7 +104,7 @@ export class FragmentRequests {
     let response: InboundMessage<ClientMessage> | undefined;
     queue.inFlight += 1;
     try {
-      // The OSD repairs its copy only if its own verification fails (invariant R18).
+      // The OSD repairs its copy only if its own verification fails (invariant D18).
       response = await send(true).catch((error: unknown) => {
         if (isClusterError(error, "STORE_CORRUPT")) return send(false);
         throw error;

@@ -112,9 +112,19 @@ describe("invariants", () => {
     expect(sections.filter((section) => !section.includes("**Without this rule,**"))).toEqual([]);
   });
 
+  test("have prefixes that each belong to one page", () => {
+    const pages = [...tree].filter(([path]) => path.startsWith("docs/"));
+    const prefixes = pages.flatMap(([, text]) => [
+      ...new Set(text.match(/(?<=^#+ )[A-Z](?=\d+$)/gm)),
+    ]);
+    expect(prefixes).toContain("O");
+    expect(prefixes.filter((prefix, index) => prefixes.indexOf(prefix) !== index)).toEqual([]);
+  });
+
   test("exist wherever code, tests, mutants and documents cite them", () => {
     // An ID is a word in prose, or starts the title of a test or mutant.
-    const citation = /(?<=[\s([])[ABCEFGKMORS][1-9]\d*\b|(?<=")[A-Z]\d+(?=[:,] | and )/g;
+    // L2, X64 and X25519 are not IDs.
+    const citation = /(?<=[\s([])(?!L2\b|X64|X25519)[A-HK-PRSX][1-9]\d*\b|(?<=")[A-Z]\d+(?=[:,] | and )/g;
     const cited = [...tree]
       .filter(([path]) => /\.(?:tsx?|md)$/.test(path))
       .flatMap(([path, text]) => (text.match(citation) ?? []).map((id) => ({ path, id })));

@@ -1,4 +1,4 @@
-/** The routes for file system snapshots. Downloads follow the rules of the S3 relay (invariant S20). */
+/** The routes for file system snapshots. Downloads follow the rules of the S3 relay (invariant A21). */
 import { pipeline } from "node:stream/promises";
 import { openJson, sealJson } from "../../gateway/http/dashboard-access.ts";
 import { runOperation } from "../core/operation.ts";

@@ -1,6 +1,6 @@
 /**
  * Streams the dashboard's S3 requests to a gateway, so that a browser needs to reach and trust only
- * one port (invariant S20).
+ * one port (invariant A21).
  *
  * Downloads and media elements cannot send the session's secret in a header. A relay URL therefore
  * has an encrypted ticket with that secret and one S3 request, and works only with the cookie.

@@ -159,7 +159,7 @@ export async function checkUnshared(context: OperationContext, target: string): 
   );
 }
 
-/** Gateways can replace a remote, and so could divert the backups (invariant B22). */
+/** Gateways can replace a remote, and so could divert the backups (invariant P22). */
 export function checkLockedUrl({ lockedUrl, target }: Plan, { client }: S3Store): void {
   if (lockedUrl === undefined || lockedUrl === client.url.href) return;
   const problem = `${target} has moved from ${lockedUrl} to ${client.url.href}`;

@@ -69,7 +69,7 @@ export async function readKeptBackups(store: Scanner, repository: Repository, na
 }
 
 /**
- * A restore uses the highest ID that the remote dates before --at (invariant B23), so a backup's own
+ * A restore uses the highest ID that the remote dates before --at (invariant P23), so a backup's own
  * time would select its predecessor. A backup can be selected only if it is dated before all its
  * successors.
  */

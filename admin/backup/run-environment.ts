@@ -35,7 +35,7 @@ export function createRunEnvironment(context: OperationContext) {
 
     withRemote: (plan: Plan, body: (remote: OpenRemote) => Promise<void>) =>
       withStore(context, plan.target, async (store) => {
-        // The remote was read from the OSDs, which start only after a pause is stored (invariant S27).
+        // The remote was read from the OSDs, which start only after a pause is stored (invariant N27).
         await requireConfirmedMove(context.session.client);
         checkLockedUrl(plan, store);
         await store.ensureBucket({ hasObjectLock: plan.isLocked ?? false });
@@ -61,7 +61,7 @@ export function createRunEnvironment(context: OperationContext) {
       return await advanceTimeline({ operate }, repository, TREE_TIMELINE);
     },
 
-    /** This client has used the OSDs of a held subject, so its map has any loss (invariant C24). */
+    /** This client has used the OSDs of a held subject, so its map has any loss (invariant L24). */
     readHolderMap: async () => (await openIndex(context)).client.map ?? (await context.map()),
 
     async describeMasterKeys() {

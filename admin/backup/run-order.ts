@@ -1,5 +1,5 @@
 /**
- * Decides what a backup run does next (invariant B30).
+ * Decides what a backup run does next (invariant P30).
  *
  * A *round* holds the subjects that are due, and queues a task for each. Small tasks run concurrently
  * to their end. The others take turns of one slice, and a task stays *open* between its turns.

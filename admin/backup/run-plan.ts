@@ -33,7 +33,7 @@ export function judgeSubject(round: RoundFacts, listed: Candidate, needsBackup: 
   // A new subject needs a new backup of the state, which a mere retry does not make.
   if (round.isRetry && subject.createdMs > round.stateMs) return "newerThanState";
   if (round.queuedIds.has(id)) return "queued";
-  // A new subject may have the name, and so the series, of a queued one (invariant B29).
+  // A new subject may have the name, and so the series, of a queued one (invariant P29).
   if (round.queuedNames.has(name)) return "seriesInUse";
   if (round.postponedIds.has(id)) return "postponed";
   return needsBackup ? "due" : "upToDate";
@@ -77,7 +77,7 @@ export function planInventory(facts: InventoryFacts): InventoryPlan {
 
   const namesById = new Map(covered.map(({ id, name }) => [id, name])).set(STATE, STATE);
   const forgottenIds = [...newestMs.keys()].filter((id) => !namesById.has(id));
-  // A retirement would be a second writer in the series of an open backup (invariant B29).
+  // A retirement would be a second writer in the series of an open backup (invariant P29).
   const keptNames = [...namesById.values(), ...queued.map(({ name }) => name)];
   const keptShared = [...covered, ...queued].flatMap(({ subject }) => subject.shared ?? []);
   return { inventory, cleanup: { forgottenIds, keptNames, keptShared } };

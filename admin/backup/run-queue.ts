@@ -1,6 +1,6 @@
 /**
  * The subjects that a run holds, and the counters from which run-order.ts chooses the next step
- * (invariant B30). Performs no I/O.
+ * (invariant P30). Performs no I/O.
  *
  * A task is *waiting* until its first turn, then *open* until its backup ends, and then leaves the queue.
  */

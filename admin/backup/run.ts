@@ -83,7 +83,7 @@ export async function lockAndRun(
 
 /**
  * Lists the series other than `names`, or none while a lost PG may have reverted the volume catalog
- * (invariant C15). Read the map after the catalog.
+ * (invariant L15). Read the map after the catalog.
  */
 export async function listRetiredSeries(
   repository: Repository,
@@ -229,7 +229,7 @@ class BackupRun {
     await this.#takeInventory();
   }
 
-  /** Also covers the series whose new backups fail, as those of a damaged volume do (invariant B26). */
+  /** Also covers the series whose new backups fail, as those of a damaged volume do (invariant P26). */
   async #lockPinned(): Promise<void> {
     const { context, results } = this.#ledger;
     const { repository, locks } = this.#remote;

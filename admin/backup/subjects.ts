@@ -58,7 +58,7 @@ async function applyScope(kind: HistoryKind, subject: BackupSubject, scope: Scop
   const id = kind === "volume" ? subject.id : `${kind}.${subject.id}`;
   const listed: ListedSubject = { name, id, subject };
   if (scope?.excluded.includes(name)) return { ...listed, exclusion: "by the schedule" };
-  // Only the operator can exclude a subject that has a backup (invariant B24).
+  // Only the operator can exclude a subject that has a backup (invariant P24).
   if (scope?.included?.includes(name) || scope?.results?.get(id)?.newestMs) return listed;
   try {
     return { ...listed, exclusion: subject.exclusion ?? (await subject.findExclusion?.()) };

@@ -168,7 +168,7 @@ export class CheckPass {
     await this.#recordedLosses.get(id);
   };
 
-  /** A damaged backup must not block the repair, because it is replaced only afterwards (invariant C13). */
+  /** A damaged backup must not block the repair, because it is replaced only afterwards (invariant L13). */
   async #readBackup(address: ObjectAddress) {
     const stored = await loadBackup(this.#access.zookeeper, address);
     if (!stored.isDamaged) return salvageBackup(stored);

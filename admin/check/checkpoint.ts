@@ -1,5 +1,5 @@
 /**
- * Lets an interrupted check skip the data that it has found intact (invariant C17). The checkpoint
+ * Lets an interrupted check skip the data that it has found intact (invariant L17). The checkpoint
  * is one znode, which only the cluster key and admin credentials can read and write.
  */
 

@@ -1,4 +1,4 @@
-/** Ends recorded losses, by refilling the keys of buckets or by accepting them (invariant C30). */
+/** Ends recorded losses, by refilling the keys of buckets or by accepting them (invariant L30). */
 import { messageOf } from "../../cluster/base/error.ts";
 import { sanitize } from "../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";

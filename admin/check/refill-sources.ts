@@ -1,4 +1,4 @@
-/** Chooses and orders the copies from which a bucket's lost keys are refilled (invariant C31). */
+/** Chooses and orders the copies from which a bucket's lost keys are refilled (invariant L31). */
 
 export interface RefillFacts {
   readonly isVersioned: boolean;

@@ -1,4 +1,4 @@
-/** Adds the versions in a bucket's lost key ranges from its backups and its replica (invariant C31). */
+/** Adds the versions in a bucket's lost key ranges from its backups and its replica (invariant L31). */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";

@@ -1,5 +1,5 @@
 /**
- * `kelp check --repair` (invariant C14). The first pass checks each subject and repairs it if its
+ * `kelp check --repair` (invariant L14). The first pass checks each subject and repairs it if its
  * damage is certain. The second pass reports what remains.
  */
 

@@ -102,7 +102,7 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   }
   let child: AdminChild | undefined;
   const timeout = new AdaptiveTimeout(MIN_CHILD_TIMEOUT_MS, MAX_CHILD_TIMEOUT_MS);
-  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S8).
+  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant N8).
   // It reserves the port on all addresses, of which only the host's and the floating ones are served.
   const { KELP_DASHBOARD_FD } = process.env;
   const socketOptions = { pauseOnConnect: true, noDelay: true };

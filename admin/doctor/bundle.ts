@@ -2,7 +2,7 @@
  * The bug report archive of `kelp doctor --bundle`, a gzipped tar file.
  *
  * Its sources are allowlisted and hold no secrets by design. Every entry is also redacted here,
- * because logs include output that bypasses the logger, such as that of a crash (invariant S15).
+ * because logs include output that bypasses the logger, such as that of a crash (invariant N15).
  */
 import { gzipSync } from "node:zlib";
 import type { Keyring } from "../../cluster/auth/keyring.ts";

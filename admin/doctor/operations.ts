@@ -18,7 +18,7 @@ import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "./survey.
 
 const MAX_BUNDLED_EVENTS = 2_000;
 
-/** It takes no input, so a caller cannot choose the addresses to probe (invariant S15). */
+/** It takes no input, so a caller cannot choose the addresses to probe (invariant N15). */
 export const surveyCluster = defineOperation({
   name: "diagnosis.get",
   summary: "Check clocks, ports, limits, disks, certificates and backups",
@@ -47,7 +47,7 @@ export const surveyCluster = defineOperation({
   audit: "read-only",
 });
 
-/** The allowlist of cluster state in a bundle. Never add raw znodes (invariant S15). */
+/** The allowlist of cluster state in a bundle. Never add raw znodes (invariant N15). */
 export const readBundleState = defineOperation({
   name: "bundle.get",
   summary: "Read the cluster's state for a bug report",

@@ -65,7 +65,7 @@ export interface RestoredItem {
 export interface RestoreReport extends Record<RestoredItem["outcome"] | "bytes", number> {
   /** The time of the state that was restored. A snapshot can be older than the requested time. */
   readonly usedMs: number;
-  /** The source is a backup that was not made after a loss (invariant B26). */
+  /** The source is a backup that was not made after a loss (invariant P26). */
   readonly precedesLosses?: boolean;
   /** A restore to this time undoes this one. Undefined if nothing was replaced. */
   readonly undoMs?: number | undefined;

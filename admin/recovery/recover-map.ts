@@ -1,5 +1,5 @@
 /**
- * Brings the map in a restored tree up to date from the OSDs, and continues it (invariant C10).
+ * Brings the map in a restored tree up to date from the OSDs, and continues it (invariant L10).
  *
  * An OSD that finds a gap in the epochs discards its PGs, so the recovered history must lead from
  * every OSD's stored map to the newest one, without skipping a number.

@@ -1,5 +1,5 @@
 /**
- * Rebuilds the znode tree of a cluster that has lost all its monitors (invariant C10).
+ * Rebuilds the znode tree of a cluster that has lost all its monitors (invariant L10).
  *
  * The snapshot is restored into a temporary in-memory monitor, and updated from the OSDs through an
  * ordinary client. The result is a new snapshot. Nothing on disk changes, so the caller can still

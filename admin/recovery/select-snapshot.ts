@@ -19,7 +19,7 @@ export interface SnapshotSelection {
 /**
  * Any snapshot that passes authentication is a committed state of the tree, so the one with the
  * highest zxid is authoritative, whichever OSDs hold it and whether or not its write to the pool
- * was acknowledged (invariant C10).
+ * was acknowledged (invariant L10).
  */
 export async function selectSnapshot(
   parts: readonly PartReplica[],

@@ -34,7 +34,7 @@ const MIN_PAUSE_MS = 5_000;
 const BYTES_PER_MS = 1_000;
 /**
  * A snapshot is due after this many map epochs. OSDs keep twice as many, so the snapshot and the
- * OSDs together have the whole map history (invariant C10).
+ * OSDs together have the whole map history (invariant L10).
  */
 const MAX_EPOCHS_BEHIND = 250;
 

@@ -1,4 +1,4 @@
-/** Reads a repository as it was at an earlier time, by the remote's dates (invariant B23). */
+/** Reads a repository as it was at an earlier time, by the remote's dates (invariant P23). */
 import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";

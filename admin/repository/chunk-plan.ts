@@ -123,7 +123,7 @@ export function planObject(
   return { ...target, type: isTrusted ? "reuse" : "compare", etag, isRecorded };
 }
 
-/** Whether a build without timelines has recorded other data under the chunk's origin (invariant A10). */
+/** Whether a build without timelines has recorded other data under the chunk's origin (invariant P10). */
 export function contradictsLegacyEntry(
   facts: PageFacts,
   chunk: ChunkIdentity,

@@ -1,6 +1,6 @@
 /**
  * The value of a leaf's item in its parent. It has all that a later backup needs to take over the leaf
- * without reading it (invariant B28). Earlier builds write an empty value, and ignore this one.
+ * without reading it (invariant P28). Earlier builds write an empty value, and ignore this one.
  */
 import {
   list,

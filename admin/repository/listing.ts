@@ -59,7 +59,7 @@ export function findFinished(
   return backups.findLast(({ id, kind }) => id <= maxId && kind !== "partial");
 }
 
-/** Describes how a series is behind the inventory, if it is (invariant B11). */
+/** Describes how a series is behind the inventory, if it is (invariant P11). */
 export function findLoss({ backups, expectedMs }: History): string | undefined {
   // A series that ends with "absent" holds the backups of an earlier subject with the same name.
   const isStarted = expectedMs === 0 || backups.at(-1)?.kind === "partial";

@@ -1,5 +1,5 @@
 /**
- * Locks the versions that a backup needs, in COMPLIANCE mode (invariant B22).
+ * Locks the versions that a backup needs, in COMPLIANCE mode (invariant P22).
  *
  * S3 listings do not show locks, so each page has a receipt that records them. A backup sends a
  * request only for the versions whose locks would end within its retention. A receipt is written

@@ -1,4 +1,4 @@
-/** Selects the backups that a series keeps because they precede a loss (invariant B26). */
+/** Selects the backups that a series keeps because they precede a loss (invariant P26). */
 import {
   addLoss,
   concerns,

@@ -14,7 +14,7 @@ const MAX_REMOVED_PROBES = 1_000;
 interface RemoteSafety {
   /** "denied" rests on permissions alone, so a lifecycle rule may still delete the versions. */
   readonly deletion: "locked" | "denied" | "allowed";
-  /** Whether the key can choose dates. Such a server also lets it replace locked versions (invariant B23). */
+  /** Whether the key can choose dates. Such a server also lets it replace locked versions (invariant P23). */
   readonly canBackdate: boolean;
 }
 

@@ -2,7 +2,7 @@
  * A directory of compressed, encrypted objects on a server that is not trusted.
  *
  * Each object is sealed under a key that is derived from its name, so an object that was altered or
- * swapped with another fails authentication (invariant B11). The directory's name is derived from
+ * swapped with another fails authentication (invariant P11). The directory's name is derived from
  * the backup key. Every cluster generates its own key, and so never writes to another's backups.
  */
 import { createHmac, randomBytes } from "node:crypto";

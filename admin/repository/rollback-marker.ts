@@ -1,5 +1,5 @@
 /**
- * Detects that the cluster has returned to an earlier state, such as a VM image (invariant A10).
+ * Detects that the cluster has returned to an earlier state, such as a VM image (invariant P10).
  *
  * The names of data objects identify their contents only within one timeline. Each backup stores a
  * random marker in an object on the OSDs and then on the remote. An object that does not know the

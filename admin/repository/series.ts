@@ -66,9 +66,9 @@ const backupSummary = record({
 export type BackupSummary = TypeOf<typeof backupSummary>;
 
 const backupNote = record({
-  /** The retention that the backup was made with (invariant A11). */
+  /** The retention that the backup was made with (invariant P35). */
   keepMs: u53,
-  /** "unverified": made without a timeline (invariant A10). "suspect": names were also reused. */
+  /** "unverified": made without a timeline (invariant P10). "suspect": names were also reused. */
   doubt: optional(oneOf("unverified", "suspect")),
 });
 export type BackupNote = TypeOf<typeof backupNote>;
@@ -111,7 +111,7 @@ export const backupManifest = extendedRecord(
     historyMs: optional(u53),
   },
   {
-    /** Oldest first (invariant B26). */
+    /** Oldest first (invariant P26). */
     pins: optional(list(backupPin, { max: MAX_PINS })),
   },
   {
@@ -119,7 +119,7 @@ export const backupManifest = extendedRecord(
     surveyFrom: optional(u32),
     /** The size of the data that is not in a shared series, before compression. */
     ownBytes: optional(u53),
-    /** Covers this backup and the earlier ones (invariant B33). */
+    /** Covers this backup and the earlier ones (invariant P33). */
     shared: optional(list(sharedUse, { max: MAX_SHARED_SERIES * (MAX_BACKUPS + MAX_PINS + 1) })),
   },
   { rateLimit: optional(volumeRateLimit) },
@@ -236,7 +236,7 @@ export class Series {
     return data && decode(backupIndex, data).chunks;
   }
 
-  /** Returns undefined unless the data has the hash in the chunk's name (invariant B11). */
+  /** Returns undefined unless the data has the hash in the chunk's name (invariant P11). */
   async readChunk(
     page: number,
     { position, object, size, shared }: IndexEntry,
@@ -299,7 +299,7 @@ export class Series {
 
   /**
    * Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error.
-   * A chunk is not downloaded if `readLocal` returns data that has its hash (invariant B34).
+   * A chunk is not downloaded if `readLocal` returns data that has its hash (invariant P34).
    */
   async *readChunks(
     { backup, pages }: Manifest,
@@ -337,8 +337,8 @@ export class Series {
   /**
    * Deletes the objects that only the backups before `id` need. A backup never refers to an older object that
    * its predecessor has dropped, so manifest `id` alone decides this, and a deletion is harmless
-   * however late it arrives (invariant B12). Data behind a damaged record stays until a later call.
-   * A pinned backup refers to no later object, so all objects up to its ID stay (invariant B26).
+   * however late it arrives (invariant P12). Data behind a damaged record stays until a later call.
+   * A pinned backup refers to no later object, so all objects up to its ID stay (invariant P26).
    */
   async prune(id: number, pinnedIds: readonly number[] = []): Promise<void> {
     const manifest = await this.readManifest(id);

@@ -1,5 +1,5 @@
 /**
- * Stores the chunks that a snapshot shares with its clones only once (invariant B33).
+ * Stores the chunks that a snapshot shares with its clones only once (invariant P33).
  *
  * A shared series has no backups of its own. Its chunks are uploaded, checked and locked by the backups
  * whose indexes name them. It is retired as a whole, so its only manifests are of the kind "absent".
@@ -14,7 +14,7 @@ const MIN_USED_FRACTION = 0.5;
 
 export interface SharedSeries {
   readonly series: Series;
-  /** Objects up to this manifest's ID may be deleted at any time (invariant B12). */
+  /** Objects up to this manifest's ID may be deleted at any time (invariant P12). */
   readonly retirement: Manifest | undefined;
 }
 

@@ -1,7 +1,7 @@
 /**
  * Writes a tree by merging the source's items with those of the previous backup, in bounded memory.
  *
- * A leaf whose key range has the same version in the source is taken over unread (invariant B28). In
+ * A leaf whose key range has the same version in the source is taken over unread (invariant P28). In
  * the others, an item with the same key and value keeps its blob. A blob that is lost, or is in a sparse
  * or scattered pack, is read from the source again, so repair and repacking download nothing.
  */
@@ -36,7 +36,7 @@ export interface SourceItem {
 }
 
 export interface TreeSource {
-  /** Values and versions are comparable only between backups with the same scope (invariant A10). */
+  /** Values and versions are comparable only between backups with the same scope (invariant P10). */
   readonly scope: string;
   /** Describes the bucket or file system itself. */
   readonly header: Uint8Array;
@@ -154,7 +154,7 @@ export class TreeWriter {
 
   /**
    * `needsParent` means that the tree has the parent of `from`, but only some of its children. If the
-   * source omits that parent, a gap keeps later backups from reusing them as complete (invariant B20).
+   * source omits that parent, a gap keeps later backups from reusing them as complete (invariant P20).
    */
   async #merge(
     items: SourceItems,
@@ -187,7 +187,7 @@ export class TreeWriter {
     const isOver = this.#slice.isOver(this.#builder.totals.size);
     const hasAdvanced = key > this.#slice.from;
     if ((isOver || isFull) && hasAdvanced) {
-      // This item also keeps an unfinished list of children from being reused (invariant B20).
+      // This item also keeps an unfinished list of children from being reused (invariant P20).
       this.#resumeKey = key;
       await this.#enqueue({ item: { ...(old ?? createGap(key)), flaw: "stale" } });
       return { key, endsSlice: true };
@@ -278,7 +278,7 @@ export class TreeWriter {
   async #getToken(range: KeyRange): Promise<string | undefined> {
     const { from, until } = range;
     const resumeKey = this.#resumeKey;
-    // The items from `resumeKey` onwards have not been compared with the source (invariant B28).
+    // The items from `resumeKey` onwards have not been compared with the source (invariant P28).
     if (resumeKey !== undefined && (until === undefined || until > resumeKey)) return undefined;
     const version = await this.#source.readVersion?.(range);
     if (version === undefined) return undefined;

@@ -3,7 +3,7 @@
  *
  * Nodes, large blobs and packs of small blobs are the chunks of a series, and refer to each other by
  * position. Retention, pruning, locks and scrubs therefore work as they do for a volume, and a restore
- * needs no listing to find an item (invariant B19).
+ * needs no listing to find an item (invariant P19).
  */
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";

@@ -1,4 +1,4 @@
-/** Relates a restore to the recorded losses of its source (invariant C30). */
+/** Relates a restore to the recorded losses of its source (invariant L30). */
 import { concerns, type Loss, removeLosses } from "../../cluster/coordination/loss-list.ts";
 import { isPrefix } from "../../gateway/history/past.ts";
 import { isBefore } from "../../gateway/replication/copy.ts";

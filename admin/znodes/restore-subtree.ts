@@ -142,7 +142,7 @@ async function isClusterRoot(client: ZooKeeperClient, path: string): Promise<boo
   return (await client.exists(new Chroot(parentOf(path)).toServer(PATHS.mapEpoch))) !== undefined;
 }
 
-/** Daemons rely on map epochs and user revisions that only increase (invariant C9). */
+/** Daemons rely on map epochs and user revisions that only increase (invariant L9). */
 function clusterRefusal(path: string, cluster: string): OperationError {
   const advice = "To restore a cluster, use kelp cluster recover.";
   return refusal(path, `it overlaps the Kelp cluster at ${cluster}`, advice);

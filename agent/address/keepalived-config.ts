@@ -1,6 +1,6 @@
 /**
  * Turns an agent's request into keepalived.conf. That file can name programs to run, so nothing but
- * IP addresses and numbers is taken from the request (invariant S13).
+ * IP addresses and numbers is taken from the request (invariant N13).
  */
 import { createHash } from "node:crypto";
 import { isIP, SocketAddress } from "node:net";

@@ -1,6 +1,6 @@
 /**
  * The keeper runs keepalived for as long as its agent renews a lease. Under systemd, it is the only
- * part of Kelp that may configure the network (invariant S13).
+ * part of Kelp that may configure the network (invariant N13).
  *
  *   agent (kelp) --- Unix socket ---> keeper (kelp-address) ---> keepalived
  *

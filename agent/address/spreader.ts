@@ -1,5 +1,5 @@
 /**
- * Spreads the floating addresses over the hosts (invariant S25).
+ * Spreads the floating addresses over the hosts (invariant N25).
  *
  * VRRP moves an address only when its holder fails. To even out the result, the host with the fewest
  * addresses claims one from the host with the most. Every agent derives the same move from the reports.

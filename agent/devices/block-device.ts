@@ -1,4 +1,4 @@
-/** Inspects a block device with the system's tools, and decides whether Kelp may use it (invariant S30). */
+/** Inspects a block device with the system's tools, and decides whether Kelp may use it (invariant N30). */
 import { spawnSync } from "node:child_process";
 import { closeSync, constants, openSync, readSync, realpathSync, statSync } from "node:fs";
 import { messageOf } from "../../cluster/base/error.ts";

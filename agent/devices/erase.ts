@@ -1,4 +1,4 @@
-/** Retires a device that Kelp has prepared, once the cluster does not need it (invariant S32). */
+/** Retires a device that Kelp has prepared, once the cluster does not need it (invariant N32). */
 import { readdir } from "node:fs/promises";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";

@@ -2,7 +2,7 @@
  * The LUKS2 header of an encrypted disk, changed only through cryptsetup.
  *
  * Kelp alternates between two key slots. The token with a slot's number holds its seal, and the host
- * keeps the key in a file. At every step, that file and the cluster key both open a slot (invariant S31).
+ * keeps the key in a file. At every step, that file and the cluster key both open a slot (invariant N31).
  */
 import { existsSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";

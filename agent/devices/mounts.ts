@@ -1,5 +1,5 @@
 /**
- * The devices that Kelp mounts on this host. Only root can write any of these files (invariant S30).
+ * The devices that Kelp mounts on this host. Only root can write any of these files (invariant N30).
  *
  *   /var/lib/kelp-disks/ID.json             the record, where ID is the start of the device's UUID
  *   /var/lib/kelp-disks/ID.key, ID.header   the key and a header copy, if the disk is encrypted

@@ -1,6 +1,6 @@
 /**
  * Turns the devices on a command line into mounted directories, which are all that the rest of Kelp
- * sees. Only the CLI calls this, as root (invariant S30).
+ * sees. Only the CLI calls this, as root (invariant N30).
  *
  * A blank device is formatted. One that has Kelp's label is only mounted, so a command can be
  * repeated, and a disk can move to another host.

@@ -3,7 +3,7 @@
  *
  *   agent (kelp) --- /run/kelp-disk.sock ---> helper (root), one process per request
  *
- * The helper does not trust the agent, and reads none of its files (invariant S11).
+ * The helper does not trust the agent, and reads none of its files (invariant N11).
  */
 import { execFileSync } from "node:child_process";
 import { constants, existsSync } from "node:fs";

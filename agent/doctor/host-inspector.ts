@@ -131,7 +131,7 @@ export function readCredentials(
   return Promise.all(samples);
 }
 
-/** The allowlist of a host's files in a bundle: its layout and its daemons' logs (invariant S15). */
+/** The allowlist of a host's files in a bundle: its layout and its daemons' logs (invariant N15). */
 export async function readHostFiles(
   directory: string,
   layout: Layout,

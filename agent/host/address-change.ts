@@ -55,7 +55,7 @@ export function planMoves(recorded: Addresses, wanted: Addresses, floating: read
   return moves;
 }
 
-/** Throws if the record is another machine's. A replacement at the same address keeps the ID (invariant S14). */
+/** Throws if the record is another machine's. A replacement at the same address keeps the ID (invariant N14). */
 export function requireOwnRecord(hosts: Hosts, { name, id, secretHash }: HostMembership) {
   const record = hosts.get(name);
   if (record?.id !== id) throw replacedError(name);
@@ -77,7 +77,7 @@ export function isReplaced(record: HostRecord | undefined, { address, member }: 
   return record.address !== address && record.secretHash !== secretHash;
 }
 
-/** Returns the moves whose agent still authenticates at the old address on another machine (invariant S27). */
+/** Returns the moves whose agent still authenticates at the old address on another machine (invariant N27). */
 export async function selectOccupied(keyring: Keyring, moves: readonly HostMove[]) {
   const checks = moves.map(async (move) => {
     if (await isLocalAddress(move.from)) return [];

@@ -34,7 +34,7 @@ export async function findAddressIncident(
   wanted.set(member.name, hasAddress ? address : "IP");
   const words = [...wanted].map(([name, ip]) => `${name}=${ip}`).sort();
   if (move?.floating.length) words.push("--floating", ...move.floating);
-  // Root pastes this command, whose words come from files of the service user (invariant S18).
+  // Root pastes this command, whose words come from files of the service user (invariant N18).
   const command = `kelp host set-address ${words.map(sanitize).map(shellQuote).join(" ")}`;
   const where = member.hasClusterKey ? "each of them" : "each of them and on a monitor's host";
   const advice = `Name every host that has moved, with its new IP, and run this on ${where}.`;

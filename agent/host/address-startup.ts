@@ -1,6 +1,6 @@
 /**
  * The first phase of a host's agent: waits for the host's address, and completes a pending move.
- * Only the monitor or controller runs until the cluster has recorded the move (invariant S27).
+ * Only the monitor or controller runs until the cluster has recorded the move (invariant N27).
  */
 import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
@@ -129,7 +129,7 @@ async function cancelMove(options: StartupOptions, move: PendingMove): Promise<n
   return await new Promise(() => {});
 }
 
-/** Only the cluster key records a move (invariant S26). Any other host waits for the record. */
+/** Only the cluster key records a move (invariant N26). Any other host waits for the record. */
 export async function recordMove(
   access: ControllerAccess,
   { address, member }: JoinedLayout,

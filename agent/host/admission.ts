@@ -82,7 +82,7 @@ export async function handleJoin(
   }
 }
 
-/** A repeated join does not move the host, whichever token it presents (invariant S5). */
+/** A repeated join does not move the host, whichever token it presents (invariant N5). */
 async function placeHost(access: ControllerAccess, host: string, rack: string): Promise<void> {
   const { crush } = await readLatestMap(access.client);
   if (findIdByName(crush.itemNames, host) !== undefined) return;
@@ -116,7 +116,7 @@ export async function findValidToken(
   return token;
 }
 
-/** Returns the token's record, or a refusal if it does not permit the request (invariant S5). */
+/** Returns the token's record, or a refusal if it does not permit the request (invariant N5). */
 async function checkToken(
   { client, keyring }: CoordinatorAccess,
   request: JoinRequest,
@@ -248,7 +248,7 @@ async function findConflict({ client }: ControllerAccess, applicant: Applicant, 
     return `${address} belongs to host ${owner}; to take its place, use the token from kelp host replace ${owner}`;
   if (hosts.size >= MAX_JOINED_HOSTS) return `the limit of ${MAX_JOINED_HOSTS} hosts is reached`;
   const { crush, osds } = await readLatestMap(client);
-  // A secret that a rejoin has replaced still derives the UUIDs of that host's OSDs (invariant S14).
+  // A secret that a rejoin has replaced still derives the UUIDs of that host's OSDs (invariant N14).
   const stores = new Set(deriveStores(applicant));
   if ([...osds.values()].some(({ uuid }) => stores.has(uuid))) {
     return "this join was superseded by a rejoin; delete join.pending in the host's directory";

@@ -91,7 +91,7 @@ export async function checkAdoption(
   return { disks, displaced };
 }
 
-/** User IDs differ between hosts, and the disk helper hands over only empty disks (invariant S11). */
+/** User IDs differ between hosts, and the disk helper hands over only empty disks (invariant N11). */
 async function requireOwnership(directory: string, { disk, metadataDisk }: OsdDisks) {
   const uid = process.getuid?.();
   const owner = await stat(storeDirectory(disk)).catch(() => stat(disk));

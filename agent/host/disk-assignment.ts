@@ -1,4 +1,4 @@
-/** Decides which OSD runs on each disk of a rejoining host (invariants S14 and O14). */
+/** Decides which OSD runs on each disk of a rejoining host (invariants N14 and O14). */
 import { previewDisk, requireSoundPeers } from "../../admin/cluster/replace-osd.ts";
 import type { OperationContext } from "../../admin/core/context.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -68,7 +68,7 @@ function matchStores(map: OsdMap, owned: OsdMap["osds"], applicant: Applicant): 
         `holds osd.${osd} of another host`,
         "Omit it, and use kelp disk add afterwards.",
       );
-    // Only an interrupted rejoin leaves an OSD whose disk is still empty (invariant C6).
+    // Only an interrupted rejoin leaves an OSD whose disk is still empty (invariant O28).
     if (store && owned.get(osd)?.born !== 0) throw refuse(`lacks the data of osd.${osd}`);
     return { uuid, osd, store: undefined };
   });

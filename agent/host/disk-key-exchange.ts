@@ -20,7 +20,7 @@ import {
   isRefusal,
 } from "./join-protocol.ts";
 
-/** A key is derived with the name of the token's host, so it opens no other host's disk (invariant S31). */
+/** A key is derived with the name of the token's host, so it opens no other host's disk (invariant N31). */
 export async function handleDiskKeys(
   access: ControllerAccess,
   request: DiskKeyRequest,

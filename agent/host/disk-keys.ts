@@ -1,6 +1,6 @@
 /**
  * Keeps a host's encrypted disks sealed to its current cluster key. systemd runs `resealDisks` as root
- * whenever a disk is mounted, or the agent's key file or the layout changes (invariant S31).
+ * whenever a disk is mounted, or the agent's key file or the layout changes (invariant N31).
  */
 import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";

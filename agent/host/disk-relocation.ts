@@ -1,4 +1,4 @@
-/** Finds OSDs whose disks are mounted at each other's mount points (invariant S28). */
+/** Finds OSDs whose disks are mounted at each other's mount points (invariant N28). */
 import { basename, dirname, join } from "node:path";
 import { withDeadline } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";

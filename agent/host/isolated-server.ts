@@ -1,6 +1,6 @@
 /**
  * Runs a gateway, block or NFS server as its own Unix user, without giving the supervisor the
- * privilege to change users (invariant S8).
+ * privilege to change users (invariant N8).
  *
  *   supervisor (kelp) --- /run/kelp-ROLE.sock ---> runner (kelp-ROLE) ---> server
  *

@@ -1,4 +1,4 @@
-/** The joining host's side of a join. It sends no secret to an unverified server (invariant S5). */
+/** The joining host's side of a join. It sends no secret to an unverified server (invariant N5). */
 import { once } from "node:events";
 import { connect, type TLSSocket } from "node:tls";
 import { keyIdOf, readPrincipal } from "../../cluster/auth/certificate.ts";

@@ -145,7 +145,7 @@ export function isRefusal(value: object): value is Refusal {
 
 /**
  * The store UUIDs of a joining host's disks. They derive from its secret, so a repeated join gets
- * the same OSDs, and no join gets those of another host (invariant S5).
+ * the same OSDs, and no join gets those of another host (invariant N5).
  */
 export function deriveStores({ hostSecret, disks }: Pick<Applicant, "hostSecret" | "disks">) {
   return Array.from({ length: disks }, (_, index) => {

@@ -1,5 +1,5 @@
 /**
- * Sets up a host that the cluster already knows, with the OSDs on its disks (invariant S14). The
+ * Sets up a host that the cluster already knows, with the OSDs on its disks (invariant N14). The
  * host's directory may be empty, or hold outdated credentials and monitor addresses.
  *
  * A host rejoins a running cluster with a token. If no monitor is left, the first host instead

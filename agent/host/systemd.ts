@@ -96,7 +96,7 @@ export function requireSystemd(): void {
   throw errorWithHint("INVALID", `the user ${USER} could not run ${program.join(" ")}`, hint);
 }
 
-/** Throws if the service would lose the contents of a directory (invariant S22). */
+/** Throws if the service would lose the contents of a directory (invariant N22). */
 export async function requirePersistent(paths: readonly (string | undefined)[]): Promise<void> {
   for (const path of paths.filter((each) => each !== undefined)) {
     const real = await resolveExisting(resolve(path));
@@ -226,7 +226,7 @@ WantedBy=multi-user.target
 
 /**
  * systemd holds the dashboard's port for as long as the service or any server runs, so that a server
- * cannot take it (invariant S8). Any host with the cluster key may get a monitor later, and a
+ * cannot take it (invariant N8). Any host with the cluster key may get a monitor later, and a
  * floating address, which the wildcard covers.
  */
 export function formatDashboardUnits(layout: Layout): [name: string, text: string][] {

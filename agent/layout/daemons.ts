@@ -213,7 +213,7 @@ export function portOf({ ports }: Pick<Layout, "ports">, listener: string): numb
   return definitionOf(name).ports[key] ?? 0;
 }
 
-/** `layout.listen` applies only to listeners that authenticate their clients (invariant S16). */
+/** `layout.listen` applies only to listeners that authenticate their clients (invariant N16). */
 function listenIpOf(layout: Layout, listener: string): string {
   const { name, key } = parseListener(listener);
   const ownAddress = findEntry(layout, name)?.address;

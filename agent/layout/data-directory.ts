@@ -82,7 +82,7 @@ export function isDefaultDirectory(directory: string): boolean {
 const namesDirectory = (dir: string | undefined): boolean =>
   dir !== undefined || Boolean(process.env[DIRECTORY_VARIABLE]);
 
-/** Returns undefined if a directory was named, or the user can trust ./.kelp (invariant S34). */
+/** Returns undefined if a directory was named, or the user can trust ./.kelp (invariant N34). */
 function whyDefaultIsForeign(dir: string | undefined): string | undefined {
   if (namesDirectory(dir)) return undefined;
   const path = resolve(DEFAULT_DIRECTORY);

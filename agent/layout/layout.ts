@@ -219,7 +219,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
 function isValidMembership(member: HostMembership) {
   const { id, name, hasClusterKey, coordinator, externalTls = "off", serverLines = [] } = member;
   const hasTexts = [name, coordinator, externalTls].every(isText) && serverLines.every(isText);
-  // Root puts the name into paths and unit files (invariant S18).
+  // Root puts the name into paths and unit files (invariant N18).
   return hasTexts && /^[a-z0-9-]+$/.test(name) && isCount(id) && typeof hasClusterKey === "boolean";
 }
 

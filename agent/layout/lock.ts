@@ -1,5 +1,5 @@
 /**
- * Exclusive lock on a data directory (invariant S35).
+ * Exclusive lock on a data directory (invariant N35).
  *
  * The holder listens on a Unix socket in the directory, so only a user who can write there can take
  * the lock. The kernel accepts connections for as long as the holder exists, even if it is stopped

@@ -225,7 +225,7 @@ async function seesSameVersions(
   const top = viewOf(volume);
   for (const numbers of batchPages(0, volume.objectSpan))
     for (const page of await Promise.all(numbers.map((number) => map.readPage(number)))) {
-      // A repair may add versions that the page lacks (invariant C15).
+      // A repair may add versions that the page lacks (invariant L15).
       if (lock.mayHaveReverted(map.pageAddress(page.number))) return false;
       for (const versions of page.versions.values())
         if (findVisible(top, versions) !== findVisible(view, versions)) return false;

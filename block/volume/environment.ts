@@ -52,7 +52,7 @@ export class MissingObjectError extends OperationError {
   }
 }
 
-/** The error for work that is unsafe if the catalog or a page is outdated (invariant C15). */
+/** The error for work that is unsafe if the catalog or a page is outdated (invariant L15). */
 export function revertedError({ pool, object }: ObjectAddress): OperationError {
   const problem = `object ${object} in pool ${pool} may be outdated, because its PG was declared lost`;
   return new OperationError("IO", `${problem}; run kelp check`);

@@ -18,7 +18,7 @@ import {
 } from "./record.ts";
 
 /**
- * A reverted catalog may lack clones that a repair brings back (invariant C15). `lock` is undefined
+ * A reverted catalog may lack clones that a repair brings back (invariant L15). `lock` is undefined
  * while a change is only being validated.
  */
 export function areCountsSuspect(lock: VolumeLock | undefined): boolean {

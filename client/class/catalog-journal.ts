@@ -1,5 +1,5 @@
 /**
- * The journal of a catalog names the records that its recent transactions changed (invariant C13).
+ * The journal of a catalog names the records that its recent transactions changed (invariant L13).
  *
  * It is a ring of omap entries. Each has the catalog's LAST_CHANGE_ATTRIBUTE from before and after
  * its transaction, so a reader notices a wrapped ring, a revert, and a writer that keeps no journal.

@@ -1,5 +1,5 @@
 /**
- * The keys of encrypted disks (invariant S31).
+ * The keys of encrypted disks (invariant N31).
  *
  * Each generation of the cluster key yields an X25519 key pair. A disk's key comes from a key
  * agreement between that pair and a random one, whose public half is stored in the disk's header.

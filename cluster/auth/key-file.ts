@@ -88,7 +88,7 @@ export async function replaceKeyFile(path: string, text: string, expected: strin
   try {
     let target = await realpath(path);
     if (isRoot()) {
-      // Every step must use the same directory, even if its owner moves it (invariant S18).
+      // Every step must use the same directory, even if its owner moves it (invariant N18).
       directory = await open(dirname(target), constants.O_DIRECTORY);
       target = `/proc/self/fd/${directory.fd}/${basename(target)}`;
     }

@@ -56,7 +56,7 @@ export type SecretName = keyof typeof SECRETS;
  */
 const INHERITED_SECRETS: readonly SecretName[] = ["userClaims", "customerKeys"];
 
-/** The secret `diskRecovery` of each earlier generation follows at this offset (invariant S31). */
+/** The secret `diskRecovery` of each earlier generation follows at this offset (invariant N31). */
 const DISK_SECRETS_OFFSET = CLUSTER_KEY_SIZE + INHERITED_SECRETS.length * SECRET_SIZE;
 export const MAX_KEY_GENERATIONS = 512;
 

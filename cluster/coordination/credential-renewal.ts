@@ -83,7 +83,7 @@ export async function renewCertificate(session: ControllerAccess): Promise<void>
 
 /**
  * Renews the expired certificate of `holder` with the cluster key of `issuer`, and returns whether
- * it did. Throws FORBIDDEN if the credential was revoked or replaced (invariant S14).
+ * it did. Throws FORBIDDEN if the credential was revoked or replaced (invariant N14).
  */
 export async function renewIfExpired(issuer: CoordinatorAccess, holder: Keyring): Promise<boolean> {
   const { credential } = holder;

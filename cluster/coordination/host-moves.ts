@@ -97,7 +97,7 @@ async function tryCommit(
   }
   if (stored) changes.setData(MOVES_PATH, encode(hostMoves, latest));
   else changes.create(MOVES_PATH, encode(hostMoves, latest));
-  // Copies of a majority of the monitors form a quorum of their own (invariant S27).
+  // Copies of a majority of the monitors form a quorum of their own (invariant N27).
   const config = await ignoreError("NOAUTH", ignoreError("NONODE", client.getConfig()));
   const { servers } = readEnsembleConfig(config ?? EMPTY_BYTES);
   const monitors = servers.filter(({ id }) => due.some(({ name }) => hosts.get(name)?.id === id));

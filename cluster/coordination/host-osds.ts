@@ -1,6 +1,6 @@
 /**
  * Creates OSDs for hosts. The caller, which has the cluster key, chooses the store's UUID, and the
- * controller the ID, so a host cannot obtain the credential of an existing OSD (invariant S5).
+ * controller the ID, so a host cannot obtain the credential of an existing OSD (invariant N5).
  */
 import { randomUUID } from "node:crypto";
 import { ClusterError } from "../base/error.ts";

@@ -1,6 +1,6 @@
 /**
  * The join tokens that are valid. `/kelp/token/<id>` holds the hash of a token's secret, its roles
- * and its expiry, and never the secret itself (invariant S5).
+ * and its expiry, and never the secret itself (invariant N5).
  */
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 import { isIP } from "node:net";
@@ -41,7 +41,7 @@ export const tokenRecord = extendedRecord(
   { hash: bytes, roles: hostRoles, expiresAtMs: u53 },
   /** How many more hosts may join. Undefined means any number. */
   { usesLeft: optional(u53) },
-  /** Set if the token lets this host rejoin, instead of admitting new hosts (invariant S14). */
+  /** Set if the token lets this host rejoin, instead of admitting new hosts (invariant N14). */
   { hostId: optional(u32) },
   { rack: optional(str) },
 );

@@ -1,5 +1,5 @@
 /**
- * The losses that are neither restored nor accepted, which raise DATA_LOST (invariant C30). A check
+ * The losses that are neither restored nor accepted, which raise DATA_LOST (invariant L30). A check
  * cannot find them again, so unlike a damage list, this znode is closed to the services' daemons.
  */
 import { assertDefined } from "../base/assert.ts";

@@ -1,5 +1,5 @@
 /**
- * Trims old OSD map history (invariant C7) and deletes znodes left by failed writes. History is
+ * Trims old OSD map history (invariant O29) and deletes znodes left by failed writes. History is
  * trimmed only up to the newest complete checkpoint at or below the requested epoch, so that every
  * retained epoch can be rebuilt.
  *

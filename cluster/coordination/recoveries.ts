@@ -1,4 +1,4 @@
-/** The list of disaster recoveries, which lets an OSD reject replaced monitors (invariant C10). */
+/** The list of disaster recoveries, which lets an OSD reject replaced monitors (invariant L10). */
 import { epochCodec } from "../map/osd-info.ts";
 import { decode, encode, list, record, type TypeOf, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";

@@ -1,5 +1,5 @@
 /**
- * The security log: each change and its author (invariant S19). The active controller writes it.
+ * The security log: each change and its author (invariant A20). The active controller writes it.
  *
  * Each source has one znode, called a page, for each UTC day on which it has events:
  *

@@ -12,7 +12,7 @@ export function createConversionJob(
   let isConverted = false;
   return {
     name,
-    // Rewriting a record that has reverted could hide that from a repair (invariant C15).
+    // Rewriting a record that has reverted could hide that from a repair (invariant L15).
     deletesData: true,
     isLongRunning: true,
     intervalMs: () => (isConverted ? DAY_MS : RETRY_MS),

@@ -1,6 +1,6 @@
 /**
  * Runs the background jobs of a daemon: schedules them, retries them, reports their alerts, and
- * pauses those that delete data while metadata may have reverted (invariant C15).
+ * pauses those that delete data while metadata may have reverted (invariant L15).
  *
  * Runs of one job never overlap. A job holds at most one timer.
  */
@@ -91,7 +91,7 @@ export class JobRunner {
     for (const job of this.#jobs) void job.stop();
   }
 
-  /** A client receives the map of a loss before it can read reverted metadata (invariant C24). */
+  /** A client receives the map of a loss before it can read reverted metadata (invariant L24). */
   async #followMap(): Promise<void> {
     while (this.#options.metadata !== undefined && !this.#isStopped) {
       await this.#options.metadata.nextMap();

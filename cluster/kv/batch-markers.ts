@@ -1,5 +1,5 @@
 /**
- * Detects a lost durable batch when a store is opened (invariant R4). LevelDB skips a corrupt part
+ * Detects a lost durable batch when a store is opened (invariant D4). LevelDB skips a corrupt part
  * of its log and continues, so batch n can be lost although batch n + 1 survives.
  *
  * Every durable batch n writes a marker record for n and deletes the marker for n - MARKER_COUNT,

@@ -1,5 +1,5 @@
 /**
- * A KvStore wrapper that detects corruption (invariant R4). Every value has a checksum, which is
+ * A KvStore wrapper that detects corruption (invariant D4). Every value has a checksum, which is
  * verified on each read, and every durable batch writes a numbered marker, so that a lost batch is
  * noticed at the next open (batch-markers.ts). LevelDB does neither, so a flipped bit could
  * silently undo a Paxos promise or leave a hole in a PG log.

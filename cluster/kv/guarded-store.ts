@@ -1,5 +1,5 @@
 /**
- * Detects hidden, stale and resurfaced records (invariant R4), which their own checksums cannot
+ * Detects hidden, stale and resurfaced records (invariant D4), which their own checksums cannot
  * reveal. A damaged key hides a record or a tombstone, an older value then takes its place, and
  * compaction makes the result look intact.
  *

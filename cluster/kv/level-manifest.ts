@@ -1,5 +1,5 @@
 /**
- * Reads the manifest of a LevelDB database, and checks it against the directory (invariant R8).
+ * Reads the manifest of a LevelDB database, and checks it against the directory (invariant D8).
  * LevelDB accepts a truncated manifest and a missing log. It then opens an older state of the
  * database, and deletes every table that the manifest does not list.
  */

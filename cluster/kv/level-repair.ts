@@ -1,6 +1,6 @@
 /**
  * Finds the damaged tables of an OSD's LevelDB database, and repairs them before LevelDB opens it
- * (invariant R9). A repair may drop records, so the layers above must be able to detect their loss.
+ * (invariant D9). A repair may drop records, so the layers above must be able to detect their loss.
  *
  * A bad table makes LevelDB fail reads, refuse all writes after a failed compaction, or kill the
  * process with an assertion or SIGBUS. Reading every table would take hours, so a start reads only:

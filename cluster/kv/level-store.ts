@@ -390,7 +390,7 @@ export class LevelStore implements KvStore {
       if (this.#rangeReadCount > 0)
         await new Promise<void>((resolve) => (this.#onRangeReadsDone = resolve));
       await this.#database.close();
-      // LevelDB would accept a truncated manifest (invariant R8).
+      // LevelDB would accept a truncated manifest (invariant D8).
       await readDatabaseFiles(this.directory);
       await this.#database.open({ createIfMissing: false });
       await syncDirectory(this.directory);

@@ -1,5 +1,5 @@
 /**
- * Keeps root from following another user's paths (invariant S18).
+ * Keeps root from following another user's paths (invariant N18).
  *
  * A directory's owner can replace anything in it with a symbolic link at any time, so checking a
  * path before using it proves nothing. Root instead takes on the owner's identity, or checks the

@@ -36,7 +36,7 @@ export type Fullness = (typeof FULLNESS)[number];
 export const osdInfo = record({
   /** UUID of the OSD's store. Empty if the ID is new or destroyed. */
   uuid: str,
-  /** First-boot epoch: when this store first booted, or 0 if it never has (invariant C6). */
+  /** First-boot epoch: when this store first booted, or 0 if it never has (invariant O28). */
   born: epochCodec,
   /** Random ID of the current or last process, or 0 before the first boot (invariant C5). */
   nonce: u53,

@@ -78,7 +78,7 @@ export interface OsdMap {
   readonly poolIdMax: number;
   readonly pgTemp: PgTable<readonly OsdOrNone[]>;
   readonly primaryTemp: PgTable<OsdId>;
-  /** PGs that no OSD has created yet, with their creation epochs (invariant C7). */
+  /** PGs that no OSD has created yet, with their creation epochs (invariant O29). */
   readonly creating: PgTable<Epoch>;
   /** The epoch and pg_num at which each PG was declared lost (see lost-pgs.ts). */
   readonly lostPgs: PgTable<{ readonly epoch: Epoch; readonly pgNum: number }>;

@@ -44,7 +44,7 @@ const hostReport = record({
   freeBytes: f64,
   /** The agent's limit. Daemons get the same one from the supervisor or from their systemd units. */
   maxOpenFiles: optional(f64),
-  /** Ports on the agent's own IP address. A report cannot name another address (invariant S15). */
+  /** Ports on the agent's own IP address. A report cannot name another address (invariant N15). */
   listeners: list(record({ name, port: u16, mayBeClosed: bool }), perHost),
   syncs: list(syncSample, perHost),
   credentials: list(credentialSample, perHost),

@@ -42,7 +42,7 @@ const pgStat = record({
   sequence: u53,
   up: osdList,
   acting: osdList,
-  /** Ceph's last_epoch_clean. The PG needs no maps from before this epoch (invariant C7). */
+  /** Ceph's last_epoch_clean. The PG needs no maps from before this epoch (invariant O29). */
   lastClean: epochCodec,
   objects: u53,
   /** The size of the objects' data and omaps. */

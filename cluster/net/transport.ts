@@ -32,7 +32,7 @@ export interface OutboundMessage<Message> {
   /** Bulk data. It is not copied, so it must not change after the call. */
   readonly payload?: Uint8Array | readonly Uint8Array[];
   /**
-   * Lets the server respond with stored data that only the frame's checksum verifies (invariant R18).
+   * Lets the server respond with stored data that only the frame's checksum verifies (invariant D18).
    * A mismatch fails the request with STORE_CORRUPT. The response's buffers are recycled once sent.
    */
   readonly allowsUnverified?: boolean | undefined;

@@ -9,7 +9,7 @@ import type { StreamNetwork } from "../net/stream.ts";
 export interface Machine {
   readonly clock: Clock;
   readonly network: StreamNetwork;
-  /** Generates secrets, nonces and IDs, so only the simulator may seed it (invariant A10). */
+  /** Generates secrets, nonces and IDs, so only the simulator may seed it (invariant P10). */
   readonly randomBytes: (size: number) => Buffer;
   /** Undefined if there is no operating system to ask, as in the simulator. */
   readonly system?: System | undefined;

@@ -2,7 +2,7 @@
  * The commands osd new, destroy, purge and lost.
  *
  * An OSD ID belongs to one store. Another store can take the ID only after a destroy or a purge
- * (invariant C6). Irreversible commands require confirmation, and the prompt says whether data is
+ * (invariant O28). Irreversible commands require confirmation, and the prompt says whether data is
  * at risk.
  */
 

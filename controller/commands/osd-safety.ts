@@ -83,7 +83,7 @@ export function listPgsAtStake(map: OsdMap, target: OsdId, stats: PgReports): Pg
 
 /**
  * Defers a command that gives up an OSD's data until every PG has shown whether it needs that OSD.
- * Otherwise, a PG could revert without a recorded loss (invariant C14). Previews do not wait.
+ * Otherwise, a PG could revert without a recorded loss (invariant L14). Previews do not wait.
  */
 export function deferLoss(map: OsdMap, command: Command, stats: PgReports): Rejection | undefined {
   if (command.type !== "osdLost" && command.type !== "osdDestroy" && command.type !== "osdPurge")

@@ -2,7 +2,7 @@
  * The commands pool create, delete, rename and set.
  *
  * Pool IDs are never reused. The PGs of a new pool are listed in the map's `creating` table. An OSD
- * may create an empty PG only if it is listed there (invariant C7).
+ * may create an empty PG only if it is listed there (invariant O29).
  */
 
 import { formatQuantity } from "../../cluster/base/format.ts";

@@ -133,7 +133,7 @@ function maybeBalance(
   out.push({ type: "balance", map: published, maxMisplacedRatio, pools: listPoolsBySize(summary) });
 }
 
-/** Keeps every epoch that a PG may need (invariant C7), and the last `epochsKept` epochs. */
+/** Keeps every epoch that a PG may need (invariant O29), and the last `epochsKept` epochs. */
 function maybeTrim({ settings, out }: ControllerState, leader: LeaderState, nowMs: number): void {
   if (leader.isTrimming || nowMs < leader.nextTrimAtMs) return;
   leader.nextTrimAtMs = nowMs + TRIM_INTERVAL_MS;

@@ -223,7 +223,7 @@ export class Controller {
     this.#options.log.info("no longer the active controller");
   }
 
-  /** Serves a request, and records the change that it makes or reports (invariant S19). */
+  /** Serves a request, and records the change that it makes or reports (invariant A20). */
   async #handleRequest(request: InboundMessage<ControllerMessage>) {
     const { from, message } = request;
     if (message.type !== "audit" && message.type !== "command") return await this.#serve(request);

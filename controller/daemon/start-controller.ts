@@ -197,7 +197,7 @@ function startLeaderJobs(
 ): LeaderJob[] {
   const { machine, client, coordinator, keyring, startLeaderJob } = context;
   controller.submit({ type: "monitorPollStarted" });
-  // The first poll releases the first health report, which must have the losses (invariant C30).
+  // The first poll releases the first health report, which must have the losses (invariant L30).
   const damageRead = new Latch();
   const quorum = new QuorumWatch({
     get servers() {

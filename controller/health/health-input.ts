@@ -35,7 +35,7 @@ export interface HealthInput {
   readonly mixedVersions?: ReadonlyMap<string | undefined, readonly string[]> | undefined;
   /** The number of epochs in the stored map history. */
   readonly epochsKept: number;
-  /** The oldest epoch that any PG needs, or undefined if unknown (invariant C7). */
+  /** The oldest epoch that any PG needs, or undefined if unknown (invariant O29). */
   readonly minRequiredEpoch: Epoch | undefined;
   /** The pools that lack the space for more redundancy, each with an OSD that would fill up. */
   readonly blockedPools?: ReadonlyMap<PoolId, OsdId>;

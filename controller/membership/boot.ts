@@ -1,7 +1,7 @@
 /**
  * Allocates OSD IDs and boots OSDs (Ceph's OSDMonitor::prepare_boot).
  *
- * A booting store must be the one that the map records for its ID (invariant C6). If an earlier
+ * A booting store must be the one that the map records for its ID (invariant O28). If an earlier
  * incarnation is still up, it is marked down in a separate epoch first (invariant C5). A first boot
  * marks the OSD in, as does a boot after an automatic mark-out.
  */
@@ -75,7 +75,7 @@ export function previewFirstBoot(
   return "code" in crush ? crush : buildBootEdit({ ...pending, crush }, boot, info);
 }
 
-/** Checks that the store belongs to this OSD ID (invariant C6). */
+/** Checks that the store belongs to this OSD ID (invariant O28). */
 function checkStore(pending: OsdMap, { osd, uuid }: BootMessage): Rejection | undefined {
   const info = pending.osds.get(osd);
   if (info === undefined) {

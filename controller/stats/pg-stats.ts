@@ -226,7 +226,7 @@ export function countPgsInState({ states }: PgCounts, name: PgStateName): number
 }
 
 /**
- * The oldest epoch that any PG may need (invariant C7; Ceph's min_last_epoch_clean). Undefined
+ * The oldest epoch that any PG may need (invariant O29; Ceph's min_last_epoch_clean). Undefined
  * while a PG is neither reported nor listed as creating, because it could need any epoch.
  */
 export function findMinRequiredEpoch(stats: PgStatsTable, map: OsdMap): Epoch | undefined {

@@ -167,7 +167,7 @@ export class ServerGroup {
 }
 
 /**
- * Keeps the groups' records suspect after a check has cleared PG_LOST (invariant C15). The revisions
+ * Keeps the groups' records suspect after a check has cleared PG_LOST (invariant L15). The revisions
  * stay, so a running server can still tell whether its record has reverted.
  */
 export async function markGroupsSuspect(environment: FileSystemEnvironment): Promise<void> {

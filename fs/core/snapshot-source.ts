@@ -154,7 +154,7 @@ export class DirectSource implements SnapshotSource {
     return [...new Set([...journaled, ...(await this.#readShardList())])].sort((a, b) => a - b);
   }
 
-  /** Returns the versions that the segments have in a listed snapshot, where known (invariant B32). */
+  /** Returns the versions that the segments have in a listed snapshot, where known (invariant P32). */
   async readSegmentVersions({ id }: Snapshot, shards: readonly number[]) {
     const journaled = findSegments([...this.#journaled.keys()]);
     const versions = new Map<number, string>();

@@ -55,7 +55,7 @@ export interface StoreOptions {
   readonly budget: StoreBudget;
   /** Returns undefined while no other server can have taken over. Rejects once one may have. */
   readonly waitForLease: () => Promise<void> | undefined;
-  /** Pauses garbage collection while it returns true (invariant C15). */
+  /** Pauses garbage collection while it returns true (invariant L15). */
   readonly mayHaveReverted?: () => boolean;
   /** Called when the store stops after an error. Operations may still be in flight. */
   readonly onFailure: (error: unknown) => void;
@@ -168,7 +168,7 @@ export class MetadataStore {
 
   /**
    * Call this before deleting data, because a reverted shard can list objects as unused that files
-   * now use (invariant C15). The store's client can learn of the loss before the job runner does.
+   * now use (invariant L15). The store's client can learn of the loss before the job runner does.
    */
   throwIfReverted(): void {
     if (this.#options.mayHaveReverted?.())

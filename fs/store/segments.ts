@@ -1,5 +1,5 @@
 /**
- * Tells a backup which inodes are unchanged, without an earlier snapshot (invariant B32).
+ * Tells a backup which inodes are unchanged, without an earlier snapshot (invariant P32).
  *
  * A *segment* is a run of consecutive inodes, with their entries, extents and extended attributes.
  * Its shard has an attribute that identifies the last checkpoint that wrote one of these items.

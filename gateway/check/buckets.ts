@@ -187,7 +187,7 @@ async function restoreRecord(
   const settings = new Map(isCurrent ? updated.settings : restrictSettings(updated));
   const site = readSite(copy) ?? { lineage: copy.id, term: 0, tokens: [] };
   if (site.term < term) {
-    // The copy predates a failover. Empty tokens match no sender (invariant G37).
+    // The copy predates a failover. Empty tokens match no sender (invariant X37).
     const lost = Array<string>(term - site.term).fill("");
     const tokens = [...lost, ...site.tokens].slice(0, MAX_TERM_TOKENS);
     settings.set("site", encode(storedSite, { ...site, term, tokens, role: "replica" }));

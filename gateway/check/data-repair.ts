@@ -1,5 +1,5 @@
 /**
- * Replaces the damaged stripes of a version with data from a replica or a backup (invariant G49).
+ * Replaces the damaged stripes of a version with data from a replica or a backup (invariant X49).
  *
  * The first pass verifies the whole version and stores nothing. The second fetches the damaged
  * pieces again, and swaps their segments as a transition does (invariant G30).

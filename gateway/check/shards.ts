@@ -283,7 +283,7 @@ function startsIn({ from, successor }: Gap, { header }: Shard): boolean {
 /** New versions must sort above the lost ones, which a replica may still have. */
 function chooseSequence({ clock }: Scan, survivors: readonly Shard[], term?: number): number {
   const highest = survivors.reduce((max, { header }) => Math.max(max, header.sequence), 0);
-  // The counters of a replicated bucket must not get ahead of the clock (invariant G32).
+  // The counters of a replicated bucket must not get ahead of the clock (invariant X32).
   const margin = term === undefined ? SEQUENCE_MARGIN : 0;
   return Math.max(highest + margin, sequenceFloorAt(term ?? 0, clock.wallMs()));
 }

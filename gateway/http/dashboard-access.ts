@@ -3,7 +3,7 @@
  * links to the dashboard.
  *
  * The admin API encrypts a presigned request together with its client's address and scheme. A gateway
- * that cannot decrypt them has no request to run, so no policy sees the relay as the client (invariant S20).
+ * that cannot decrypt them has no request to run, so no policy sees the relay as the client (invariant A21).
  */
 import { randomBytes } from "node:crypto";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";

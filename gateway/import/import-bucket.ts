@@ -1,5 +1,5 @@
 /**
- * Imports one bucket from another S3 server (invariant G40).
+ * Imports one bucket from another S3 server (invariant X40).
  *
  * An import keeps no journal. It compares the two listings and copies the missing versions, so
  * resuming and repeating are the same thing.

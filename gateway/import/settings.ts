@@ -2,7 +2,7 @@
  * Creates the local bucket of an import, and copies the source's settings.
  *
  * The setting "import" records the source, and a digest of each setting as it was last imported. A
- * repeated import thus follows changes at the source, and keeps those made here (invariant G40).
+ * repeated import thus follows changes at the source, and keeps those made here (invariant X40).
  */
 
 import { hash } from "node:crypto";

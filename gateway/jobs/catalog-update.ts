@@ -19,7 +19,7 @@ export type CatalogOptions = RootedPool &
   MarkListing & { readonly newId: () => string; readonly alerts: JobAlerts };
 
 export async function updateCatalog(options: CatalogOptions, signal: AbortSignal): Promise<void> {
-  // A record that reverts while it is being read must not replace its copy (invariant C15).
+  // A record that reverts while it is being read must not replace its copy (invariant L15).
   const operate: RootedPool["client"]["operate"] = (...request) =>
     signal.aborted ? Promise.reject(signal.reason) : options.client.operate(...request);
   const client = { operate, list: options.client.list.bind(options.client) };

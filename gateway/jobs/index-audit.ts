@@ -41,7 +41,7 @@ export async function continueAudit(options: AuditOptions): Promise<void> {
   if (client.mayHaveReverted(pool, LEDGER_OBJECT)) return await removeObject(client, address);
   const stored = attributesOf(results?.[0]).get(AUDIT_XATTR);
   const state = (stored && tryDecode(auditState, stored)) ?? { isComplete: false, ...NEW_PASS };
-  // Any shard may have reverted. Start again after the repair (invariant C15).
+  // Any shard may have reverted. Start again after the repair (invariant L15).
   const isPaused = client.mayHaveReverted(pool);
   const periodMs = state.hasErrors ? RETRY_MS : AUDIT_PERIOD_MS;
   const isDue = state.endedAtMs === 0 || Math.abs(clock.wallMs() - state.endedAtMs) >= periodMs;

@@ -302,7 +302,7 @@ class LifecycleRun {
     if (role === undefined || (role.type === "current" && isReplica(bucket))) return false;
     const needsTags = !isDeleteMarker && rules.some(({ filter }) => filter.tags.length > 0);
     const tags = needsTags ? await readTags(bucket, scanned) : undefined;
-    // A version is not noncurrent here until both it and its successor have arrived (invariant G35).
+    // A version is not noncurrent here until both it and its successor have arrived (invariant X35).
     const replacedAtMs = Math.max(
       successor?.modifiedAtMs ?? 0,
       successor?.receivedAtMs ?? 0,
@@ -380,7 +380,7 @@ class LifecycleRun {
   /** Evaluates a rule at the current time. Returns false while the cluster reports clock skew. */
   async #evaluateExpiry(evaluate: (clock: LifecycleClock) => boolean): Promise<boolean> {
     const { clock, dayMs } = this.#options.gateway;
-    // The shard or the rules may have reverted while they were being read (invariant C15).
+    // The shard or the rules may have reverted while they were being read (invariant L15).
     if (this.#isStopped || !evaluate({ nowMs: clock.wallMs(), dayMs })) return false;
     if (clock.nowMs() < this.#nextSkewCheckAtMs) return true;
     this.#skewCheck ??= this.#checkSkew().finally(() => {

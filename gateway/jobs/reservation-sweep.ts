@@ -86,7 +86,7 @@ async function sweepIfExpired(
     errors.push(error);
   };
   for (const found of await findStripes(options.stripes, ids, postpone)) {
-    // The shard may have reverted, and lack versions that a repair restores (invariant C15).
+    // The shard may have reverted, and lack versions that a repair restores (invariant L15).
     if (signal.aborted) return;
     await abandonUnreferenced(options, found, reservedAtMs).catch(postpone);
   }

@@ -260,7 +260,7 @@ class BucketScan {
       {
         bucket,
         key,
-        // In a replicated bucket, an undelete changes the sequence number (invariant G44).
+        // In a replicated bucket, an undelete changes the sequence number (invariant X44).
         selector:
           readSite(bucket) && (bucket.versioning === "enabled" || !version.isNull)
             ? parseVersionId(formatVersionId(version))

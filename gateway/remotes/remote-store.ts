@@ -44,7 +44,7 @@ export class RemoteStore extends SealedRecords<Remote> {
   }
 }
 
-/** Gateways can rewrite the record, so the encryption also binds the key to its server (invariant B22). */
+/** Gateways can rewrite the record, so the encryption also binds the key to its server (invariant P22). */
 function withHiddenKeys(secrets: Generations<Uint8Array>, randomBytes: RandomBytes): Codec<Remote> {
   const contextOf = ({ name, url, ca }: Remote) => utf8(JSON.stringify([name, url, ca]));
   return {

@@ -53,7 +53,7 @@ export type Remote = TypeOf<typeof remoteRecord>;
 export type RemoteSettings = Omit<Remote, "id">;
 
 /**
- * Decides whether a user may replicate to a bucket of the remote (invariant S17). All users share
+ * Decides whether a user may replicate to a bucket of the remote (invariant A19). All users share
  * the remote's credential, so the remote server cannot keep them apart. Operators need no grant.
  */
 export function allowsTarget({ grants }: Remote, user: GrantRecipient, bucket: string): boolean {

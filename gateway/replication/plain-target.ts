@@ -93,7 +93,7 @@ export class PlainTarget implements ReplicaTarget {
     // Some servers do not implement tags.
     await ignoreStatus(set("tagging", taggingXml(tags)), ...(tags.length === 0 ? [501] : []));
     if (!version.isCurrent) return true;
-    // After the source has deleted a newer version, this copy is noncurrent and could expire (G35).
+    // After the source has deleted a newer version, this copy is noncurrent and could expire (X35).
     return (await readCurrent())?.headers["x-amz-version-id"] === versionId;
   }
 
@@ -107,7 +107,7 @@ export class PlainTarget implements ReplicaTarget {
   async #write(version: LocalVersion, read: ReadRange): Promise<S3Response> {
     const { client, replication } = this.#options;
     const object = { bucket: replication.bucket, key: version.key };
-    // A server that normalizes paths would write to another bucket of the remote (invariant S17).
+    // A server that normalizes paths would write to another bucket of the remote (invariant A19).
     if (version.key.split("/").includes(".."))
       throw new UncopyableError('only a Kelp target can safely store a key with a ".." segment');
     if (version.isDeleteMarker) return await client.send({ method: "DELETE", ...object });

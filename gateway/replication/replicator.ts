@@ -2,7 +2,7 @@
  * Replicates all buckets, as a job of the first gateway.
  *
  * With one sender, a key's versions arrive in order, and a remote's bandwidth limit is exact. Two
- * gateways can both believe that they are the first, so the sender also holds a lease (invariant G39):
+ * gateways can both believe that they are the first, so the sender also holds a lease (invariant X39):
  * it stops unless it has read its own ID within LEASE_MS, and a successor waits for longer than that.
  */
 import { isDeepStrictEqual } from "node:util";

@@ -184,7 +184,7 @@ export class Scheduler {
     return spent;
   }
 
-  /** Returns undefined if the key already has a task other than `previous` (invariant G39). */
+  /** Returns undefined if the key already has a task other than `previous` (invariant X39). */
   #startTask({ key, items }: PendingKey, previous: KeyTask | undefined, slots: Semaphore) {
     if ((this.#tasks.get(key) ?? previous) !== previous) {
       slots.release();

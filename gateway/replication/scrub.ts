@@ -1,5 +1,5 @@
 /**
- * Finds the copies that a target has lost, and queues them again (invariant G38).
+ * Finds the copies that a target has lost, and queues them again (invariant X38).
  *
  * A daily pass compares the listings of both sides a page at a time, and reads one byte of a few
  * copies per page. Unlike verify.ts, it sends no request per version, and does not restore what

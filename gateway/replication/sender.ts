@@ -1,6 +1,6 @@
 /**
  * Sends the pending versions of one bucket, for as long as its settings and its target stay the same.
- * A version leaves the queue only after the target has stored it (invariant G38).
+ * A version leaves the queue only after the target has stored it (invariant X38).
  */
 import {
   MAX_OUTCOMES,
@@ -95,7 +95,7 @@ export class Sender {
     const targetId = await this.#copier.send(version, earlierId);
     if (target.keepsOrder) await this.#options.confirmCurrent(version);
     if (!target.keepsOrder && !version.isCurrent && targetId !== earlierId && !order.isChecked) {
-      // This copy now hides any newer one, which must therefore be sent again (invariant G39).
+      // This copy now hides any newer one, which must therefore be sent again (invariant X39).
       const hidden = await source.findNewerCopy(version);
       if (hidden !== undefined) {
         await this.#settle(hidden, { state: "pending", receipt: "" });

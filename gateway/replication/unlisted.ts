@@ -1,5 +1,5 @@
 /**
- * Detects the copies that an import would miss (invariant G38). MinIO lists nothing under "a/"
+ * Detects the copies that an import would miss (invariant X38). MinIO lists nothing under "a/"
  * while any version of the key "a" exists, and no request reveals that it is hiding something.
  */
 import { hash } from "node:crypto";

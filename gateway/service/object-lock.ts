@@ -69,7 +69,7 @@ export function toRetention({ mode, unit, count }: DefaultRetention, nowMs: numb
 }
 
 export interface LockMinimum {
-  /** The bucket's default retention applies even if the copy has its own (invariant G48). */
+  /** The bucket's default retention applies even if the copy has its own (invariant X48). */
   readonly hasMinimumLock?: boolean;
 }
 
@@ -82,7 +82,7 @@ export function withMinimumRetention(lock: ObjectLock | undefined, bucket: Bucke
   return { ...lock, retention: { mode, untilMs: Math.max(own.untilMs, minimum.untilMs) } };
 }
 
-/** Returns `lock` itself unless it is longer than a replicate grant allows (invariant G48). */
+/** Returns `lock` itself unless it is longer than a replicate grant allows (invariant X48). */
 export function limitRetention(lock: ObjectLock | undefined, bucket: Bucket, nowMs: number) {
   const defaultMs = withDefaultRetention(undefined, bucket, nowMs)?.retention?.untilMs ?? 0;
   // The extra day allows for a source with the same default and another clock.

@@ -6,7 +6,7 @@
  *   PUT  /bucket/key?kelp-replica  A `replicaVersion`, followed by its data. Idempotent.
  *
  * Parts use the standard multipart requests, and the PUT completes the upload. Each request after
- * the handshake names the target's ID and the term's token in REPLICA_HEADER (invariant G36).
+ * the handshake names the target's ID and the term's token in REPLICA_HEADER (invariant X36).
  * The response to the PUT also has the bucket's ID.
  */
 import { createHash } from "node:crypto";
@@ -116,7 +116,7 @@ export function readCheckpoint(headers: Readonly<Record<string, unknown>>): numb
   return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
 
-/** Returns the target's ID. Status 200 alone could be a proxy's maintenance page (invariant G38). */
+/** Returns the target's ID. Status 200 alone could be a proxy's maintenance page (invariant X38). */
 export function checkAcknowledged({ headers }: S3Response): string {
   const targetId = headers[REPLICA_HEADER];
   if (targetId) return String(targetId).slice(0, 64);

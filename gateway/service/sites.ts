@@ -1,5 +1,5 @@
 /**
- * Changes a bucket's replication configuration and role (invariants G36 and G37).
+ * Changes a bucket's replication configuration and role (invariants X36 and X37).
  *
  *   no role, empty --handshake--> replica --failover--> source --failback--> retiring --> replica
  *
@@ -151,7 +151,7 @@ async function finishHandover(options: SiteOptions, bucket: Bucket, site: Site):
   await writeSite(options, current, { ...site, role: "replica" });
 }
 
-/** Without `mayConfigure`, a sender can only reverse the bucket's own replication (invariant G48). */
+/** Without `mayConfigure`, a sender can only reverse the bucket's own replication (invariant X48). */
 export function mayChangeRole(bucket: Bucket, mayConfigure: boolean): boolean {
   return mayConfigure || bucket.settings.has("replication");
 }

@@ -59,7 +59,7 @@ export function hasTooManyValues(json: Uint8Array): boolean {
   return count > MAX_JSON_VALUES;
 }
 
-/** Returns undefined unless the manifest is valid, and has this size and ETag (invariant G42). */
+/** Returns undefined unless the manifest is valid, and has this size and ETag (invariant X42). */
 export function parseStoredManifest(json: Uint8Array, expected: { size: number; etag: string }) {
   if (hasTooManyValues(json)) return undefined;
   let segments: unknown;

@@ -1,4 +1,4 @@
-/** Prepares changes of buckets, and describes them for the security log (invariant S19). */
+/** Prepares changes of buckets, and describes them for the security log (invariant A20). */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";

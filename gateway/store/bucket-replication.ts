@@ -65,7 +65,7 @@ export const storedSite = versioned(
     /** Incremented by each failover and failback. */
     term: u32,
     role: oneOf(...SITE_ROLES),
-    /** A random secret for each term, newest first. No response may include one (invariant G37). */
+    /** A random secret for each term, newest first. No response may include one (invariant X37). */
     tokens: list(boundedString(64), { max: MAX_TERM_TOKENS }),
   }),
 );
@@ -107,12 +107,12 @@ interface MutationInput {
 
 const STORAGE_METHODS = ["beginUpload", "putPart", "abortUpload", "expireUpload", "transition"];
 
-/** A replica may delete and move versions, but only its source adds or changes any (invariant G36). */
+/** A replica may delete and move versions, but only its source adds or changes any (invariant X36). */
 export function isAllowedOnReplica(method: string, input: MutationInput): boolean {
   if (input.copy?.sequence !== undefined || STORAGE_METHODS.includes(method)) return true;
   if (method === "updateCopy") return input.revision !== undefined;
   if (method === "raiseVersion" || method === "destroyVersion") return true;
-  // The successor of a retiring bucket might not learn of the removal (invariant G44).
+  // The successor of a retiring bucket might not learn of the removal (invariant X44).
   if (method === "remove" && !input.replication?.isReplica) return false;
   const isRemoval = method === "remove" || method === "expireVersion";
   return isRemoval && (input.selector ?? input.role)?.type !== "current";
@@ -136,7 +136,7 @@ export function selectsAllObjects({ rules }: Replication): boolean {
   return rules.some(({ prefix, tags }) => prefix === "" && tags.length === 0);
 }
 
-/** Whether the version may have been raised from below `position` to above it (invariant G44). */
+/** Whether the version may have been raised from below `position` to above it (invariant X44). */
 export function mayBeRaisedPast(
   bucket: Settings,
   version: IndexedVersion,

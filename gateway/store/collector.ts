@@ -335,7 +335,7 @@ async function executeDeletes(
   deletes: DeferredDeletes,
   slots: Semaphore,
 ): Promise<void> {
-  // A reverted shard can list stripes that a surviving shard references (invariant C15).
+  // A reverted shard can list stripes that a surviving shard references (invariant L15).
   if (client.mayHaveReverted(pool)) return;
   const postponed = await tryRemoveStripes(
     data,

@@ -1,4 +1,4 @@
-/** The queue of versions that await replication, which is part of the bucket index (invariant G34). */
+/** The queue of versions that await replication, which is part of the bucket index (invariant X34). */
 import {
   indexClass,
   MAX_OUTCOMES,

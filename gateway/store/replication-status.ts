@@ -3,7 +3,7 @@
  * communicates with the other processes.
  *
  *   b<bucket ID>   the bucket's status
- *   s              the ID of the replicator that may send (invariant G39)
+ *   s              the ID of the replicator that may send (invariant X39)
  *   w<bucket ID>*  a wakeup: the bucket has new work
  *
  * The index shards record the work itself, so the replicator rebuilds this object if it is lost.
@@ -189,7 +189,7 @@ export function createWaker(index: IndexPool, clock: Clock, gatewayName: string)
 
 /**
  * Returns a replica's checkpoint, after incrementing it if it has reached `from`. A checkpoint that has
- * gone back therefore stays low until the source has noticed (invariant G45).
+ * gone back therefore stays low until the source has noticed (invariant X45).
  */
 export async function advanceCheckpoint(
   { client, pool }: IndexPool,

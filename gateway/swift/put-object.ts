@@ -237,7 +237,7 @@ async function* whileConnected({ body }: SwiftCall, chunks: AsyncIterable<Uint8A
  * Replaces the metadata and the expiry time of the current version, without copying its data. In
  * S3, that takes a copy of the object to itself, and the deletion of the version that it replaces.
  * A replicated bucket gets a new version instead, because a replica never changes its metadata
- * (invariant G33). If the cached bucket predates replication, the commit is retried (invariant G1).
+ * (invariant X33). If the cached bucket predates replication, the commit is retried (invariant G1).
  */
 export async function postObject(call: SwiftCall): Promise<S3Response> {
   const { objects } = call.gateway;

@@ -1,5 +1,5 @@
 /**
- * Builds a monitor's store from a snapshot (invariant C9).
+ * Builds a monitor's store from a snapshot (invariant L9).
  *
  * The store has the znodes, but no sessions, settings, membership or Paxos log. Its monitors
  * bootstrap like empty ones, so they take their members from zoo.cfg and pick a new ensemble ID.

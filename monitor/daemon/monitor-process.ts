@@ -71,7 +71,7 @@ export async function readZooCfg(path: string): Promise<ZooCfg> {
   return parseZooCfg(main, dynamic);
 }
 
-/** Also returns the user as whom root must use the paths in the file (invariant S18). */
+/** Also returns the user as whom root must use the paths in the file (invariant N18). */
 export async function readOwnedZooCfg(path: string) {
   const fileOwner = findOwner(path);
   const service = fileOwner?.isService ? fileOwner : undefined;
@@ -192,7 +192,7 @@ async function loadSaslOptions(
   };
 }
 
-/** A monitor with no peer to sync from creates its store only once (invariant R8). */
+/** A monitor with no peer to sync from creates its store only once (invariant D8). */
 async function openRecordedStore(cfg: ZooCfg, isAlone: boolean): Promise<KvStore> {
   const marker = join(cfg.dataDir, STORE_MARKER_FILE);
   if (existsSync(marker)) return await openStore(cfg, { create: !isAlone });

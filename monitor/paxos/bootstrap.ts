@@ -340,7 +340,7 @@ function advanceMemberState(state: ConsensusState, nowMs: number, out: Effects):
 function bootstrapOrRejoin(state: ConsensusState, out: Effects): void {
   const peers = state.others.map((node) => getPeer(state, node));
   // A restored store starts with a promise above every round of the ensemble that it replaces, and
-  // must not join a survivor of that ensemble (invariant C9).
+  // must not join a survivor of that ensemble (invariant L9).
   const ensembleId = peers.find(
     ({ memberState, promise }) =>
       memberState === "acceptor" && promise.round >= state.promise.round,
@@ -374,7 +374,7 @@ function bootstrapPeers(state: ConsensusState): PeerInfo[] {
 
 /**
  * Requires equal rounds, so that either all stores are restored or none is. Empty members could
- * otherwise form a quorum and overwrite the restored tree (invariant C9).
+ * otherwise form a quorum and overwrite the restored tree (invariant L9).
  */
 function canBootstrap(state: ConsensusState): boolean {
   const peers = bootstrapPeers(state);

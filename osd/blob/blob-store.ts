@@ -7,10 +7,10 @@
  * work is that between BlueStore's metadata in RocksDB and its blobs on the block device.
  *
  * - A crash during `write` may leave any of its blobs absent or partial. The caller either writes
- *   them again from its journal or deletes them as orphans (invariant R3).
+ *   them again from its journal or deletes them as orphans (invariant D3).
  * - After a failed write or delete, all later ones fail too (invariant R5).
  * - Errors are ClusterErrors. A read that fails with STORE_FAILED or STORE_CORRUPT is treated as a
- *   corrupt blob, which is repaired from a peer (invariant R4).
+ *   corrupt blob, which is repaired from a peer (invariant D4).
  */
 
 export interface NumberedBlob {

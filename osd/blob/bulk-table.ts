@@ -1,5 +1,5 @@
 /**
- * The table of a bulk-loaded partition: its format, sealing and recovery (invariant R17).
+ * The table of a bulk-loaded partition: its format, sealing and recovery (invariant D17).
  *
  * Each blob is one data block of a LevelDB table. Blocks are in the order of their arrival, and each
  * append starts on a new page. LevelDB needs only the index to be sorted, and never reads the gaps.
@@ -128,7 +128,7 @@ export class BulkTable {
   async recover(wasSealed: boolean, beforeRepair: (problem: string) => Promise<void>) {
     const { table, intact, damaged, problem } = await this.#scan(wasSealed);
     if (problem !== undefined) await beforeRepair(`table ${BULK_TABLE} is corrupt: ${problem}`);
-    // The scratch copy of a store links to the original table, which must not change (invariant R8).
+    // The scratch copy of a store links to the original table, which must not change (invariant D8).
     if ((await this.#vfs.lstat(this.path)).isSymbolicLink())
       await writeDurableFile(this.path, table, { vfs: this.#vfs });
     const entries = new Map(intact.map((entry) => [entry.number, entry]));

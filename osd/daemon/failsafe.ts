@@ -1,5 +1,5 @@
 /**
- * The failsafe full limit, which an OSD enforces without the monitors (invariant R10). It lies
+ * The failsafe full limit, which an OSD enforces without the monitors (invariant D10). It lies
  * halfway between the map's full ratio and the OSD's capacity, so the map's flag normally comes first.
  *
  * A replica cannot refuse a write that its primary has logged. An OSD at its limit therefore keeps

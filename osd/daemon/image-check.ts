@@ -58,7 +58,7 @@ export class ImageCheck {
     const start = this.#startEpoch;
     if (start === undefined) return [];
     const { upThru, born } = map.osds.get(self) ?? NEW_OSD;
-    // A recovery raises up_thru without a request (invariant C10).
+    // A recovery raises up_thru without a request (invariant L10).
     if (record?.controller === RECOVERY_AUTHOR && (before.osds.get(self)?.upThru ?? 0) <= start)
       this.#startEpoch = epoch(Math.max(start, upThru));
     if (isUp) this.#startEpoch = undefined;

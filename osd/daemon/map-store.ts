@@ -1,7 +1,7 @@
 /**
  * Persists the cluster map in the OSD's store, as a full map (checkpoint) plus recent
  * incrementals. After a restart the OSD resumes from the newest stored epoch, so its PGs miss no
- * interval (invariant C7).
+ * interval (invariant O29).
  *
  *   | "m" | 0 |              checkpoint: epoch, digest and the map's key-value entries
  *   | "m" | 1 | u64 epoch |  incremental

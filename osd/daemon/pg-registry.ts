@@ -3,7 +3,7 @@
  *
  * A new epoch ends intervals immediately, but new intervals start only after the epoch and the PGs'
  * changes are durable. A restarted OSD therefore resumes from an epoch that all its PGs have
- * processed (invariant C7).
+ * processed (invariant O29).
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -144,7 +144,7 @@ export class PgRegistry {
   }
 
   /**
-   * Creates a PG, or revives one after a map gap, from a peer's history (invariant C7). Returns
+   * Creates a PG, or revives one after a map gap, from a peer's history (invariant O29). Returns
    * undefined if the interval may have ended since the peer's epoch; the peer will retry.
    */
   createFromPeer(
@@ -226,7 +226,7 @@ export class PgRegistry {
   /**
    * Resets all PGs after a gap in the map history. Epochs are trimmed only when no PG needs them,
    * so each PG must have become clean on other OSDs during the gap, and its local state is obsolete
-   * (invariant C7).
+   * (invariant O29).
    */
   *#resetAfterMapGap(): Generator<Promise<void>> {
     for (const pg of [...this.#pgs.values()]) {

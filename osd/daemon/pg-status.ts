@@ -65,7 +65,7 @@ function mayHaveUnfound({ local, primary }: PrimaryPg): boolean {
 function listHolders(pg: PrimaryPg): PgStat["holders"] {
   const { local, primary } = pg;
   if (!primary.blocker && primary.unfound.length === 0 && !mayHaveUnfound(pg)) return undefined;
-  // The controller would consider every unlisted OSD safe to replace (invariant C14).
+  // The controller would consider every unlisted OSD safe to replace (invariant L14).
   if (primary.blocker && hasUnknownMembers(local.info)) return undefined;
   const { up, acting } = primary.interval.mapping;
   const past = local.info.pastIntervals.flatMap((interval) => interval.acting);

@@ -33,7 +33,7 @@ export async function refuseUnfinishedUpgrade(directories: readonly string[]): P
 }
 
 /**
- * Uses a child process, because a damaged table can make LevelDB kill its process (invariant R9).
+ * Uses a child process, because a damaged table can make LevelDB kill its process (invariant D9).
  * Ignores the journal, so the map of an OSD that crashed may be a few epochs behind.
  */
 async function readStoredMap(directory: string): Promise<FeatureMap> {

@@ -52,7 +52,7 @@ export async function loadStoredState(
   return { map, mapStore, localPgs, repairs, imageCheck, verification };
 }
 
-// Keeps an OSD from returning to the monitors that a recovery has replaced (invariant C10).
+// Keeps an OSD from returning to the monitors that a recovery has replaced (invariant L10).
 
 /**
  * Throws MAP_ROLLED_BACK if the coordinator is older than a recovery that this OSD has joined.

@@ -93,7 +93,7 @@ export class OpenFork {
     const [first] = runs;
     if (runs.length === 1 && first && endOf(first) <= this.#head.size)
       return await this.#readStored(first, mode);
-    // A stored checksum cannot cover data that is assembled from several runs (invariant R18).
+    // A stored checksum cannot cover data that is assembled from several runs (invariant D18).
     return await this.#readRuns(runs, mode === "unverified" ? "cached" : mode);
   }
 

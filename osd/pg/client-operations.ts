@@ -283,7 +283,7 @@ class RunningOperation {
         if (isCurrent !== true && !(await isCurrent)) continue;
         const plan = await backend.plan(object, this.#request);
         interval.throwIfEnded();
-        // The client must learn of a loss before it sees a reverted object (invariant C24).
+        // The client must learn of a loss before it sees a reverted object (invariant L24).
         if (hasLossSince(host.map, key.pool, this.#request.operation.epoch))
           return this.#askToRetry();
         if (plan.type === "corrupt") {

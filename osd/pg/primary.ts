@@ -447,7 +447,7 @@ export class Primary {
 
   /**
    * Waits until the map no longer lists the PG as creating. Until then no write is accepted,
-   * because another primary could still create the PG empty (invariant C7).
+   * because another primary could still create the PG empty (invariant O29).
    */
   async #untilCreated(): Promise<void> {
     const { host, local } = this.#context;

@@ -1,5 +1,5 @@
 /**
- * Measures an OSD's disk and maintains its ballast file (invariant R10).
+ * Measures an OSD's disk and maintains its ballast file (invariant D10).
  *
  * LevelDB needs free space to open and to compact. The ballast holds a part of the reserve, so that
  * the OSD can do both on a disk that has filled up. It is released only for those two purposes,

@@ -1,5 +1,5 @@
 /**
- * Reads and writes extents on a blob store, adding checksums (invariant R4), caching and
+ * Reads and writes extents on a blob store, adding checksums (invariant D4), caching and
  * read-modify-write. Extents are immutable, so reads take no locks. An extent that has not been
  * written yet is served from memory.
  */
@@ -154,12 +154,12 @@ export class ExtentStore {
       if (isComplete && verifyParts(extent.partCrcs ?? [], slice, bytes))
         return memorySlice(source.offset + slice.start, bytes);
     }
-    // After a mismatch, the checksum of the whole extent decides (invariant R20).
+    // After a mismatch, the checksum of the whole extent decides (invariant D20).
     const whole = await this.read(extent);
     return whole === undefined ? source : memorySlice(source.offset, whole);
   }
 
-  /** Makes the frame encoder send a whole extent with its stored checksum (invariant R18). */
+  /** Makes the frame encoder send a whole extent with its stored checksum (invariant D18). */
   async #readUnverified({ source, length }: BlockRegion): Promise<Uint8Array | undefined> {
     const { extent } = source;
     if (length === source.length && length > MAX_CACHED_BYTES) {

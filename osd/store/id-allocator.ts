@@ -2,7 +2,7 @@
  * Allocates extent numbers and the IDs of omaps, temporary objects and delete lists. A committed ID
  * is never reused within a store, so stale records cannot be mistaken for new ones.
  *
- * An extent becomes durable before the transaction that references it (invariant R3), so a crash
+ * An extent becomes durable before the transaction that references it (invariant D3), so a crash
  * can leave orphaned extents. To find them without reading every object's metadata, the allocator
  * persists a low-water mark: every extent below it belongs to an applied transaction. A transaction
  * that is applied ahead of the low-water mark also writes a record with its extent range. Startup

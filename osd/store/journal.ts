@@ -4,7 +4,7 @@
  * An entry is durable once `append` resolves and is kept until it is released. Entries have
  * consecutive sequence numbers and are written one at a time, so a crash can lose only the newest
  * one, and only if it is above the file's commit mark. Any other gap in the unapplied entries is
- * corruption (invariant R4).
+ * corruption (invariant D4).
  *
  *   0           8        16              20             28
  *   | u64 xxh64 | u64 id | u32 body size | u53 sequence | body | padding to the next block

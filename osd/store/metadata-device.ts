@@ -1,5 +1,5 @@
 /**
- * Keeps a store's journal and metadata databases on a second device (invariant R14).
+ * Keeps a store's journal and metadata databases on a second device (invariant D14).
  *
  *   STORE/metadata -> MOUNT/osd-UUID/     journal, meta/, witness/, index/ (movable-index.ts)
  *

@@ -1,5 +1,5 @@
 /**
- * Keeps the partition index on the metadata device while that has room (invariant R22). The index
+ * Keeps the partition index on the metadata device while that has room (invariant D22). The index
  * moves in either direction while it is in use. A marker file on the data device commits the move.
  */
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** Root runs commands on the directory of a service account (invariant S18). */
+/** Root runs commands on the directory of a service account (invariant N18). */
 import { execFile, execFileSync, spawn, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import { join } from "node:path";

@@ -63,7 +63,7 @@ async function download(page: Page, start: () => Promise<unknown>): Promise<Buff
 }
 
 describeInBrowser("a bootstrapped host", () => {
-  test("S20: one certificate warning is enough, and no stored object runs", OPTIONS, async () => {
+  test("A21: one certificate warning is enough, and no stored object runs", OPTIONS, async () => {
     const script = "/mnt/kelp/dist/cli/main.js";
     const host = new Machine({ name: "a", root, script, mounts: { "/mnt/kelp": process.cwd() } });
     onCleanup(async () => host.kill());

@@ -1,4 +1,4 @@
-/** Reads of a corrupt extent through real frames, which the simulator omits (invariant R18). */
+/** Reads of a corrupt extent through real frames, which the simulator omits (invariant D18). */
 import { randomBytes } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import { requirePool } from "../../cli/commands/pool/pool-list.ts";

@@ -1,4 +1,4 @@
-/** Lists all versions of a bucket as of an earlier time, by undoing the later changes (invariant B24). */
+/** Lists all versions of a bucket as of an earlier time, by undoing the later changes (invariant P24). */
 import {
   type IndexPosition,
   keyContaining,

@@ -1,4 +1,4 @@
-/** Adds every version of a backup to a bucket, as a copy with its ID, time and lock (invariant B24). */
+/** Adds every version of a backup to a bucket, as a copy with its ID, time and lock (invariant P24). */
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
@@ -26,9 +26,9 @@ type OpenVersion = Awaited<ReturnType<typeof openVersion>>;
 export interface Rebuild
   extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey" | "onData" | "onCopy"> {
   readonly bucket: Bucket;
-  /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant A7). */
+  /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant P7). */
   readonly keepsAcls: boolean;
-  /** Adds only these keys, and none of their versions that a client has superseded (invariant C31). */
+  /** Adds only these keys, and none of their versions that a client has superseded (invariant L31). */
   readonly lostRange?: KeyRange;
   beforeAdd?(): Promise<void>;
   mapUserId(id: string): string | undefined;

@@ -1,5 +1,5 @@
 /**
- * Derives the version of a key range from the stamps of its index shards (invariant B31).
+ * Derives the version of a key range from the stamps of its index shards (invariant P31).
  *
  * Each stamp is read once, in key order, and before the listing of its keys. A change that a listing
  * might miss therefore leaves a stamp that this backup has not seen.

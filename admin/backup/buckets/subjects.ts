@@ -61,7 +61,7 @@ export async function* listBuckets(
   }
 }
 
-/** No tag or marker object counts, because a stolen key could add it (invariant B24). */
+/** No tag or marker object counts, because a stolen key could add it (invariant P24). */
 async function findExclusion(bucket: Bucket): Promise<string | undefined> {
   const site = readSite(bucket);
   if (site?.role === "replica" && site.lineage !== bucket.id) return "it is a replica";

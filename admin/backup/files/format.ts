@@ -1,5 +1,5 @@
 /**
- * The items of a file system's backup, and their reader (invariant B25).
+ * The items of a file system's backup, and their reader (invariant P25).
  *
  * Each inode is one item, keyed by its number, whose blob includes the contents if they are small.
  * Otherwise each extent, or each page of directory entries, is a child.

@@ -1,5 +1,5 @@
 /**
- * Writes a backup into the tables of a file system that no server has open (invariant B25).
+ * Writes a backup into the tables of a file system that no server has open (invariant P25).
  *
  * The walk visits inodes in ascending order, which is that of the packs. An entry that points to a
  * lower number waits for the next sweep. Losses stay visible as the damage that `kelp check` knows.

@@ -1,4 +1,4 @@
-/** Finds a backup's extents in the destination of a restore, to save their download (invariant B25). */
+/** Finds a backup's extents in the destination of a restore, to save their download (invariant P25). */
 import { inFork } from "../../../client/forks.ts";
 import type { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";

@@ -56,7 +56,7 @@ interface Proof {
 export class SnapshotItems {
   readonly #view: SnapshotView;
   readonly #shards: readonly number[];
-  /** By segment. A segment that has to be listed in every backup has none (invariant B32). */
+  /** By segment. A segment that has to be listed in every backup has none (invariant P32). */
   readonly #versions: Map<number, string>;
   /** The listed files that are only held open. They count as inodes, but have no item. */
   readonly #unlinked = new Set<number>();

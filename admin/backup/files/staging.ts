@@ -1,4 +1,4 @@
-/** A restore locks its staging file system, so one without a lock is abandoned (invariant B25). */
+/** A restore locks its staging file system, so one without a lock is abandoned (invariant P25). */
 import { RESTORE_LOCKS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";

@@ -1,5 +1,5 @@
 /**
- * Decides what a restore does with each bucket of a backup (invariant A7).
+ * Decides what a restore does with each bucket of a backup (invariant P7).
  *
  * A missing bucket is created empty. A replica is transferred to the original owner, and gains the
  * settings that it lacks. Both get the original's creation time, which marks them as restored, so

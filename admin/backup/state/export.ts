@@ -1,5 +1,5 @@
 /**
- * Reads the cluster's own state for an off-site backup (invariant A7).
+ * Reads the cluster's own state for an off-site backup (invariant P7).
  *
  * Unlike a snapshot of the znode tree, the result does not depend on the cluster key: it holds its
  * secrets in plaintext, and the caller must encrypt it. Records are read one by one, so a change

@@ -1,5 +1,5 @@
 /**
- * Maps the users and groups of a backup to those of the cluster that restores it (invariant A7).
+ * Maps the users and groups of a backup to those of the cluster that restores it (invariant P7).
  *
  * A local user that is not in the backup is a *stranger*. A user or group whose name a stranger has
  * is restored under a new name, so that neither side gains the other's rights. The exception is an

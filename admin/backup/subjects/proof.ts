@@ -1,4 +1,4 @@
-/** Restores a sample of a new backup, and compares it with the source (invariant B21). */
+/** Restores a sample of a new backup, and compares it with the source (invariant P21). */
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { Source } from "../../repository/image-writer.ts";

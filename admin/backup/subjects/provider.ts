@@ -37,7 +37,7 @@ export interface BackupSubject {
   findExclusion?(): Promise<string | undefined>;
   /** The subject is still being created, and has nothing to protect yet. */
   readonly isUnfinished?: boolean;
-  /** The shared series to which a backup may upload. They must not be retired meanwhile (invariant B33). */
+  /** The shared series to which a backup may upload. They must not be retired meanwhile (invariant P33). */
   readonly shared?: readonly string[];
   /** Returns the approximate size of the data. */
   measure(): Promise<number>;
@@ -49,7 +49,7 @@ export interface BackupSubject {
   withSource<T>(id: number, body: (source: Source | OpenTree) => Promise<T>): Promise<T>;
 }
 
-/** Empty objects and files take time too, so a tree of many must not count as small (invariant B30). */
+/** Empty objects and files take time too, so a tree of many must not count as small (invariant P30). */
 export function estimateTreeSize(bytes: number, itemCount: number): number {
   return Math.max(bytes, itemCount * MIN_ITEM_BYTES);
 }
@@ -58,7 +58,7 @@ export interface OpenTree extends TreeSource {
   readonly createdMs: number;
   /** Names the object or file to which a flawed item belongs. */
   describeItem(item: TreeItem): string | Promise<string>;
-  /** Reads a sample as a restore does, and throws unless it equals the source (invariant B21). */
+  /** Reads a sample as a restore does, and throws unless it equals the source (invariant P21). */
   prove(reader: TreeReader, sample: Sample): Promise<void>;
 }
 

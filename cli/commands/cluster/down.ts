@@ -48,7 +48,7 @@ export function registerDown(program: Command): void {
     });
 }
 
-/** Returns a warning unless the cluster shows that it can spare the host (invariant S23). */
+/** Returns a warning unless the cluster shows that it can spare the host (invariant N23). */
 async function findStopRisk(dir: string, name: string): Promise<string | undefined> {
   try {
     const location = resolveCluster({ dir });

@@ -156,7 +156,7 @@ async function run(
   presets: Presets,
   version: string,
 ): Promise<ConnectionInfo | undefined> {
-  // Another user may have created the default directory since it was resolved (invariant S34).
+  // Another user may have created the default directory since it was resolved (invariant N34).
   const lock = () => lockDirectory(resolveDirectory(flags.dir));
   const layout = await prepareDirectory(directory, flags, notify, lock);
   const launch =

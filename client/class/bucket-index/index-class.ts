@@ -330,7 +330,7 @@ const uploadItems = list(
   { max: MAX_PAGE_ITEMS },
 );
 
-/** The identity of a version that is copied from another server (invariant G33). */
+/** The identity of a version that is copied from another server (invariant X33). */
 const copiedVersion = record({
   /** The version ID, or "null". */
   id: str,
@@ -416,7 +416,7 @@ const replicationMethods = {
     {},
   ),
   /**
-   * Moves a version up in its key's order (invariant G44). A copy moves to `to`; otherwise the version
+   * Moves a version up in its key's order (invariant X44). A copy moves to `to`; otherwise the version
    * must be current, and moves at least that far.
    */
   raiseVersion: cleanup({ ...mutationFields, sequence: u53, to: u53, isCopy: bool }, {}),

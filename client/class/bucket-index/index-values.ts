@@ -160,7 +160,7 @@ export function isQueued(value?: Delivery): value is Delivery & { state: "pendin
   return value?.state === "pending" || value?.state === "failed";
 }
 
-/** A version is pending from the start of an epoch, even before a backfill queues it (invariant G34). */
+/** A version is pending from the start of an epoch, even before a backfill queues it (invariant X34). */
 export function replicationStatus(version: IndexedVersion, epoch: string | undefined) {
   const state = version.delivery?.epoch === epoch ? version.delivery?.state : "pending";
   if (epoch === undefined || state === "skipped")
@@ -201,7 +201,7 @@ export const indexedVersion = record({
   revision: optional(u53),
   /** When replication brought the version from another cluster. */
   receivedAtMs: optional(u53),
-  /** Set while only imports have written the version, its tags and its lock (invariant G40). */
+  /** Set while only imports have written the version, its tags and its lock (invariant X40). */
   isImported: optional(bool),
   delivery: optional(delivery),
 });
@@ -383,7 +383,7 @@ const shardSplit = record({
   changes: u32,
 });
 
-/** Identifies the state of a shard's versions (invariant B31). */
+/** Identifies the state of a shard's versions (invariant P31). */
 export const shardStamp = record({
   /** Increases with each change of a version. */
   count: u53,
@@ -483,7 +483,7 @@ export const storedEvent = extendedRecord(
 );
 export type StoredEvent = TypeOf<typeof storedEvent>;
 
-/** The delete marker that a target gets after the removal of a key's last version (invariant G44). */
+/** The delete marker that a target gets after the removal of a key's last version (invariant X44). */
 export function toQueuedMarker(sequence: number, queuedAtMs: number): IndexedVersion {
   return {
     summary: { size: 0, etag: "", owner: "", storageClass: "", checksum: "" },

@@ -1,5 +1,5 @@
 /**
- * The identity and the order of versions (invariant G32).
+ * The identity and the order of versions (invariant X32).
  *
  * A key's versions are ordered by sequence number. The numbers are divided into terms, and each
  * failover starts a new term, so its writes sort above all that the old site has made or will make.

@@ -156,7 +156,7 @@ export async function positionAfterVersionCursor(
   const versions = items.flatMap((item) =>
     item.type === "version" && item.key === key ? item.version : [],
   );
-  // Deleting the listed versions has raised the next one above the marker (invariant G44).
+  // Deleting the listed versions has raised the next one above the marker (invariant X44).
   const [current, next] = versions;
   if (current && mayBeRaisedPast(bucket, current, hint) && (next?.sequence ?? 0) < hint)
     return from;

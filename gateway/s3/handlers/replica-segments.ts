@@ -1,5 +1,5 @@
 /**
- * Authorizes the segments of a replicated Swift manifest (invariant G42). The bucket's owner reads
+ * Authorizes the segments of a replicated Swift manifest (invariant X42). The bucket's owner reads
  * and deletes whatever a manifest names, so the sender may name only objects that it can read.
  */
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";

@@ -1,5 +1,5 @@
 /**
- * Stores the versions that replication and import copy from another server (invariant G33). Copies
+ * Stores the versions that replication and import copy from another server (invariant X33). Copies
  * may arrive late, repeatedly and in any order, and their sender is not trusted to destroy anything.
  */
 
@@ -209,7 +209,7 @@ export const copyMethods = {
       if (version === versions.current) await versions.raiseCurrent({ ...version, sequence: to });
     } else if (!(await versions.isTaken(to))) {
       await releaseSequence(omap, to);
-      // The noncurrent days of the version that it replaces start now (invariant G35).
+      // The noncurrent days of the version that it replaces start now (invariant X35).
       await versions.move(version, { sequence: to, receivedAtMs: shard.timestampOf(request) });
     }
     shard.save();

@@ -26,7 +26,7 @@ export function recordEvent(
   if (event === undefined) return;
   const { shard } = omap;
   const { size, etag } = version.summary;
-  // Receivers remember sequence numbers that a restored shard has forgotten (invariant A10).
+  // Receivers remember sequence numbers that a restored shard has forgotten (invariant P10).
   const sequence = shard.nextSequence(true);
   const value = encode(storedEvent, {
     event,

@@ -35,7 +35,7 @@ export const expirationMethods = {
   async expireVersion(context, { role, tags, owner, ...request }) {
     const { omap, versions, version } = await openForExpiry(context, request);
     if (!(await hasRole(versions, version, role))) failWith(context, "PRECONDITION");
-    // The target does not have this version yet (invariant G35).
+    // The target does not have this version yet (invariant X35).
     const status = replicationStatus(version, omap.shard.header.replication?.epoch);
     if (status === "PENDING" || status === "FAILED") failWith(context, "PRECONDITION");
     if (role.type === "noncurrent") {
@@ -111,7 +111,7 @@ async function openForExpiry(
 
 /**
  * Whether the version was revised after its successor was written. A site that ran a release
- * before 0.3.0 may have deleted the successor, which makes this version current (invariant G35).
+ * before 0.3.0 may have deleted the successor, which makes this version current (invariant X35).
  */
 function mayBeRestored(shard: Shard, version: IndexedVersion, successor: IndexedVersion): boolean {
   const { revision = 0, receivedAtMs = successor.receivedAtMs } = version;

@@ -1,5 +1,5 @@
 /**
- * The index methods for the versions that await replication (invariant G34). `KeyVersions` derives
+ * The index methods for the versions that await replication (invariant X34). `KeyVersions` derives
  * each pending entry from its version, in the transaction that changes the version.
  */
 

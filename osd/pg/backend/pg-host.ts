@@ -95,9 +95,9 @@ export interface PgHost {
   findVerifiedEnd(maxAgeMs: number): number;
   /** Returns the progress in percent of the disk verification that a scrub must wait for, if any. */
   requestVerification(maxAgeMs: number): Promise<number | undefined>;
-  /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant R10). */
+  /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant D10). */
   isFailsafeFull(osd: OsdId): boolean;
-  /** Runs `store` for a recovery chunk, or returns undefined if this OSD has no room (invariant R10). */
+  /** Runs `store` for a recovery chunk, or returns undefined if this OSD has no room (invariant D10). */
   admitRecovery<T>(bytes: number, store: () => Promise<T>): Promise<T | undefined>;
   /** Whether the logs of this OSD's PGs have yet to use up `pg-log-extra-entries`. */
   canExtendLogs(): boolean;

@@ -334,7 +334,7 @@ const PEER_MESSAGES = {
     body: message({ epoch: epochCodec, persistedEpoch: epochCodec, wallMs: u53 }),
   },
 
-  /** Repeated while the sender is at its failsafe full limit (invariant R10). */
+  /** Repeated while the sender is at its failsafe full limit (invariant D10). */
   failsafeFull: { id: 0x0538, body: message({ sender }) },
 } as const;
 

@@ -1,5 +1,5 @@
 /**
- * Moves the primary's role away from a full OSD that lacks objects (invariant R10).
+ * Moves the primary's role away from a full OSD that lacks objects (invariant D10).
  *
  * A primary has to pull a missing object before it can serve any operation on it, even a delete. A
  * replica only logs such operations. The full OSD therefore stays in the acting set as a replica, and

@@ -297,7 +297,7 @@ async function collectInfos(
       continue;
     }
     // A member of the prior set that went down before it responded may have been the last survivor
-    // of its interval, so the prior set must be built again (invariant C7).
+    // of its interval, so the prior set must be built again (invariant O29).
     const mayBeSkipped = (osd: OsdId): boolean => !isUp(host, osd) && !priorSet.probe.has(osd);
     const hasAll = [...probe].every((osd) => infos.has(osd) || mayBeSkipped(osd));
     if (!hasAll || hasNewerHistory) continue;

@@ -75,7 +75,7 @@ export class Recovery {
 
   /**
    * Whether a write can proceed without recovering the object first. A replica at its failsafe limit
-   * has no room for the object, and only logs the write if `min_size` others store it (invariant R10).
+   * has no room for the object, and only logs the write if `min_size` others store it (invariant D10).
    */
   isWritable(object: string): boolean {
     if (!this.isDegraded(object)) return true;

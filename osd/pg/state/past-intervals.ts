@@ -2,7 +2,7 @@
  * Past intervals and the prior set, as in Ceph.
  *
  * Every member of an interval has all writes acknowledged in it. Peering must therefore query at
- * least one survivor of each interval that may have accepted writes (invariants C6 and C7).
+ * least one survivor of each interval that may have accepted writes (invariants O28 and O29).
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
@@ -179,7 +179,7 @@ export function findLostOsds(input: PriorSetInput, { areMembersUnknown = false }
 /**
  * Classifies a member of a past interval. Peering does not wait for a lost OSD. An OSD whose store
  * was created (epoch `born`) after the interval began has none of its data and counts as down
- * (invariant C6). So does an OSD that has lost its log since then (invariant O12).
+ * (invariant O28). So does an OSD that has lost its log since then (invariant O12).
  */
 export function classifyMember(
   { map, lostLogs }: PriorSetInput,

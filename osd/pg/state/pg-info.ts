@@ -80,7 +80,7 @@ export const pgInfo = extendedRecord(
     history: pgHistory,
     /** First epoch of the current interval. */
     sameIntervalSince: epochCodec,
-    /** Intervals since the PG was last clean, oldest first (invariant C7). */
+    /** Intervals since the PG was last clean, oldest first (invariant O29). */
     pastIntervals: list(pastInterval, { max: MAX_PAST_INTERVALS }),
     /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
     counts: pgCounts,

@@ -1,4 +1,4 @@
-/** The dashboard's S3 requests, which the admin API relays to a gateway (invariant S20). */
+/** The dashboard's S3 requests, which the admin API relays to a gateway (invariant A21). */
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";

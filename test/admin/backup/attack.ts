@@ -54,7 +54,7 @@ export function openBackdated(store: S3Store, backupKey: Uint8Array, timeMs: num
 /**
  * Forges every object, adds backups that claim the times of the real ones, deletes every original
  * version that it can, and hides the rest. On MinIO, it also backdates chunks and indexes. It leaves
- * out the attacks that no backup on MinIO survives (see invariant B23).
+ * out the attacks that no backup on MinIO survives (see invariant P23).
  */
 export async function attackRepository(
   access: Access,

@@ -246,7 +246,7 @@ test("starts a new set of backups with a new key", async () => {
   expect((await json(home, "backup ls gone --backup-key ~/key")).backups).toHaveLength(1);
 });
 
-test("A11: only a confirmed command shortens the retention of stored backups", async () => {
+test("P35: only a confirmed command shortens the retention of stored backups", async () => {
   const list = async () => (await json(home, "backup ls disk")).backups;
   const before = await list();
   expect(before).toMatchObject([{ keepMs: 30 * 86_400_000 }]);

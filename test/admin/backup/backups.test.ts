@@ -308,7 +308,7 @@ describe("retention", () => {
   const brief = { intervalMs: 1, keepMs: 1 };
 
   test.each(["complete", "absent"] as const)(
-    "A11: outlasts a shorter one, whose backups are %s",
+    "P35: outlasts a shorter one, whose backups are %s",
     async (kind) => {
       const backups = new Backups();
       await backups.add("a");
@@ -320,7 +320,7 @@ describe("retention", () => {
     },
   );
 
-  test("A11: is taken from the plan for the backups of an older build", async () => {
+  test("P35: is taken from the plan for the backups of an older build", async () => {
     const backups = new Backups();
     await backups.add("a");
     await backups.downgradeManifest();
@@ -329,7 +329,7 @@ describe("retention", () => {
     expect(await backups.read(1)).toBe("a");
   });
 
-  test("A11: is not cut short by a flood of backups", async () => {
+  test("P35: is not cut short by a flood of backups", async () => {
     const backups = new Backups();
     const { manifest } = await backups.add("a");
     const { backup } = manifest;
@@ -401,7 +401,7 @@ describe("a volume", () => {
     return { fixture, volumes, backups, backUp, restore, withSource };
   }
 
-  describe("A10", () => {
+  describe("P10", () => {
     /** Runs `body` on a volume that has a chunk of "0". */
     function withVolume(body: (setup: ReturnType<typeof createSetup>) => Promise<void>) {
       const setup = createSetup();
@@ -612,7 +612,7 @@ describe("a volume", () => {
     });
   });
 
-  test("B21: fails its restore test if the backup has other data", () => {
+  test("P21: fails its restore test if the backup has other data", () => {
     const { fixture, backups, backUp, withSource } = setUp();
     const prove = () => withSource((source) => proveBackup(backups.series, 1, source));
     return fixture.run(async () => {

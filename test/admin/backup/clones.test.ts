@@ -118,7 +118,7 @@ function withSite(body: (site: Site, original: string) => Promise<void>, objectS
   });
 }
 
-describe("B33: a shared series", () => {
+describe("P33: a shared series", () => {
   test("is uploaded once, and spares the other clones a download", () =>
     withSite(async (site) => {
       await site.cloneTemplate("a", "b");
@@ -220,7 +220,7 @@ describe("B33: a shared series", () => {
     }),
   );
 
-  test("A10: does not confuse the snapshots before and after a rollback", () =>
+  test("P10: does not confuse the snapshots before and after a rollback", () =>
     withSite(async (site) => {
       const restoreImage = site.cluster.objects.saveImage();
       await site.cloneTemplate("a");
@@ -259,7 +259,7 @@ describe("B33: a shared series", () => {
     }));
 });
 
-describe("B34: a restored clone", () => {
+describe("P34: a restored clone", () => {
   test("shares the data of its ancestors, at any size", () =>
     withSite(async (site) => {
       const { volumes } = site;

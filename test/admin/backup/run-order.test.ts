@@ -38,13 +38,13 @@ test("an incremental backup goes before a first backup that has waited longer", 
   expect(choose([first])).toEqual(turnOf(first));
 });
 
-test("B30: first backups get a turn once incremental ones lead by half an interval", () => {
+test("P30: first backups get a turn once incremental ones lead by half an interval", () => {
   const leadMs = INTERVAL_MS / 2;
   expect(choose([incremental, first], { leadMs })).toEqual(turnOf(first));
   expect(choose([incremental], { leadMs })).toEqual(turnOf(incremental));
 });
 
-test("B30: open backups are bounded, and the last slot is for a much smaller one", () => {
+test("P30: open backups are bounded, and the last slot is for a much smaller one", () => {
   const open = Array.from({ length: MAX_OPEN_TASKS - 1 }, (_, at) =>
     createTask(`open${at}`, { isFirst: true, isOpen: true }),
   );

@@ -26,7 +26,7 @@ test.each<[Verdict, Partial<RoundFacts>]>([
   expect(judgeSubject({ ...ROUND, ...facts }, createSubject("a"), true)).toBe(verdict);
 });
 
-test("B30: a late subject is postponed once the tasks of the first round have ended", () => {
+test("P30: a late subject is postponed once the tasks of the first round have ended", () => {
   const queue = new RunQueue<RoundTask>(1);
   const fields = { kind: "fs", bytes: 1, isFirst: false, isOpen: true } as const;
   const task = { ...createSubject("a"), ...fields, round: queue.beginRound().number };
@@ -43,7 +43,7 @@ const FACTS = {
   newestMs: new Map(Object.entries({ [STATE]: 5, "a-id": 6, "excluded-id": 7 })),
 };
 
-test("B29: the inventory omits a removed subject, but keeps its series while it is queued", () => {
+test("P29: the inventory omits a removed subject, but keeps its series while it is queued", () => {
   const { inventory, cleanup } = planInventory({ ...FACTS, isComplete: true });
   expect(Object.fromEntries(inventory)).toEqual({ [STATE]: 5, a: 6 });
   expect(cleanup).toEqual({

@@ -144,7 +144,7 @@ test("a restore calls a bucket empty only if it leaves the objects out", async (
   expect(await preview("--dry-run")).toContainEqual(itemWith([]));
 });
 
-test("B21: a failed restore test ends the protection, and its retry reads everything", async () => {
+test("P21: a failed restore test ends the protection, and its retry reads everything", async () => {
   const { prove, read } = scriptFileSystem("wrong");
   await retry();
   prove.mockRejectedValueOnce(damagedBackup("file-0"));
@@ -176,7 +176,7 @@ test("an unavailable catalog stops no other backup, and retires nothing", async 
   ]);
 });
 
-test("B21: unreadable master keys do not count as unchanged", () =>
+test("P21: unreadable master keys do not count as unchanged", () =>
   on(async (context) => {
     const list = vi.spyOn(Object.getPrototypeOf(await openMasterKeys(context)), "list");
     onTestFinished(() => list.mockRestore());
@@ -185,7 +185,7 @@ test("B21: unreadable master keys do not count as unchanged", () =>
     expect((await retry()).backups).toMatchObject([{ name: "@state" }]);
   }));
 
-test("B21: a master key that is created during a run is saved by it", async () => {
+test("P21: a master key that is created during a run is saved by it", async () => {
   scriptFileSystem("keys").prove.mockImplementation(() => json("gateway kms create recent"));
   await runAll();
   expect((await run("backup restore --state --dry-run")).out).toContain('"recent"');
@@ -199,7 +199,7 @@ test("a bucket is not protected without the state, which has its keys", async ()
   expect(await readStates()).toMatchObject({ photos: "protected" });
 });
 
-test("B24: a repository excludes an empty bucket, but not one that has a backup", async () => {
+test("P24: a repository excludes an empty bucket, but not one that has a backup", async () => {
   const s3 = connect();
   onTestFinished(() => s3.destroy());
   const [names, object] = [["robbed", "unused"], { Bucket: "robbed", Key: "data" }];

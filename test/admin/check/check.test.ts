@@ -422,7 +422,7 @@ describe("an interrupted check", () => {
   });
 });
 
-describe("C30: the list of losses", () => {
+describe("L30: the list of losses", () => {
   const LOSS = { target: "s3://b", message: "lost", recordedMs: 1 };
 
   async function start() {

@@ -1,4 +1,4 @@
-/** Loses data in a cluster that is its own remote, and follows the advice (invariants C30 and B26). */
+/** Loses data in a cluster that is its own remote, and follows the advice (invariants L30 and P26). */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";

@@ -1,4 +1,4 @@
-/** What the S3 checker records as lost, and what a refill adds (invariants C30 and C31). */
+/** What the S3 checker records as lost, and what a refill adds (invariants L30 and L31). */
 import { expect, test, vi } from "vitest";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { accountForLosses } from "../../../admin/restore/losses.ts";

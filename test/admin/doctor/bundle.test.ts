@@ -1,4 +1,4 @@
-/** What a bundle may contain (invariant S15). Archives are read with the system's tar. */
+/** What a bundle may contain (invariant N15). Archives are read with the system's tar. */
 import { execFileSync } from "node:child_process";
 import { generateKeyPairSync, hash } from "node:crypto";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";

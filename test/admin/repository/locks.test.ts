@@ -46,7 +46,7 @@ test("every backup within the retention survives an intruder", async () => {
   ]);
 });
 
-test("B33: the chunks of a shared series stay locked, and are restored as of a time", async () => {
+test("P33: the chunks of a shared series stay locked, and are restored as of a time", async () => {
   const { remote, store } = await start();
   let timeMs = 0;
   for (let id = 1; id <= 6; id++) timeMs = await remote.runDay(id, { shared: ["template"] });
@@ -259,7 +259,7 @@ test.each([{ isLocked: false }, { keepMs: DAY_MS }, { keepMs: 91 * DAY_MS }, { t
   },
 );
 
-test("B26: pinned backups outlive their retention, while later ones are pruned", async () => {
+test("P26: pinned backups outlive their retention, while later ones are pruned", async () => {
   const { remote, store, series } = await start();
   const listChunkIds = async () =>
     (await store.list(series.pathOf(0))).flatMap(
@@ -274,7 +274,7 @@ test("B26: pinned backups outlive their retention, while later ones are pruned",
   expect(await listChunkIds()).not.toContain("2");
 });
 
-test("B26: a removed subject keeps its pinned backup, however many losses follow", async () => {
+test("P26: a removed subject keeps its pinned backup, however many losses follow", async () => {
   const { remote, store, series } = await start();
   await remote.runDay(1);
   for (let id = 2; id <= 20; id++) await remote.runDay(id, { isAbsent: true, causes: [`${id}`] });

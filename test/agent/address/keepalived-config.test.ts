@@ -53,7 +53,7 @@ test("addresses that hash to the same router ID get different ones", () => {
   expect(new Set(listIds(colliding.join())).size).toBe(colliding.length);
 });
 
-test("S13: a request cannot add a line to the configuration", () => {
+test("N13: a request cannot add a line to the configuration", () => {
   const script = "\n}\nnotify_master script\n";
   const ipv6 = { address: "fd00::100/64", source: "fd00::2", candidates: ["fd00::2"] };
   expect(plan(ipv6).device).toBe("lan");

@@ -176,7 +176,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
 
     const faults = ["a hung agent", "a killed keepalived", "a killed keeper", "a hung keepalived"];
     test.each(faults.slice(0, KELP_LONG ? undefined : 2))(
-      "S13: %s does not leave the address behind",
+      "N13: %s does not leave the address behind",
       async (fault) => {
         const [host] = (await startKeepers(1)).hosts;
         expect(await host.send("renew")).toBe(OK);

@@ -36,7 +36,7 @@ test.each([
   ["abc", ["a", "bc"], ["a", "bc"]],
   ["abc", ["", "c", "b", "a"], ["", "c", "b", "a"]],
   ["abcdefg", ["abcd", "efg", ""], ["acd", "fg", "be"]],
-])("S25: spreads %s from %j with the fewest moves, and never the first", (addresses, from, to) => {
+])("N25: spreads %s from %j with the fewest moves, and never the first", (addresses, from, to) => {
   expect(settle(addresses, from)).toEqual(to);
 });
 
@@ -44,7 +44,7 @@ test("skips a host that has a problem", () => {
   expect(settle("abcd", ["", "abcd", ""], 0)).toEqual(["", "ad", "bc"]);
 });
 
-test("S25: claims nothing while an address has no holder or two", () => {
+test("N25: claims nothing while an address has no holder or two", () => {
   for (const holdings of [
     ["", "ab"],
     ["", "abc", "c"],
@@ -52,7 +52,7 @@ test("S25: claims nothing while an address has no holder or two", () => {
     expect(settle("abc", holdings)).toEqual(holdings);
 });
 
-test("S25: the hold-down grows while a host keeps failing, and shrinks once it is stable", () => {
+test("N25: the hold-down grows while a host keeps failing, and shrinks once it is stable", () => {
   const spreader = new Spreader("0");
   let nowMs = 0;
   const failAndMeasure = (): number => {

@@ -19,7 +19,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { PG_STATES, type PgStateName } from "../../../cluster/map/pg-state.ts";
 
-describe("S30: formatting", () => {
+describe("N30: formatting", () => {
   const blank: BlockDevice = {
     path: "/dev/sdb",
     type: "disk",
@@ -93,7 +93,7 @@ describe("S30: formatting", () => {
   });
 });
 
-describe("S31: disk keys", () => {
+describe("N31: disk keys", () => {
   const sealFor = (key: Uint8Array) =>
     createDiskKey(listRecipients(new Keyring(key)).at(-1) ?? "", "host1");
 
@@ -131,7 +131,7 @@ describe("S31: disk keys", () => {
   });
 });
 
-test("S32: erasing needs an unused disk and clean PGs", () => {
+test("N32: erasing needs an unused disk and clean PGs", () => {
   const stateOf = (...names: PgStateName[]) =>
     names.reduce((state, name) => state | (1 << PG_STATES.indexOf(name)), 0);
   const clean = stateOf("active", "clean");

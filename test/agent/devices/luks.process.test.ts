@@ -32,7 +32,7 @@ async function createDisk() {
 const opens = (disk: LuksDevice, clusterKey: Uint8Array) =>
   recoverDiskKeys(clusterKey, disk.listSeals()).some((key) => key && disk.findSeal(key));
 
-interopTool({ command: CRYPTSETUP, debianPackage: "cryptsetup-bin" })("S31: LUKS headers", () => {
+interopTool({ command: CRYPTSETUP, debianPackage: "cryptsetup-bin" })("N31: LUKS headers", () => {
   test("a rotation that is killed at any step locks nobody out, and can be repeated", async () => {
     for (let limit = 0, isFinished = false; !isFinished; limit++) {
       const { image, files, disk } = await createDisk();

@@ -106,7 +106,7 @@ test.each([
   await expect.poll(await start()).toMatchObject([{ state, smart: expect.any(String) }, {}]);
 });
 
-test("S11: the helper hands over only an empty, separate file system", () => {
+test("N11: the helper hands over only an empty, separate file system", () => {
   const mount = { point: "/mnt/a", subtree: "/", type: "ext4" };
   const disk = { path: "/mnt/a", mount, owner: 0, names: ["lost+found"] };
   expect(whyNotTransferable(disk)).toBeUndefined();
@@ -122,7 +122,7 @@ test("S11: the helper hands over only an empty, separate file system", () => {
     expect(whyNotTransferable({ ...disk, ...change }), JSON.stringify(change)).toBeDefined();
 });
 
-test("S11: the helper runs smartctl only on drives", () => {
+test("N11: the helper runs smartctl only on drives", () => {
   const drives = ["/dev/sdab", "/dev/nvme0n1"];
   const others = ["/dev/watchdog", "/dev/shm/sda", "--drivedb=/tmp/sda", "/dev/sda\n"];
   expect([...drives, ...others].filter(supportsSmart)).toEqual(drives);

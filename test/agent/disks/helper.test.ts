@@ -1,4 +1,4 @@
-/** Sends arbitrary requests to the root helper (invariant S11). */
+/** Sends arbitrary requests to the root helper (invariant N11). */
 import { mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import fc from "fast-check";

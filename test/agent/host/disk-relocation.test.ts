@@ -1,4 +1,4 @@
-/** Disks that are mounted at each other's mount points (invariant S28). */
+/** Disks that are mounted at each other's mount points (invariant N28). */
 
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";

@@ -174,7 +174,7 @@ describe("kelp disk", () => {
   });
 });
 
-describe("S29: disk add on the disk of another host's OSD", () => {
+describe("N29: disk add on the disk of another host's OSD", () => {
   const add = (...args: string[]) => kelp.run("disk", "add", `h3:${diskOf(2)}`, ...args);
   const listCredentials = async () => [...(await new CredentialStore(kelp).list()).keys()];
 
@@ -354,7 +354,7 @@ test("disk add does not advise a running host to rejoin for another host's disk"
   expect([exitCode, err]).toEqual([3, expect.not.stringMatching(/kelp\s+(?:host|down|join)/)]);
 });
 
-test("S22: an API admin cannot use a directory that is not a disk", async () => {
+test("N22: an API admin cannot use a directory that is not a disk", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3]);
   await mkdir(diskOf(4));

@@ -1,4 +1,4 @@
-/** The supervisor's side of invariant S8, against a runner that the test controls. */
+/** The supervisor's side of invariant N8, against a runner that the test controls. */
 import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer, type Socket } from "node:net";

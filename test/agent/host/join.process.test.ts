@@ -1,4 +1,4 @@
-/** Joins against a real monitor and controller in this process (invariants S5 and S14). */
+/** Joins against a real monitor and controller in this process (invariants N5 and N14). */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -394,7 +394,7 @@ describe("a rejoin", () => {
     expect(await readState()).toEqual(before);
   }
 
-  test("S31: only an unused token for a host yields the keys of its disks", async () => {
+  test("N31: only an unused token for a host yields the keys of its disks", async () => {
     const [own, other] = [await addHost(), await addHost()];
     const [recipient = ""] = listRecipients(
       Keyring.parse("agent", own.grant.credentials.get("agent") ?? ""),
@@ -590,7 +590,7 @@ test("the join port limits the connections of each address", async () => {
   expect(await findOwnAddress(token, other)).toBe(other);
 });
 
-test("S14: recovery needs --force while a monitor's host is unreachable", async () => {
+test("N14: recovery needs --force while a monitor's host is unreachable", async () => {
   // The kernel fails a TCP connection to a multicast address without sending a packet.
   const host = { id: 2, address: "224.0.0.1", secretHash: "", stores: [], isLeaving: false };
   const hosts: Hosts = new Map([["host2", { ...host, roles: ["monitor"] }]]);

@@ -1,4 +1,4 @@
-/** Hosts that return with expired credentials or without their system disks (invariant S14). */
+/** Hosts that return with expired credentials or without their system disks (invariant N14). */
 import { createPublicKey } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { createServer } from "node:net";

@@ -72,7 +72,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
   interopTool({ command: "systemd-nspawn", debianPackage: "systemd-container" })("systemd", () => {
     useContainer();
 
-    test("S22: bootstrap refuses directories that a restart erases", async () => {
+    test("N22: bootstrap refuses directories that a restart erases", async () => {
       await run(`mkdir -p /var/tmp/disk /mnt/memory; ln -s /var/tmp /mnt/link
         mount -t tmpfs none /mnt/memory`);
       for (const options of [
@@ -104,7 +104,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       await run(`${analyze} --threshold=24 ./kelp-address.service`);
     });
 
-    test("S22: the agent refuses directories that a restart erases", async () => {
+    test("N22: the agent refuses directories that a restart erases", async () => {
       await run("install -d -o kelp /mnt/spare");
       for (const command of [
         "add host1:/var/tmp",
@@ -115,19 +115,19 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
         await expect(run(`kelp disk ${command}`)).rejects.toThrow("erase");
     });
 
-    test("S23: kelp down asks before it stops the only monitor", async () => {
+    test("N23: kelp down asks before it stops the only monitor", async () => {
       await expect(run("kelp down")).rejects.toMatchObject({ code: 3 });
       await run("systemctl is-active kelp");
     });
 
-    test("S8: kelp agent starts the service instead of running the daemons as root", async () => {
+    test("N8: kelp agent starts the service instead of running the daemons as root", async () => {
       await run("kelp down --yes; kelp agent --detach");
       await waitForService();
       expect(await run("stat -c %U /proc/$(cat /var/lib/kelp/agent.pid)/")).toBe("kelp");
       for (const role of SERVICE_ROLES) await vi.waitFor(() => pidOf(role), WAIT);
     });
 
-    test.each(SERVICE_ROLES)("S8: the %s user reaches only its own credential", async (role) => {
+    test.each(SERVICE_ROLES)("N8: the %s user reaches only its own credential", async (role) => {
       const pid = await pidOf(role);
       const visible = await run(
         `cd /proc/${pid}/root/var/lib/kelp; find * -type f ! -name '*.log' | sort`,
@@ -189,7 +189,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       },
     );
 
-    test("S13: serves a floating address, whose keeper has only network privileges", async () => {
+    test("N13: serves a floating address, whose keeper has only network privileges", async () => {
       const kelp = (...args: string[]) => run(`kelp ${args.join(" ")}`);
       const get = (url: string) => run(`curl -fsS -m 20 --cacert /var/lib/kelp/tls/ca.pem ${url}`);
       const waitForAddress = () =>
@@ -245,7 +245,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       expect([s3.endpoint, new URL(dashboard).hostname]).toEqual([`https://${name}`, name]);
     });
 
-    test("S8: a server cannot take the dashboard's port from a stopped monitor", async () => {
+    test("N8: a server cannot take the dashboard's port from a stopped monitor", async () => {
       const main = await run("cat /var/lib/kelp/agent.pid");
       const children = "pgrep -u kelp -f 'main.js monitor|--supervised'";
       await run(
@@ -257,7 +257,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
     });
 
     test.each(KELP_LONG ? ["KILL", "TERM"] : ["KILL"])(
-      "S8: the port stays taken while a server outlives SIG%s of the service",
+      "N8: the port stays taken while a server outlives SIG%s of the service",
       async (signal) => {
         const dropIns = "/run/systemd/system/kelp-gateway@.service.d";
         await run(`mkdir -p ${dropIns}; printf '[Service]\\nTimeoutStopSec=1d\\nExecStopPost=sleep 1d' > ${dropIns}/linger.conf
@@ -309,7 +309,7 @@ describe.skipIf(checkNamespaceSupport())("an endpoint on port 443", { timeout: T
     const readCapabilities = async () =>
       Number(`0x${await run(`grep CapPrm /proc/${await pidOf("gateway")}/status | cut -f 2`)}`);
 
-    test("S8: the gateway has no capability, and cannot debug its runner", async () => {
+    test("N8: the gateway has no capability, and cannot debug its runner", async () => {
       await kelp(
         `bootstrap --name host1 --address ${ADDRESS} --disk /mnt/disk1 --no-nbd --no-nfs --systemd`,
       );
@@ -395,7 +395,7 @@ fcntl.ioctl(os.open("/mnt/disk1", os.O_RDONLY), 0x8004587d, struct.pack("I", 2))
     expect(await run("ls /mnt/ssd | wc -l")).toBe("3");
     expect(await run("cat /var/lib/kelp/log/*")).not.toContain("is a bug");
 
-    // Invariant S11: a link below /mnt does not lead the helper to a system directory.
+    // Invariant N11: a link below /mnt does not lead the helper to a system directory.
     await mountDisk("/var/spool");
     await run(`ln -s /var/spool /mnt/link; python3 -c 'import socket
 s = socket.socket(socket.AF_UNIX); s.connect("/run/kelp-disk.sock")
@@ -407,7 +407,7 @@ s.send(b"""{"claim": "/mnt/link"}"""); s.shutdown(socket.SHUT_WR); assert s.recv
 describe.skipIf(!KELP_LONG || checkNamespaceSupport())("admin API", { timeout: TIMEOUT_MS }, () => {
   useContainer();
 
-  test("S22: adds a mounted disk, which may share the metadata directory", async () => {
+  test("N22: adds a mounted disk, which may share the metadata directory", async () => {
     await run(`kelp bootstrap --name host1 --address ${ADDRESS} --disk /mnt/disk1 --metadata-disk /mnt/ssd --no-nbd --no-nfs --systemd
       install -d -o kelp /mnt/spare`);
     await mountDisk("/mnt/disk2");

@@ -60,7 +60,7 @@ test.runIf(process.getuid?.() === 0)(
   },
 );
 
-test("S8: a host that may get a monitor later holds the dashboard's port for it", () => {
+test("N8: a host that may get a monitor later holds the dashboard's port for it", () => {
   const unitsOf = (hasClusterKey: boolean) => {
     const member = { id: 4, name: "host4", coordinator: "10.0.0.1:2181", hasClusterKey };
     const layout = { ...layoutOf(), address: "fd00::4", member };
@@ -88,7 +88,7 @@ test("the unit names only the disks that its sandbox would make read-only", () =
 });
 
 test.runIf(process.platform === "linux")(
-  "S22: refuses directories that a restart erases",
+  "N22: refuses directories that a restart erases",
   async () => {
     // /proc/self/root is a symbolic link to /.
     for (const path of ["/tmp", "/var/tmp/a/b", "/dev/shm", "/proc/self/root/var/tmp/a"])

@@ -1,4 +1,4 @@
-/** The directory lock within one process (invariant S35). See lock.process.test.ts for several. */
+/** The directory lock within one process (invariant N35). See lock.process.test.ts for several. */
 import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readdirSync, statSync } from "node:fs";
 import { createServer, Server } from "node:net";

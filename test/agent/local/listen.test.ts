@@ -5,7 +5,7 @@ import { newLayout } from "../../../agent/local/local-layout.ts";
 test.each([
   ["0.0.0.0", "127.0.0.1"],
   ["192.0.2.1", "192.0.2.1"],
-])("S16: --listen %s exposes only S3 and the dashboard", (listen, client) => {
+])("N16: --listen %s exposes only S3 and the dashboard", (listen, client) => {
   const layout = newLayout("x", { listen });
   const args = listDaemons(layout, "/d").flatMap((daemon) => daemon.args);
   const settings = [...args, ...formatZooCfg("mon.1", layout, "/d").split("\n")];

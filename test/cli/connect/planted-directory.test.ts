@@ -1,4 +1,4 @@
-/** Commands do not use a ./.kelp that another user has created (invariant S34). */
+/** Commands do not use a ./.kelp that another user has created (invariant N34). */
 import { lchownSync, readdirSync, renameSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";

@@ -106,7 +106,7 @@ test.each<[string, Registry<unknown>, Table]>([
   expect(Object.fromEntries(actual)).toEqual(Object.fromEntries(expected));
 });
 
-test("S32: an agent's credential may also read the states of the PGs", () => {
+test("N32: an agent's credential may also read the states of the PGs", () => {
   const agent = principalOf("client", "agent.host1");
   const registry: Registry<unknown> = controllerRegistry;
   const permitted = listTypes(registry).filter((type) => registry.permits(agent, { type }));

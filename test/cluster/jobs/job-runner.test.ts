@@ -67,7 +67,7 @@ test("neither a failed nor an aborted run clears an alert", async () => {
 });
 
 test.each([true, false])(
-  "C15: a loss pauses a run only if deletesData (%s)",
+  "L15: a loss pauses a run only if deletesData (%s)",
   async (deletesData) => {
     const { clock, run, pass, setLost } = start({ deletesData });
     run.mockImplementation(() => sleep(clock, 2_000));

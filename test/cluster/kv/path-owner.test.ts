@@ -1,4 +1,4 @@
-/** Invariant S18. */
+/** Invariant N18. */
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import { open, writeFile } from "node:fs/promises";

@@ -1,4 +1,4 @@
-/** Invariant S19. */
+/** Invariant A20. */
 import { beforeEach, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";

@@ -1,4 +1,4 @@
-/** Tests of OSD boot: invariants C5 and C6, CRUSH location, and flap dampening. */
+/** Tests of OSD boot: invariants C5 and O28, CRUSH location, and flap dampening. */
 import { beforeEach, describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
@@ -105,7 +105,7 @@ describe("a boot", () => {
     });
   });
 
-  test("on an unused ID records the store's UUID and first-boot epoch (invariant C6)", () => {
+  test("on an unused ID records the store's UUID and first-boot epoch (invariant O28)", () => {
     harness = harnessWith({ ...NEW_OSD, host: "host0" }, 0);
     harness.boot(0, { uuid: UUID });
     expect(harness.info(0)).toMatchObject({ uuid: UUID, born: 2, upFrom: 2, isNew: false });

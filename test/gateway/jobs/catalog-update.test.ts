@@ -10,7 +10,7 @@ import { INDEX_POOL } from "../store/fake-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 
-test("C15: keeps the copy of a bucket whose record reverts during the run", async () => {
+test("L15: keeps the copy of a bucket whose record reverts during the run", async () => {
   const fixture = await startBucket();
   const { client, newId } = fixture.gateway;
   const { marker } = fixture.cluster;

@@ -111,7 +111,7 @@ test("a gateway with a slow clock cannot set an expiry time", async () => {
   await expect(expireAfter(fixture, "key", DAY_MS)).rejects.toMatchObject({ code: "CLOCK_SKEW" });
 });
 
-test("C15: deletes nothing if the run is aborted while it reads the shard", async () => {
+test("L15: deletes nothing if the run is aborted while it reads the shard", async () => {
   const fixture = await startBucket("key");
   await expireAfter(fixture, "key", DAY_MS);
   fixture.clock.advance(2 * DAY_MS);

@@ -101,7 +101,7 @@ test("delivers a write at once in S3's format, and only once", async () => {
   expect([accepted.length, fixture.errors]).toEqual([1, []]);
 });
 
-test("A10: an event after a rollback has a new ID and a greater sequencer", async () => {
+test("P10: an event after a rollback has a new ID and a greater sequencer", async () => {
   const { fixture, alice, accepted } = await start();
   const restoreImage = fixture.cluster.saveImage();
   for (const text of ["before", "after"]) {

@@ -207,7 +207,7 @@ export class PgCluster implements OsdEnvironment {
     this.publish((map) => ({ ...map, pgUpmap: updatePgTable(map.pgUpmap, [[pg, osds]]) }));
   }
 
-  /** Discards all epochs before the current one (invariant C7). */
+  /** Discards all epochs before the current one (invariant O29). */
   trimMaps(): void {
     this.#records.splice(0, this.#records.length - 1);
   }

@@ -4,7 +4,7 @@ import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { ALL_PG_KEYS } from "../../../osd/pg/state/pg-keys.ts";
 import { CREATE, PgCluster, type ThreeOsds, type TwoOsds } from "./pg-cluster.ts";
 
-describe("an OSD with a gap in its map history (C7)", () => {
+describe("an OSD with a gap in its map history (O29)", () => {
   /** The PG moves while one OSD is down, and the maps of that period are then trimmed. */
   async function withMapGap() {
     const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1 });
@@ -205,7 +205,7 @@ test("a restarted OSD reconstructs every interval that it missed", async () => {
 });
 
 describe("a PG that its primary does not have", () => {
-  test("is recovered from a stray OSD and never created empty (C7)", async () => {
+  test("is recovered from a stray OSD and never created empty (O29)", async () => {
     const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
     await cluster.put("a", "one");
     const [first, second] = cluster.acting as ThreeOsds;

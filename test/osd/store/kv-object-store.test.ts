@@ -90,7 +90,7 @@ test("an empty listing by mark reads the database again only after a write", asy
   await store.close();
 });
 
-describe("corruption (invariant R4)", () => {
+describe("corruption (invariant D4)", () => {
   test("an object with corrupt metadata fails to open, is listed as version zero, and can be replaced", async () => {
     const { host, store } = await writeAndRestart(LARGE);
     expect(host.disk.rotValue(HEAD_KEY)).toBe(true);

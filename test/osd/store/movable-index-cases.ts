@@ -1,4 +1,4 @@
-/** A partition index that moves between two directories of a simulated disk (invariant R22). */
+/** A partition index that moves between two directories of a simulated disk (invariant D22). */
 import { dirname } from "node:path";
 import { expect } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";

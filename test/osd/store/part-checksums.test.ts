@@ -1,4 +1,4 @@
-/** Small reads of large extents, on the simulated file system (invariant R20). */
+/** Small reads of large extents, on the simulated file system (invariant D20). */
 import { afterEach, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";

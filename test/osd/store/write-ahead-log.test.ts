@@ -89,7 +89,7 @@ test("concurrent transactions share a journal entry and are applied later", asyn
   expect(inner.batches - before).toBe(1);
 });
 
-test("metadata is applied only once its extents are stored (invariant R3)", async () => {
+test("metadata is applied only once its extents are stored (invariant D3)", async () => {
   await putWithExtent("a", "1");
   const diskIsReady = new Latch();
   vi.spyOn(extents, "batch").mockReturnValue(diskIsReady.released);

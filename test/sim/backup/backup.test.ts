@@ -71,7 +71,7 @@ test("a seed reproduces its run exactly", async () => {
   expect(await runSimulation(1, backup())).toMatchObject({ digest });
 }, 60_000);
 
-test("B30: a small subject keeps its schedule during large first backups", async () => {
+test("P30: a small subject keeps its schedule during large first backups", async () => {
   const timesMs = await runOnce(
     [
       { kind: "bucket", name: "small", isLarge: false, itemCount: 2 },
@@ -89,7 +89,7 @@ test("B30: a small subject keeps its schedule during large first backups", async
   for (const name of ["tree", "image"]) expect(timesMs.get(name)).not.toEqual([]);
 }, 60_000);
 
-test("B30: a run ends even if every backup takes longer than the interval", async () => {
+test("P30: a run ends even if every backup takes longer than the interval", async () => {
   // The smaller subjects are queued again, and still open when the last first backup ends.
   const plan = { kind: "fs", isLarge: true } as const;
   const timesMs = await runOnce(
@@ -102,7 +102,7 @@ test("B30: a run ends even if every backup takes longer than the interval", asyn
   expect(timesMs.get("fs45")).toHaveLength(1);
 }, 60_000);
 
-test("B29: consecutive slices have new IDs, and one timeline even if its marker is lost", async () => {
+test("P29: consecutive slices have new IDs, and one timeline even if its marker is lost", async () => {
   // A tree that seems small takes no turns, so no round issues an ID between its slices.
   const plan = { kind: "fs", name: "a", isLarge: true, itemCount: 30, measuredBytes: 1 } as const;
   const marker = `${openRepository(new MemoryStore()).directory}timeline-trees`;
@@ -110,19 +110,19 @@ test("B29: consecutive slices have new IDs, and one timeline even if its marker 
   expect(timesMs.get("a")).toHaveLength(1);
 }, 60_000);
 
-test("B29: a new subject waits for the open backup of its namesake", async () => {
+test("P29: a new subject waits for the open backup of its namesake", async () => {
   const plan = { kind: "fs", name: "a", isLarge: true, itemCount: 40 } as const;
   await runOnce([plan], 4_000, ({ subjects }, count) => {
     if (count === 1) subjects.create({ ...plan, isLarge: false, createdMs: 0 }, 1);
   });
 }, 60_000);
 
-test("B29: the series of a removed subject is retired only after its open backup", async () => {
+test("P29: the series of a removed subject is retired only after its open backup", async () => {
   const plan = { kind: "volume", name: "a", isLarge: true, itemCount: 40 } as const;
   await runOnce([plan], 4_000, ({ subjects }) => subjects.remove("a"));
 }, 60_000);
 
-test("B33: the shared series of a removed clone is retired only after its open backup", async () => {
+test("P33: the shared series of a removed clone is retired only after its open backup", async () => {
   const plan = { kind: "volume", name: "a", isLarge: true, itemCount: 60, isClone: true } as const;
   await runOnce([plan], 4_000, ({ subjects }) => subjects.remove("a"));
 }, 60_000);

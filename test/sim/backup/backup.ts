@@ -124,7 +124,7 @@ function startDepositions(simulation: Simulation, runners: readonly SimNode[]): 
   });
 }
 
-/** Restores an image of the OSDs, which restarts all processes (invariant A10). */
+/** Restores an image of the OSDs, which restarts all processes (invariant P10). */
 function startRollbacks(
   simulation: Simulation,
   { subjects }: BackupWorld,

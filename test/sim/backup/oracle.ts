@@ -1,6 +1,6 @@
 /**
  * Checks that every backup that a run has reported as protected restores exactly, for as long as it
- * must be retained, and that the objects which it needs are locked for its retention (invariant B22).
+ * must be retained, and that the objects which it needs are locked for its retention (invariant P22).
  * The restores take no virtual time, and follow each change that could break them.
  */
 import type { Plan } from "../../../admin/repository/plan.ts";
@@ -101,7 +101,7 @@ export class BackupOracle {
     this.counts.sharedRetirements += Number(path.includes(SHARED_DIRECTORY));
   }
 
-  /** A backup may expire once some writer has seen both its age and its successors (invariant A11). */
+  /** A backup may expire once some writer has seen both its age and its successors (invariant P35). */
   #mayExpire({ name, createdMs }: ProtectedBackup): boolean {
     const { intervalMs, keepMs } = this.#retention;
     const sent = [...this.#manifests.values()]

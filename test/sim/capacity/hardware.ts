@@ -80,7 +80,7 @@ export class Hardware {
   }
 }
 
-/** Any error fails the run, because an OSD must be able to start however full it is (invariant R10). */
+/** Any error fails the run, because an OSD must be able to start however full it is (invariant D10). */
 async function openStore(env: SimEnv<never>, { osdNode }: OsdNodeOptions) {
   const parts = { vfs: env.mountFiles(), clock: env.clock, store: env.store };
   const store = await openLevelObjectStore({

@@ -69,7 +69,7 @@ describe("C5: a restarted OSD is a new incarnation", () => {
   });
 });
 
-describe("C6: an OSD that lost its disk does not count as a survivor of past intervals", () => {
+describe("O28: an OSD that lost its disk does not count as a survivor of past intervals", () => {
   test("its PGs wait for an OSD that has the acknowledged write", async () => {
     // Two members commit a write that the third misses, then both fail. One of them returns with an
     // empty disk, and the third returns intact.
@@ -85,7 +85,7 @@ describe("C6: an OSD that lost its disk does not count as a survivor of past int
   });
 });
 
-describe("C7: a PG is never created again or peered from a partial history", () => {
+describe("O29: a PG is never created again or peered from a partial history", () => {
   test("three new OSDs wait for an OSD that has the PG", async () => {
     // The PG is remapped to OSDs that have never had it, while all its members are down.
     const cluster = await PgCluster.start({ osds: 6, minSize: 1 });
@@ -129,7 +129,7 @@ describe("peering queries a survivor of every interval that may have accepted wr
   });
 });
 
-test("C7: the PG waits for a survivor that fails while it is being queried", async () => {
+test("O29: the PG waits for a survivor that fails while it is being queried", async () => {
   const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1 });
   const [stale, holder] = cluster.acting as TwoOsds;
   await cluster.put("a", "old");

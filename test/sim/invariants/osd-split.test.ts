@@ -56,7 +56,7 @@ async function loseSplitEpoch(): Promise<PgCluster> {
   return cluster;
 }
 
-describe("C10: a split whose epoch was lost", () => {
+describe("L10: a split whose epoch was lost", () => {
   test("is completed by the recovered map", async () => {
     const cluster = await loseSplitEpoch();
     cluster.publish(splitPoolsToLimit);

@@ -1,5 +1,5 @@
 /**
- * Directed tests of the OSD's disk and clock invariants (R3 to R6). Randomized crash tests and the
+ * Directed tests of the OSD's disk and clock invariants (D3 to R6). Randomized crash tests and the
  * handling of each kind of corruption are in test/osd/store.
  */
 
@@ -12,7 +12,7 @@ import { keyOf, patternOf, writeFull } from "../../harness/conformance/object-st
 import { PgCluster, READ, type ThreeOsds, type TwoOsds } from "../../osd/pg/pg-cluster.ts";
 import { SimStoreHost } from "../../osd/store/sim-object-store.ts";
 
-describe("R3: extents are durable before metadata refers to them", () => {
+describe("D3: extents are durable before metadata refers to them", () => {
   const LARGE = patternOf(300_000, 1);
 
   /** Power fails at a seed-dependent point in a large write. */
@@ -38,7 +38,7 @@ describe("R3: extents are durable before metadata refers to them", () => {
   });
 });
 
-describe("R4: everything read from disk is verified", () => {
+describe("D4: everything read from disk is verified", () => {
   /** Flips a bit in the only stored value that contains `text`. */
   async function flipBitIn(cluster: PgCluster, osd: OsdId, text: string): Promise<void> {
     const { meta, extents } = assertDefined(cluster.disks.get(osd), "a disk");

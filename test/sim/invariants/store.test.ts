@@ -1,4 +1,4 @@
-/** The checksummed store must detect lost batches and corrupt values (invariant R4). */
+/** The checksummed store must detect lost batches and corrupt values (invariant D4). */
 import { describe, expect, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";

@@ -66,7 +66,7 @@ export interface WrittenVersion {
 
 export class History {
   readonly counts = new Map<string, number>();
-  /** The site that has failed over, and must not accept copies yet (invariant G36). */
+  /** The site that has failed over, and must not accept copies yet (invariant X36). */
   fenced: SiteName | undefined;
   /** Each key's versions by ID, in commit order. */
   readonly #keys = new Map<string, Map<string, WrittenVersion>>();
@@ -187,7 +187,7 @@ export class History {
         written.ranks.set(sequence, rank);
       }
       const isEdited = sequence === input.sequence && method !== "expireVersion";
-      // Restoring a version revises it (G35). After a failover, either site's tag can then win.
+      // Restoring a version revises it (X35). After a failover, either site's tag can then win.
       const isRestored =
         ["remove", "raiseVersion"].includes(method) &&
         version.revision !== written.copies.get(site)?.revision;
@@ -204,7 +204,7 @@ export class History {
       if (listed.some(([other]) => other === id) || !copies.delete(site)) continue;
       deletedAt.add(site);
       if (replication?.isReplica) written.hasUnreplicatedRemoval = true;
-      // The source does not keep this marker, so no scrub can restore it (invariant G44).
+      // The source does not keep this marker, so no scrub can restore it (invariant X44).
       if (written.isQueuedMarker && method === "remove")
         for (const hidden of known.values())
           if (!hidden.copies.has(otherThan(site))) hidden.hasUnreplicatedRemoval = true;

@@ -531,7 +531,7 @@ test("only a replica, an empty bucket, or one with nothing but repositories, is 
   }
 });
 
-test("B30: a bucket's size counts its empty objects", async () => {
+test("P30: a bucket's size counts its empty objects", async () => {
   const site = await startSite(false);
   const measure = async () => await (await site.getSubject()).measure();
   await put(site, "/a", "");

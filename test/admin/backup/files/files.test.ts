@@ -1,4 +1,4 @@
-/** Backups and restores of file systems (invariant B25). */
+/** Backups and restores of file systems (invariant P25). */
 import { randomBytes } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import { entryPage, type SavedInode, savedInode } from "../../../../admin/backup/files/format.ts";

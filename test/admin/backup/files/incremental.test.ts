@@ -1,4 +1,4 @@
-/** Backups of file systems read only what has changed (invariant B32). */
+/** Backups of file systems read only what has changed (invariant P32). */
 import { expect, test, vi } from "vitest";
 import { formatKey } from "../../../../admin/backup/files/format.ts";
 import type { TreeReader } from "../../../../admin/repository/tree.ts";

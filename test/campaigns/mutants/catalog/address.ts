@@ -8,7 +8,7 @@ const SERVERS = "test/fs/server/server.test.ts";
 export const ADDRESS_MUTANTS: readonly Mutant[] = [
   {
     name: "address/unchecked-peers",
-    invariant: "S13: the agent cannot write into keepalived.conf.",
+    invariant: "N13: the agent cannot write into keepalived.conf.",
     file: "agent/address/keepalived-config.ts",
     find: "MAX_CANDIDATES), requireIp)",
     replace: "MAX_CANDIDATES))",
@@ -16,7 +16,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/held-without-quorum",
-    invariant: "S13: a host without the quorum gives the address up.",
+    invariant: "N13: a host without the quorum gives the address up.",
     file: "agent/address/eligibility.ts",
     find: "if (!hasQuorum)",
     replace: "if (!hasQuorum && !hasGateway)",
@@ -24,7 +24,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/held-while-cut-off",
-    invariant: "S13: a host that is cut off from an OSD gives the address up.",
+    invariant: "N13: a host that is cut off from an OSD gives the address up.",
     file: "agent/address/eligibility.ts",
     find: "reached.includes(false)",
     replace: "reached.includes(false) && !reached.includes(true)",
@@ -32,7 +32,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/watchdog-disabled",
-    invariant: "S13: a hung keeper loses the address.",
+    invariant: "N13: a hung keeper loses the address.",
     file: "agent/host/systemd.ts",
     find: "WatchdogSec=20",
     replace: "WatchdogSec=0",
@@ -40,7 +40,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/watchdog-reset-once",
-    invariant: "S13: the watchdog spares a keeper that works.",
+    invariant: "N13: the watchdog spares a keeper that works.",
     file: "agent/address/keeper.ts",
     find: "setInterval(ping,",
     replace: "setTimeout(ping,",
@@ -64,7 +64,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/spread-moves-first",
-    invariant: "S25: the first address is never claimed.",
+    invariant: "N25: the first address is never claimed.",
     file: "agent/address/spreader.ts",
     find: "address !== addresses[0]",
     replace: 'address !== ""',
@@ -72,7 +72,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/spread-oscillates",
-    invariant: "S25: a claim must make the counts more even.",
+    invariant: "N25: a claim must make the counts more even.",
     file: "agent/address/spreader.ts",
     find: "length < 2",
     replace: "length < 1",
@@ -80,7 +80,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/spread-during-move",
-    invariant: "S25: only one address moves at a time.",
+    invariant: "N25: only one address moves at a time.",
     file: "agent/address/spreader.ts",
     find: "length !== 1",
     replace: "length < 1",
@@ -88,7 +88,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/spread-undamped",
-    invariant: "S25: a host that keeps failing waits longer.",
+    invariant: "N25: a host that keeps failing waits longer.",
     file: "agent/address/spreader.ts",
     find: "2 * this.#holdDownMs",
     replace: "this.#holdDownMs",
@@ -96,7 +96,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/spread-reorders",
-    invariant: "S25: the first address stays first.",
+    invariant: "N25: the first address stays first.",
     file: "admin/cluster/endpoint.ts",
     find: "all.find((each) => each === old[0]) ?? all[0]",
     replace: "all[0]",
@@ -104,7 +104,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "address/repeats-failed-claim",
-    invariant: "S25: a failed claim is repeated only after a hold-down.",
+    invariant: "N25: a failed claim is repeated only after a hold-down.",
     file: "agent/address/spreader.ts",
     find: "if (isRepeated) {",
     replace: "if (isRepeated && false) {",

@@ -78,7 +78,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/journal-gap-ignored",
-    invariant: "C13: a gap in the journal causes a full copy.",
+    invariant: "L13: a gap in the journal causes a full copy.",
     file: "admin/recovery/catalog-copier.ts",
     find: " || !isReached(change.previous)",
     replace: "",
@@ -86,7 +86,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/journal-end-ignored",
-    invariant: "C13: the journal must reach the last change.",
+    invariant: "L13: the journal must reach the last change.",
     file: "admin/recovery/catalog-copier.ts",
     find: "isReached(to.digest) ?",
     replace: "to.digest ?",
@@ -94,7 +94,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/copy-loses-renamed-record",
-    invariant: "C13: a renamed record stays in the backup.",
+    invariant: "L13: a renamed record stays in the backup.",
     file: "admin/recovery/catalog-copier.ts",
     find: "!hasRemovals || ",
     replace: "!hasRemovals || round === 1 || ",
@@ -105,7 +105,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/backup-checksum-ignored",
-    invariant: "C13: a missing or outdated partition is detected.",
+    invariant: "L13: a missing or outdated partition is detected.",
     file: "admin/recovery/catalog-backup.ts",
     find: "expected.checksum === undefined || expected.checksum === checksum",
     replace: "checksum === checksum",
@@ -113,7 +113,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/unfinished-backup-valid",
-    invariant: "C13: an unfinished update is detected.",
+    invariant: "L13: an unfinished update is detected.",
     file: "admin/recovery/catalog-backup.ts",
     find: "isComplete(old) ? encodeHeader",
     replace: "old.isDamaged ? encodeHeader",
@@ -124,7 +124,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/conversion-loses-entries",
-    invariant: "C13: an interrupted conversion loses no entry.",
+    invariant: "L13: an interrupted conversion loses no entry.",
     file: "admin/recovery/catalog-backup.ts",
     find: "Number(right) - Number(left)",
     replace: "Number(left) - Number(right)",
@@ -135,7 +135,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/damaged-backup-unreported",
-    invariant: "C13: the use of a damaged backup is recorded as a loss.",
+    invariant: "L13: the use of a damaged backup is recorded as a loss.",
     file: "admin/check/check.ts",
     find: "if (!stored.isDamaged) return",
     replace: "if (stored.isDamaged) return",
@@ -143,7 +143,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/damaged-backup-drops-records",
-    invariant: "C13: a damaged backup does not prove that a volume is gone.",
+    invariant: "L13: a damaged backup does not prove that a volume is gone.",
     file: "admin/history/scheduler.ts",
     find: "backup.isDamaged || ",
     replace: "",
@@ -167,7 +167,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/journal-removes-keys",
-    invariant: "C13: the key store is always compared with its backup.",
+    invariant: "L13: the key store is always compared with its backup.",
     file: "admin/recovery/catalog-copier.ts",
     find: 'if (this.#source.subject.kind === "key-store") return undefined;',
     replace: "",
@@ -175,7 +175,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/backup-forgets-keys",
-    invariant: "C13: a key store that lacks a key does not replace its backup.",
+    invariant: "L13: a key store that lacks a key does not replace its backup.",
     file: "gateway/store/key-store.ts",
     find: "backup.wrapped)) return found;",
     replace: "backup.wrapped)) return found ?? backup;",
@@ -183,7 +183,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/backup-misses-restore",
-    invariant: "C13: every change of a catalog except a probe is backed up.",
+    invariant: "L13: every change of a catalog except a probe is backed up.",
     file: "client/record-catalog.ts",
     find: "names: [LAST_CHANGE_ATTRIBUTE]",
     replace: "names: []",
@@ -191,7 +191,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/backup-copies-lost-pg",
-    invariant: "C13: a catalog in a lost PG does not replace its backup.",
+    invariant: "L13: a catalog in a lost PG does not replace its backup.",
     file: "admin/recovery/catalog-copier.ts",
     find: "isComplete(stored) && isInLostPg",
     replace: "!isComplete(stored) && isInLostPg",
@@ -199,7 +199,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/backup-accepts-altered-keys",
-    invariant: "C13: altered key material does not replace its backup.",
+    invariant: "L13: altered key material does not replace its backup.",
     file: "gateway/store/key-store.ts",
     find: "equalBytes(found.wrapped, backup.wrapped)",
     replace: "found.id === backup.id",
@@ -210,7 +210,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/collects-reverted-shard",
-    invariant: "C15: stripes are not deleted while an index PG is lost.",
+    invariant: "L15: stripes are not deleted while an index PG is lost.",
     file: "gateway/store/collector.ts",
     find: "  if (client.mayHaveReverted(pool)) return;\n",
     replace: "",
@@ -221,7 +221,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/serves-client-that-missed-loss",
-    invariant: "C24: an OSD refuses a client whose map predates a loss.",
+    invariant: "L24: an OSD refuses a client whose map predates a loss.",
     file: "cluster/map/lost-pgs.ts",
     find: "loss.epoch > epoch",
     replace: "loss.epoch > epoch + 1",
@@ -229,7 +229,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/jobs-ignore-loss",
-    invariant: "C15: no job that deletes data starts while an index PG is lost.",
+    invariant: "L15: no job that deletes data starts while an index PG is lost.",
     file: "cluster/jobs/job-runner.ts",
     find: "this.#job.deletesData &&",
     replace: "!this.#job.deletesData &&",
@@ -237,7 +237,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/running-job-ignores-loss",
-    invariant: "C15: a job that deletes data is aborted when a PG is declared lost.",
+    invariant: "L15: a job that deletes data is aborted when a PG is declared lost.",
     file: "cluster/jobs/job-runner.ts",
     find: "for (const job of this.#jobs) if (isReverted || job.isAborted) job.reschedule();",
     replace: "",
@@ -245,7 +245,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/expires-reverted-versions",
-    invariant: "C15: an aborted run does not expire the versions that it has just read.",
+    invariant: "L15: an aborted run does not expire the versions that it has just read.",
     file: "gateway/jobs/lifecycle-run.ts",
     find: "this.#isStopped || !evaluate",
     replace: "this.#isPaused || !evaluate",
@@ -253,7 +253,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/copies-reverted-bucket",
-    invariant: "C15: an aborted run does not overwrite the catalog's copy of a bucket.",
+    invariant: "L15: an aborted run does not overwrite the catalog's copy of a bucket.",
     file: "gateway/jobs/catalog-update.ts",
     find: "signal.aborted ? Promise.reject(signal.reason) : ",
     replace: "",
@@ -288,7 +288,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/collects-reverted-page",
-    invariant: "C15: a page in a lost PG is not collected.",
+    invariant: "L15: a page in a lost PG is not collected.",
     file: "block/volume/maintenance.ts",
     find: "&& !volume.isRemoving) throw",
     replace: "&& volume.isRemoving) throw",
@@ -296,7 +296,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/collects-reverted-reservations",
-    invariant: "C15: file data is not deleted while a metadata PG is lost.",
+    invariant: "L15: file data is not deleted while a metadata PG is lost.",
     file: "fs/core/object-allocator.ts",
     find: "if (keys.length > 0) this.#store.throwIfReverted();",
     replace: "",
@@ -304,7 +304,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/repairs-unavailable-data",
-    invariant: "C14: a repair skips a subject that is partly unavailable.",
+    invariant: "L14: a repair skips a subject that is partly unavailable.",
     file: "admin/check/repair.ts",
     find: " && unavailable === 0",
     replace: "",
@@ -312,7 +312,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/repair-trusts-the-primary",
-    invariant: "C14: a scrub confirms an absence before it is repaired.",
+    invariant: "L14: a scrub confirms an absence before it is repaired.",
     file: "admin/check/repair.ts",
     find: "await this.#scrub(pg)",
     replace: "void pg",
@@ -320,7 +320,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/incomplete-check-clears-loss",
-    invariant: "C14: only a complete check clears a declared loss.",
+    invariant: "L14: only a complete check clears a declared loss.",
     file: "admin/check/check.ts",
     find: "isComplete && !this.#isRepairPending",
     replace: "!this.#isRepairPending",
@@ -328,7 +328,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/resume-forgets-findings",
-    invariant: "C17: a checkpoint stops at the first finding.",
+    invariant: "L17: a checkpoint stops at the first finding.",
     file: "admin/check/checkpoint.ts",
     find: "if (!isIntact()) return;",
     replace: "void isIntact;",
@@ -336,7 +336,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/resume-trusts-partial-listing",
-    invariant: "C17: after a loss, an unavailable PG stops the checkpoint.",
+    invariant: "L17: after a loss, an unavailable PG stops the checkpoint.",
     file: "admin/check/check.ts",
     find: " && !this.#mayMissReverts()",
     replace: "",
@@ -344,7 +344,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/resume-ignores-loss",
-    invariant: "C17: a new loss invalidates a checkpoint.",
+    invariant: "L17: a new loss invalidates a checkpoint.",
     file: "admin/check/checkpoint.ts",
     find: "epochs.sort()",
     replace: "epochs.slice(0, 0)",
@@ -352,7 +352,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/resume-ignores-report",
-    invariant: "C17: a subject with reported damage is not skipped.",
+    invariant: "L17: a subject with reported damage is not skipped.",
     file: "admin/check/checkpoint.ts",
     find: "subject === name",
     replace: "subject === name && false",
@@ -360,7 +360,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "admin/loss-ignores-peering",
-    invariant: "C14: an OSD is not declared lost while a PG that may need it is peering.",
+    invariant: "L14: an OSD is not declared lost while a PG that may need it is peering.",
     file: "controller/commands/osd-safety.ts",
     find: 'maySettle ? "undecided"',
     replace: 'maySettle ? "safe"',

@@ -6,7 +6,7 @@ const incremental = "test/admin/backup/buckets/incremental.test.ts";
 export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup-objects/lists-later-versions",
-    invariant: "B24: a backup undoes the changes after its time.",
+    invariant: "P24: a backup undoes the changes after its time.",
     file: "admin/backup/buckets/listing.ts",
     find: " || version.sequence > (tops.get(key) ?? Infinity)",
     replace: "",
@@ -14,7 +14,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/omits-raised-version",
-    invariant: "B24: a backup keeps a version that is raised during the run.",
+    invariant: "P24: a backup keeps a version that is raised during the run.",
     file: "osd/class/bucket-index/key-versions.ts",
     find: "recordChange(this.#omap, { version, wasCurrent: false, isRemoved: false });",
     replace: "",
@@ -22,7 +22,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/ignores-lapsed-hold",
-    invariant: "B24: a backup fails without its hold.",
+    invariant: "P24: a backup fails without its hold.",
     file: "admin/backup/buckets/listing.ts",
     find: "wholeKeys, atMs + MAX_CLOCK_SKEW_MS",
     replace: "wholeKeys, MAX_CLOCK_SKEW_MS * Infinity",
@@ -30,7 +30,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/misses-acl-change",
-    invariant: "B24: a change of an ACL shows in the listing.",
+    invariant: "P24: a change of an ACL shows in the listing.",
     file: "osd/class/bucket-index/objects.ts",
     find: "const revision = (version.revision ?? 0) + 1;",
     replace: "const revision = version.revision;",
@@ -38,7 +38,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/saves-moved-envelope",
-    invariant: "B24: ciphertext is saved only with a valid binding.",
+    invariant: "P24: ciphertext is saved only with a valid binding.",
     file: "admin/backup/buckets/source.ts",
     find: "if (metadata.envelope) checkBinding",
     replace: "if (metadata.envelope && !key) checkBinding",
@@ -46,7 +46,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/uses-own-salt",
-    invariant: "B24: an SSE-C object keeps its salt.",
+    invariant: "P24: an SSE-C object keeps its salt.",
     file: "gateway/service/encryption.ts",
     find: "strengthen(customerKey, envelope.keyVersion)",
     replace: "strengthen(customerKey)",
@@ -54,7 +54,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/replaces-object",
-    invariant: "B24: a rebuild replaces nothing.",
+    invariant: "P24: a rebuild replaces nothing.",
     file: "osd/class/bucket-index/copies.ts",
     find: "(copy.sequence ?? revision) ===",
     replace: "copy.sequence ===",
@@ -62,7 +62,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/grants-to-namesake",
-    invariant: "B24: a rebuild maps the users of ACLs.",
+    invariant: "P24: a rebuild maps the users of ACLs.",
     file: "admin/backup/buckets/rebuild.ts",
     find: "mapAcl(old, owner, mapUserId)",
     replace: "mapAcl(old, owner, String)",
@@ -70,7 +70,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/orders-by-time",
-    invariant: "B24: a rebuild keeps the order of versions.",
+    invariant: "P24: a rebuild keeps the order of versions.",
     file: "admin/backup/buckets/rebuild.ts",
     find: "Math.max(orderTimeMs, ",
     replace: "Math.max(0, ",
@@ -78,7 +78,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/trusts-key-after-gap",
-    invariant: "B24: a lost node cannot make an older version current.",
+    invariant: "P24: a lost node cannot make an older version current.",
     file: "admin/backup/buckets/reader.ts",
     find: "gap ?? items[0]",
     replace: "items[0]",
@@ -86,7 +86,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/excludes-by-marker",
-    invariant: "B24: a bucket with other data is not excluded.",
+    invariant: "P24: a bucket with other data is not excluded.",
     file: "admin/backup/buckets/subjects.ts",
     find: '"commonPrefix") return undefined;',
     replace: '"commonPrefix") continue;',
@@ -94,7 +94,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/misses-noncurrent-change",
-    invariant: "B31: a change of any version advances the stamp.",
+    invariant: "P31: a change of any version advances the stamp.",
     file: "osd/class/bucket-index/shard.ts",
     find: " || key[0] === NONCURRENT_KIND",
     replace: "",
@@ -102,7 +102,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/stamp-covers-undone-change",
-    invariant: "B31: a range has no version once its listing has undone a change.",
+    invariant: "P31: a range has no version once its listing has undone a change.",
     file: "admin/backup/buckets/listing.ts",
     find: "if (tops.size + found.size > 0) stamps?.invalidate(from, until);",
     replace: "",
@@ -110,7 +110,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/stamp-follows-listing",
-    invariant: "B31: a stamp is read before its keys are listed.",
+    invariant: "P31: a stamp is read before its keys are listed.",
     file: "admin/backup/buckets/shard-stamps.ts",
     find: "if (until > this.#end) this.#append(until, undefined);",
     replace: "",
@@ -118,7 +118,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/stamp-survives-merge",
-    invariant: "B31: a merge advances the stamp.",
+    invariant: "P31: a merge advances the stamp.",
     file: "osd/class/bucket-index/sealing.ts",
     find: "shard.advanceStamp();",
     replace: "",
@@ -126,7 +126,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/stamp-covers-expired-object",
-    invariant: "B31: a shard with an expired object has no version.",
+    invariant: "P31: a shard with an expired object has no version.",
     file: "admin/backup/buckets/shard-stamps.ts",
     find: " && (expiresAtMs ?? Infinity) > this.#atMs",
     replace: "",
@@ -134,7 +134,7 @@ export const BACKUP_OBJECT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-objects/stamp-repeats",
-    invariant: "B31: a reverted shard does not repeat a version.",
+    invariant: "P31: a reverted shard does not repeat a version.",
     file: "admin/backup/buckets/shard-stamps.ts",
     find: ", stamp?.changedMs]",
     replace: "]",

@@ -7,7 +7,7 @@ const UNLISTED = "test/gateway/replication/unlisted.test.ts";
 export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   {
     name: "backup-replica/grant-weakens-retention",
-    invariant: "G48: the default retention is a minimum.",
+    invariant: "X48: the default retention is a minimum.",
     file: "gateway/s3/handlers/replica.ts",
     find: "!hasFullControl(call)",
     replace: "hasFullControl(call)",
@@ -15,7 +15,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/released-hold-unlocks",
-    invariant: "G48: the default retention follows a legal hold.",
+    invariant: "X48: the default retention follows a legal hold.",
     file: "gateway/service/copied-state.ts",
     find: "lock?.hasLegalHold === false",
     replace: "lock === undefined",
@@ -23,7 +23,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/grant-prolongs-retention",
-    invariant: "G48: a grant's retention has a maximum.",
+    invariant: "X48: a grant's retention has a maximum.",
     file: "gateway/s3/handlers/replica.ts",
     find: "lock: granted",
     replace: "lock",
@@ -31,7 +31,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/grant-promotes",
-    invariant: "G48: a grant cannot make a replica a source.",
+    invariant: "X48: a grant cannot make a replica a source.",
     file: "gateway/service/sites.ts",
     find: 'mayConfigure || bucket.settings.has("replication")',
     replace: 'mayConfigure || bucket.settings.has("site")',
@@ -39,7 +39,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/grant-exhausts-terms",
-    invariant: "G48: a grant leaves terms for a failback.",
+    invariant: "X48: a grant leaves terms for a failback.",
     file: "gateway/service/sites.ts",
     find: "MAX_TERM >> 1",
     replace: "MAX_TERM",
@@ -47,7 +47,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/repair-ignores-etag",
-    invariant: "G49: a repair verifies the ETag.",
+    invariant: "X49: a repair verifies the ETag.",
     file: "gateway/check/data-repair.ts",
     find: "etag !== version.etag",
     replace: "false",
@@ -55,7 +55,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/repair-trusts-second-read",
-    invariant: "G49: only verified plaintext is encrypted.",
+    invariant: "X49: only verified plaintext is encrypted.",
     file: "gateway/check/data-repair.ts",
     find: "digests.set(piece, digest);",
     replace: "",
@@ -63,7 +63,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/repair-without-digest",
-    invariant: "G49: only a backup is accepted without an ETag.",
+    invariant: "X49: only a backup is accepted without an ETag.",
     file: "gateway/check/data-repair.ts",
     find: "? !isBackup :",
     replace: "? false :",
@@ -71,7 +71,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/hidden-copy-completes",
-    invariant: "G38: a copy that the target does not list fails.",
+    invariant: "X38: a copy that the target does not list fails.",
     file: "gateway/replication/unlisted.ts",
     find: "suspects.push(parent)",
     replace: "suspects.push()",
@@ -79,7 +79,7 @@ export const BACKUP_REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup-replica/scrub-accepts-hidden-copy",
-    invariant: "G38: a HEAD response does not prove that a copy is listed.",
+    invariant: "X38: a HEAD response does not prove that a copy is listed.",
     file: "gateway/replication/unlisted.ts",
     find: "parent)) return true",
     replace: "parent)) return false",

@@ -8,7 +8,7 @@ const SIMULATED = "test/sim/backup/backup.test.ts";
 export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/omitted-chunk-passes",
-    invariant: "B21: The restore test compares the sample with the source.",
+    invariant: "P21: The restore test compares the sample with the source.",
     file: "admin/backup/subjects/proof.ts",
     find: "?? new Uint8Array(data.byteLength)",
     replace: "?? data",
@@ -16,7 +16,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/protected-without-proof",
-    invariant: "B21: A subject is protected only after a restore test.",
+    invariant: "P21: A subject is protected only after a restore test.",
     file: "admin/backup/status.ts",
     find: "proofAgeMs === undefined",
     replace: "proofAgeMs === -1",
@@ -24,7 +24,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/partial-hides-complete",
-    invariant: "B11: A partial backup hides no complete one.",
+    invariant: "P11: A partial backup hides no complete one.",
     file: "admin/repository/listing.ts",
     find: "findFinished(candidates)",
     replace: "candidates.at(-1)",
@@ -32,7 +32,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/emptied-bucket-excluded",
-    invariant: "B24: A bucket that has a backup stays covered.",
+    invariant: "P24: A bucket that has a backup stays covered.",
     file: "admin/backup/subjects.ts",
     find: " || scope?.results?.get(id)?.newestMs",
     replace: "",
@@ -40,7 +40,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/protected-without-remote",
-    invariant: "B21: Nothing is protected while the remote is unusable.",
+    invariant: "P21: Nothing is protected while the remote is unusable.",
     file: "admin/backup/status.ts",
     find: 'state: "behind", detail: failure',
     replace: "detail: failure",
@@ -48,7 +48,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-slice-reuses-id",
-    invariant: "B29: Each manifest has a new ID.",
+    invariant: "P29: Each manifest has a new ID.",
     file: "admin/backup/series-updater.ts",
     find: "await ledger.takeId(series, id)",
     replace: "ledger.id",
@@ -64,7 +64,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-starves-first-backups",
-    invariant: "B30: Incremental backups cannot take all turns.",
+    invariant: "P30: Incremental backups cannot take all turns.",
     file: "admin/backup/run-order.ts",
     find: "leadMs < MAX_INCREMENTAL_LEAD * intervalMs",
     replace: "leadMs < Infinity * MAX_INCREMENTAL_LEAD",
@@ -72,7 +72,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-ignores-empty-items",
-    invariant: "B30: A tree of many empty objects or files does not count as small.",
+    invariant: "P30: A tree of many empty objects or files does not count as small.",
     file: "admin/backup/subjects/provider.ts",
     find: "Math.max(bytes, itemCount * MIN_ITEM_BYTES)",
     replace: "Math.min(bytes, itemCount * MIN_ITEM_BYTES)",
@@ -83,7 +83,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-opens-everything",
-    invariant: "B30: The number of open backups is bounded.",
+    invariant: "P30: The number of open backups is bounded.",
     file: "admin/backup/run-order.ts",
     find: "MAX_OPEN_TASKS - open.length",
     replace: "MAX_OPEN_TASKS",
@@ -91,7 +91,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-never-pauses",
-    invariant: "B30: A long backup lets the others keep their schedule.",
+    invariant: "P30: A long backup lets the others keep their schedule.",
     file: "admin/backup/series-updater.ts",
     find: "await job.pause?.();",
     replace: "",
@@ -99,7 +99,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-never-ends",
-    invariant: "B30: A run ends even if its backups outlast the interval.",
+    invariant: "P30: A run ends even if its backups outlast the interval.",
     file: "admin/backup/run-queue.ts",
     find: "mustContinue ? [] : this.#lateIds",
     replace: "mustContinue || tasks.length > 0 ? [] : this.#lateIds",
@@ -107,7 +107,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-two-writers",
-    invariant: "B29: A subject waits for the backup of its namesake.",
+    invariant: "P29: A subject waits for the backup of its namesake.",
     file: "admin/backup/run-plan.ts",
     find: "round.queuedNames.has(name)",
     replace: "round.queuedNames.has(id)",
@@ -115,7 +115,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-retires-open-series",
-    invariant: "B29: A series is not retired while its backup is open.",
+    invariant: "P29: A series is not retired while its backup is open.",
     file: "admin/backup/run-plan.ts",
     find: "[...namesById.values(), ...queued.map(({ name }) => name)]",
     replace: "[...namesById.values()]",
@@ -123,7 +123,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-retires-open-shared-series",
-    invariant: "B33: A shared series is not retired while a queued backup may upload to it.",
+    invariant: "P33: A shared series is not retired while a queued backup may upload to it.",
     file: "admin/backup/run-plan.ts",
     find: "[...covered, ...queued]",
     replace: "covered",
@@ -131,7 +131,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-marker-before-hold",
-    invariant: "A10: A timeline marker follows the holds of each round.",
+    invariant: "P10: A timeline marker follows the holds of each round.",
     file: "admin/backup/run.ts",
     find: "this.#updater.expireTimeline();",
     replace: "",
@@ -139,7 +139,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/run-timeline-per-slice",
-    invariant: "B20: All slices of a backup have the same scope.",
+    invariant: "P20: All slices of a backup have the same scope.",
     file: "admin/backup/series-updater.ts",
     find: "(timeline ??= this.#getTimeline(job))",
     replace: "timeline ?? this.#getTimeline(job)",

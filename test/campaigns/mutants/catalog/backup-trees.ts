@@ -6,7 +6,7 @@ const INCREMENTAL = "test/admin/backup/files/incremental.test.ts";
 export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/change-ignored",
-    invariant: "B25: A changed inode is read again.",
+    invariant: "P25: A changed inode is read again.",
     file: "admin/backup/files/source.ts",
     find: "change: changeOf(inode)",
     replace: "change: BigInt.asUintN(64, inode.mtimeNs)",
@@ -14,7 +14,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-inode-omitted",
-    invariant: "B25: A lost inode is a flawed item.",
+    invariant: "P25: A lost inode is a flawed item.",
     file: "admin/backup/files/source.ts",
     find: "count + this.#unlinked.size >= inodeCount",
     replace: "count >= Math.min(0, inodeCount)",
@@ -22,7 +22,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/journaled-segment-trusted",
-    invariant: "B32: A segment with changes in the journal has no version.",
+    invariant: "P32: A segment with changes in the journal has no version.",
     file: "fs/core/snapshot-source.ts",
     find: " && !journaled.has(segment)",
     replace: " && journaled.size >= 0",
@@ -30,7 +30,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/later-checkpoint-trusted",
-    invariant: "B32: A segment that was written after the snapshot has no version.",
+    invariant: "P32: A segment that was written after the snapshot has no version.",
     file: "fs/core/snapshot-source.ts",
     find: "mark.nextStamp <= id",
     replace: "id > 0",
@@ -38,7 +38,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/unreadable-segment-trusted",
-    invariant: "B32: A segment that could not be read is listed again.",
+    invariant: "P32: A segment that could not be read is listed again.",
     file: "admin/backup/files/source.ts",
     find: "page === undefined || ",
     replace: "",
@@ -46,7 +46,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-extent-omitted",
-    invariant: "B25: A lost extent is a flawed item.",
+    invariant: "P25: A lost extent is a flawed item.",
     file: "admin/backup/files/source.ts",
     find: "total < usedBytes || ",
     replace: "",
@@ -54,7 +54,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-extent-is-hole",
-    invariant: "B25: A lost extent does not read as zeros.",
+    invariant: "P25: A lost extent does not read as zeros.",
     file: "admin/backup/files/loader.ts",
     find: "usedBytes, hasLostExtents });",
     replace: "usedBytes });",
@@ -62,7 +62,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-names-deleted",
-    invariant: "B25: A restore does not delete the files whose entries are lost.",
+    invariant: "P25: A restore does not delete the files whose entries are lost.",
     file: "admin/backup/files/loader.ts",
     find: "parent, hasLostEntries }",
     replace: "parent }",
@@ -70,7 +70,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/local-extent-trusted",
-    invariant: "B25: An extent from the destination has the backup's digest.",
+    invariant: "P25: An extent from the destination has the backup's digest.",
     file: "admin/backup/files/local-copies.ts",
     find: " && repository.digest(data, directory) === digest",
     replace: "",
@@ -78,7 +78,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/restore-not-fenced",
-    invariant: "B25: A restore fences its predecessor.",
+    invariant: "P25: A restore fences its predecessor.",
     file: "admin/backup/files/fill.ts",
     find: "seen.owner ? await blocklist(seen.owner.client) : ",
     replace: "",
@@ -86,7 +86,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/incomplete-files-opened",
-    invariant: "B25: No server opens a file system during its restore.",
+    invariant: "P25: No server opens a file system during its restore.",
     file: "fs/catalog/record.ts",
     find: " && !isRestoring(entry)",
     replace: "",
@@ -94,7 +94,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/staging-lock-ignored",
-    invariant: "B25: A backup run removes no staging file system that is in use.",
+    invariant: "P25: A backup run removes no staging file system that is in use.",
     file: "admin/backup/files/staging.ts",
     find: " || lock.ephemeralOwner !== client.sessionId",
     replace: "",

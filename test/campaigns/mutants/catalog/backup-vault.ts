@@ -9,7 +9,7 @@ const HIDDEN_KEY = "test/admin/backup/hidden-key.process.test.ts";
 export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/lost-node-skipped",
-    invariant: "B19: An unreadable node appears as a gap.",
+    invariant: "P19: An unreadable node appears as a gap.",
     file: "admin/repository/tree.ts",
     find: '(await this.readLeaf(leaf)) ?? [createGap(leaf.from ?? "")]',
     replace: "(await this.readLeaf(leaf)) ?? []",
@@ -17,7 +17,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/scope-ignored",
-    invariant: "B20: Values are compared only within a scope.",
+    invariant: "P20: Values are compared only within a scope.",
     file: "admin/repository/writer.ts",
     find: "base?.tree?.scope !== scope",
     replace: "base?.tree === undefined",
@@ -25,7 +25,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-pack-reused",
-    invariant: "B20: A tree reuses only intact chunks.",
+    invariant: "P20: A tree reuses only intact chunks.",
     file: "admin/repository/writer.ts",
     find: "intact, lostCount > 0",
     replace: "entries ?? [], lostCount > 0",
@@ -33,7 +33,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/version-ignored",
-    invariant: "B28: A changed range is compared.",
+    invariant: "P28: A changed range is compared.",
     file: "admin/repository/tree-writer.ts",
     find: "[from, until, version]",
     replace: "[from, until]",
@@ -41,7 +41,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/copied-leaf-trusted",
-    invariant: "B28: Only a compared leaf gets a token.",
+    invariant: "P28: Only a compared leaf gets a token.",
     file: "admin/repository/tree-writer.ts",
     find: "resumeKey !== undefined && (until",
     replace: 'resumeKey === "" && (until',
@@ -49,7 +49,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/leaf-of-other-scope-kept",
-    invariant: "B28: Versions are compared only within a scope.",
+    invariant: "P28: Versions are compared only within a scope.",
     file: "admin/repository/base-cursor.ts",
     find: 'if (this.#trust !== "unchanged") return undefined;',
     replace: "",
@@ -57,7 +57,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-blob-of-leaf-kept",
-    invariant: "B28: A leaf is taken over only with all its chunks.",
+    invariant: "P28: A leaf is taken over only with all its chunks.",
     file: "admin/repository/chunk-heap.ts",
     find: 'if (this.rate(position) === "lost") return "lost";',
     replace: 'if (position < 0) return "lost";',
@@ -65,7 +65,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/blobs-of-leaf-pruned",
-    invariant: "B28: The chunks of a leaf that is taken over stay in the indexes.",
+    invariant: "P28: The chunks of a leaf that is taken over stay in the indexes.",
     file: "admin/repository/tree-builder.ts",
     find: "    this.#options.heap.useLeaf(summary);\n",
     replace: "",
@@ -73,7 +73,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/leaves-never-compared",
-    invariant: "B28: Each leaf is compared once per retention.",
+    invariant: "P28: Each leaf is compared once per retention.",
     file: "admin/repository/tree-writer.ts",
     find: " || this.#slice.isComparisonDue(key)",
     replace: "",
@@ -81,7 +81,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/old-children-kept",
-    invariant: "B28: The children of a changed item are all compared.",
+    invariant: "P28: The children of a changed item are all compared.",
     file: "admin/repository/tree-writer.ts",
     find: "this.#base.isReplaced(key) || ",
     replace: "",
@@ -89,7 +89,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lost-parent-unmarked",
-    invariant: "B20: Children that are cut short by the loss of their parent end with a gap.",
+    invariant: "P20: Children that are cut short by the loss of their parent end with a gap.",
     file: "admin/repository/tree-writer.ts",
     find: ", source.isChild?.(key));",
     replace: ");",
@@ -97,7 +97,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/lock-not-extended",
-    invariant: "B22: A shared chunk is locked for each backup's retention.",
+    invariant: "P22: A shared chunk is locked for each backup's retention.",
     file: "admin/repository/locks.ts",
     find: "untilMs > minMs",
     replace: "untilMs > minMs - this.#keepMs",
@@ -105,7 +105,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/refused-lock-counts",
-    invariant: "B22: A backup counts only once it is locked.",
+    invariant: "P22: A backup counts only once it is locked.",
     file: "admin/repository/locks.ts",
     find: "(await this.#store.readLock(name, versionId)) >= untilMs",
     replace: "untilMs > 0",
@@ -113,7 +113,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/forged-version-locked",
-    invariant: "B22: The locked version is the one that the index records.",
+    invariant: "P22: The locked version is the one that the index records.",
     file: "admin/repository/locks.ts",
     find: "if (recordedEtag !== undefined && recordedEtag !== version.etag) continue;",
     replace: "",
@@ -121,7 +121,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/any-date-trusted",
-    invariant: "B22: One wrong clock cannot lock data for years.",
+    invariant: "P22: One wrong clock cannot lock data for years.",
     file: "admin/repository/s3-store.ts",
     find: "<= MAX_CLOCK_SKEW_MS",
     replace: "<= MAX_CLOCK_SKEW_MS * Infinity",
@@ -129,7 +129,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/inventory-pruned-early",
-    invariant: "B22: A newer version does not expire a good one.",
+    invariant: "P22: A newer version does not expire a good one.",
     file: "admin/repository/locks.ts",
     find: "successor.modifiedMs < expiredMs",
     replace: "expiredMs > 0",
@@ -137,7 +137,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/later-version-restored",
-    invariant: "B23: A restore ignores versions after its time.",
+    invariant: "P23: A restore ignores versions after its time.",
     file: "admin/repository/as-of.ts",
     find: "modifiedMs < this.#timeMs",
     replace: "this.#timeMs > 0",
@@ -145,7 +145,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/forged-chunk-restored",
-    invariant: "B11: A chunk must have the hash in its name.",
+    invariant: "P11: A chunk must have the hash in its name.",
     file: "admin/repository/repository.ts",
     find: "data && matches(data)",
     replace: "data",
@@ -153,7 +153,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/overwritten-manifest-restored",
-    invariant: "B23: A restore refuses a manifest whose versions differ.",
+    invariant: "P23: A restore refuses a manifest whose versions differ.",
     file: "admin/repository/as-of.ts",
     find: "!this.#allowsConflicts",
     replace: "this.#allowsConflicts",
@@ -161,7 +161,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/hidden-key-redirected",
-    invariant: "B22: A gateway cannot send the backups' key to another server.",
+    invariant: "P22: A gateway cannot send the backups' key to another server.",
     file: "gateway/remotes/remote-store.ts",
     find: "[name, url, ca]",
     replace: "[name, url.length, ca]",
@@ -169,7 +169,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/shared-remote-accepted",
-    invariant: "B22: A new schedule refuses a key that gateways need.",
+    invariant: "P22: A new schedule refuses a key that gateways need.",
     file: "admin/backup/enable.ts",
     find: "if (exposure === undefined) return;",
     replace: 'if (exposure !== "") return;',
@@ -177,7 +177,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/reserved-remote-shared",
-    invariant: "B22: Replication and grants cannot use the backups' remote.",
+    invariant: "P22: Replication and grants cannot use the backups' remote.",
     file: "admin/s3/remotes.ts",
     find: "if (isKeyHidden) throw",
     replace: 'if (isKeyHidden && name === "") throw',
@@ -185,7 +185,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/hidden-key-duplicated",
-    invariant: "B22: No other remote exposes the backups' key.",
+    invariant: "P22: No other remote exposes the backups' key.",
     file: "admin/s3/remotes.ts",
     find: "isKeyHidden === remote.isKeyHidden",
     replace: "isKeyHidden || !remote.isKeyHidden",

@@ -6,7 +6,7 @@ const clones = "test/admin/backup/clones.test.ts";
 export const BACKUP_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/changed-object-reused",
-    invariant: "B11: A backup does not reuse an object that has changed on the remote.",
+    invariant: "P11: A backup does not reuse an object that has changed on the remote.",
     file: "admin/repository/chunk-plan.ts",
     find: "holder?.listed.get(name) === etag",
     replace: "holder?.listed.has(name) === true",
@@ -14,7 +14,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/garbage-reused",
-    invariant: "B12: A backup never refers to an object that its predecessor has dropped.",
+    invariant: "P12: A backup never refers to an object that its predecessor has dropped.",
     file: "admin/repository/image-writer.ts",
     find: "numberOf(name) > baseId",
     replace: "numberOf(name) > 0",
@@ -22,7 +22,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/scrub-stands-still",
-    invariant: "B11: Consecutive backups verify every chunk that they reuse.",
+    invariant: "P11: Consecutive backups verify every chunk that they reuse.",
     file: "admin/repository/writer.ts",
     find: "(scrubCycle && hasScrubbed ? 1 : 0)",
     replace: "0",
@@ -30,7 +30,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/unconfirmed-base-pruned",
-    invariant: "B12: Only a manifest whose writer kept the lock decides what is pruned.",
+    invariant: "P12: Only a manifest whose writer kept the lock decides what is pruned.",
     file: "admin/repository/writer.ts",
     find: " || !isBaseConfirmed",
     replace: "",
@@ -38,7 +38,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/rollback-unnoticed",
-    invariant: "A10: A catalog that has missed a backup starts a new timeline.",
+    invariant: "P10: A catalog that has missed a backup starts a new timeline.",
     file: "admin/repository/rollback-marker.ts",
     find: " && readValue(KEY).includes(Buffer.from(remote))",
     replace: "",
@@ -46,7 +46,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/late-marker-trusted",
-    invariant: "A10: A delayed upload of a marker does not hide a rollback.",
+    invariant: "P10: A delayed upload of a marker does not hide a rollback.",
     file: "admin/repository/rollback-marker.ts",
     find: " && highest === known",
     replace: "",
@@ -54,7 +54,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/catalog-repair-ignored",
-    invariant: "A10: A backup trusts no object name from before a catalog repair.",
+    invariant: "P10: A backup trusts no object name from before a catalog repair.",
     file: "admin/backup/subjects/volume-images.ts",
     find: "[repair?.layer, ",
     replace: "[undefined, ",
@@ -62,7 +62,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/retention-shortened",
-    invariant: "A11: A backup keeps the retention that it was made with.",
+    invariant: "P35: A backup keeps the retention that it was made with.",
     file: "admin/repository/writer.ts",
     find: "Math.max(keepMs, retention.keepMs)",
     replace: "retention.keepMs",
@@ -70,7 +70,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/shared-series-forgotten",
-    invariant: "B33: A shared series stays for as long as a kept backup refers to it.",
+    invariant: "P33: A shared series stays for as long as a kept backup refers to it.",
     file: "admin/repository/shared-series.ts",
     find: "kept.id >= firstId && kept.id <= lastId",
     replace: "kept.id > lastId && kept.id >= firstId",
@@ -78,7 +78,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/shared-series-behind-damage",
-    invariant: "B33: No shared series is retired while a manifest cannot be read.",
+    invariant: "P33: No shared series is retired while a manifest cannot be read.",
     file: "admin/repository/shared-series.ts",
     find: "if (damaged.length > 0) return [];",
     replace: "if (damaged.length < 0) return [];",
@@ -86,7 +86,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/retired-chunk-reused",
-    invariant: "B33: A backup reuses nothing that a shared series had when it was retired.",
+    invariant: "P33: A backup reuses nothing that a shared series had when it was retired.",
     file: "admin/repository/image-writer.ts",
     find: "this.#surveyPage(series, retirement, page)",
     replace: "this.#surveyPage(series, retirement && undefined, page)",
@@ -94,7 +94,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/parent-trusted",
-    invariant: "B34: A restored clone inherits only data that has its backup's hash.",
+    invariant: "P34: A restored clone inherits only data that has its backup's hash.",
     file: "admin/repository/series.ts",
     find: "local && object.name.endsWith(this.repository.digest(local, scope))",
     replace: "local && scope",
@@ -102,7 +102,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/parent-shows-through",
-    invariant: "B34: A restored clone has zeros where its backup has no chunks.",
+    invariant: "P34: A restored clone has zeros where its backup has no chunks.",
     file: "admin/backup/subjects/volume-images.ts",
     find: "if (last > first) yield",
     replace: "if (last < first) yield",
@@ -110,7 +110,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backup/sequencer-reused",
-    invariant: "A10: Notification sequencers follow the clock.",
+    invariant: "P10: Notification sequencers follow the clock.",
     file: "osd/class/bucket-index/events.ts",
     find: "nextSequence(true)",
     replace: "nextSequence()",

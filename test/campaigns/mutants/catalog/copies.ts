@@ -6,7 +6,7 @@ const test = "test/gateway/service/copies.test.ts";
 export const COPY_MUTANTS: readonly Mutant[] = [
   {
     name: "copies/failover-keeps-counter",
-    invariant: "G32: writes after a failover sort above those of the old site.",
+    invariant: "X32: writes after a failover sort above those of the old site.",
     file: "osd/class/bucket-index/shard.ts",
     find: "sequenceFloorAt(term,",
     replace: "sequenceFloorAt(0 * term,",
@@ -14,7 +14,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/reverted-counter-reused",
-    invariant: "G32: writes to a reverted shard sort above the versions that it lost.",
+    invariant: "X32: writes to a reverted shard sort above the versions that it lost.",
     file: "osd/class/bucket-index/shard.ts",
     find: "context.time.earliestMs)",
     replace: "0 * context.time.earliestMs)",
@@ -25,7 +25,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/ordered-by-arrival",
-    invariant: "G33: a late copy does not displace a newer version.",
+    invariant: "X33: a late copy does not displace a newer version.",
     file: "osd/class/bucket-index/copies.ts",
     find: "await chooseSequence(omap, versions, copy)",
     replace: "versions.nextSequence(0)",
@@ -33,7 +33,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/post-edits-in-place",
-    invariant: "G33: a Swift POST in a replicated bucket adds a version.",
+    invariant: "X33: a Swift POST in a replicated bucket adds a version.",
     file: "gateway/swift/put-object.ts",
     find: "readSite(current) ?? readReplication(current)",
     replace: "readSite(bucket) ?? readReplication(bucket)",
@@ -41,7 +41,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/retry-duplicates",
-    invariant: "G33: a repeated copy adds no version.",
+    invariant: "X33: a repeated copy adds no version.",
     file: "osd/class/bucket-index/copies.ts",
     find: "if (existing !== undefined) {",
     replace: "if (existing?.isNull) {",
@@ -49,7 +49,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/old-revision-applies",
-    invariant: "G33: a delayed copy does not undo a later change.",
+    invariant: "X33: a delayed copy does not undo a later change.",
     file: "osd/class/bucket-index/copies.ts",
     find: "revision < oldRevision",
     replace: "false",
@@ -57,7 +57,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/retention-shortened",
-    invariant: "G33: a copy never shortens retention.",
+    invariant: "X33: a copy never shortens retention.",
     file: "client/class/bucket-index/index-values.ts",
     find: "if (copied.untilMs < old.untilMs) return old;",
     replace: "",
@@ -65,7 +65,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/acknowledges-any-revision",
-    invariant: "G34: a change that commits during a transfer stays pending.",
+    invariant: "X34: a change that commits during a transfer stays pending.",
     file: "osd/class/bucket-index/pending.ts",
     find: " && revision === (version.revision ?? 0)",
     replace: "",
@@ -73,7 +73,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/backfill-skips-completed",
-    invariant: "G34: a new epoch queues the versions that an earlier target received.",
+    invariant: "X34: a new epoch queues the versions that an earlier target received.",
     file: "osd/class/bucket-index/pending.ts",
     find: "delivery?.epoch === epoch) continue",
     replace: "delivery !== undefined) continue",
@@ -81,7 +81,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/pending-version-expires",
-    invariant: "G35: lifecycle rules wait for replication.",
+    invariant: "X35: lifecycle rules wait for replication.",
     file: "osd/class/bucket-index/expiration.ts",
     find: 'status === "PENDING" || ',
     replace: "",
@@ -89,7 +89,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "copies/merged-lock-dropped",
-    invariant: "G34: the old site's unsent lock reaches the new source.",
+    invariant: "X34: the old site's unsent lock reaches the new source.",
     file: "gateway/s3/handlers/replica.ts",
     find: "{ ...limited, revision: 0 }",
     replace: "{ ...limited, revision: 0, lock: undefined }",

@@ -3,7 +3,7 @@ import type { Mutant } from "../mutant.ts";
 export const DEVICE_MUTANTS: readonly Mutant[] = [
   {
     name: "devices/formats-signature",
-    invariant: "S30: a device with a signature is never formatted.",
+    invariant: "N30: a device with a signature is never formatted.",
     file: "agent/devices/block-device.ts",
     find: "if (signature !== undefined)",
     replace: 'if (signature?.type === "gpt")',
@@ -11,7 +11,7 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "devices/answer-covers-later-steps",
-    invariant: "S30: an answer confirms only the devices that the prompt showed.",
+    invariant: "N30: an answer confirms only the devices that the prompt showed.",
     file: "cli/args/subcommand.ts",
     find: "if (flags.confirmed !== undefined) delete flags.yes;",
     replace: "",
@@ -19,7 +19,7 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "devices/rotation-drops-secrets",
-    invariant: "S31: the current key opens a disk that missed rotations.",
+    invariant: "N31: the current key opens a disk that missed rotations.",
     file: "cluster/auth/secrets.ts",
     find: ".slice(1 - MAX_KEY_GENERATIONS)",
     replace: ".slice(-1)",
@@ -27,7 +27,7 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "devices/key-for-any-host",
-    invariant: "S31: a token opens only its own host's disks.",
+    invariant: "N31: a token opens only its own host's disks.",
     file: "cluster/auth/disk-keys.ts",
     find: 'shared, "", label,',
     replace: 'shared, "", label.replace(seal.host, ""),',
@@ -35,7 +35,7 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "devices/untested-slot",
-    invariant: "S31: a new key slot is tested before the old key is given up.",
+    invariant: "N31: a new key slot is tested before the old key is given up.",
     file: "agent/devices/luks.ts",
     find: "this.findSeal(key), { slot, ...seal }",
     replace: "seal, seal",
@@ -43,7 +43,7 @@ export const DEVICE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "devices/erases-while-degraded",
-    invariant: "S32: a disk is erased only while every PG is clean.",
+    invariant: "N32: a disk is erased only while every PG is clean.",
     file: "agent/devices/erase.ts",
     find: "pgStates.every(",
     replace: "pgStates.some(",

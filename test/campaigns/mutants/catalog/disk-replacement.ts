@@ -55,7 +55,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk-replacement/helper-takes-bind-mount",
-    invariant: "S11: the helper hands over only a whole file system.",
+    invariant: "N11: the helper hands over only a whole file system.",
     file: "agent/disks/helper.ts",
     find: 'mount.subtree !== "/"',
     replace: "false",
@@ -63,7 +63,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk-replacement/helper-takes-used-disk",
-    invariant: "S11: the helper hands over only an empty file system.",
+    invariant: "N11: the helper hands over only an empty file system.",
     file: "agent/disks/helper.ts",
     find: "names.every(",
     replace: "names.some(",

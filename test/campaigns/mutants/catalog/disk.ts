@@ -6,7 +6,7 @@ const STORE_TEST = "test/osd/store/damaged-files.test.ts";
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: "disk/creates-missing-database",
-    invariant: "R8: an OSD that has an ID creates no part of its store.",
+    invariant: "D8: an OSD that has an ID creates no part of its store.",
     file: "osd/daemon/directory-disk.ts",
     find: "create: osd === undefined",
     replace: "create: true",
@@ -14,7 +14,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/opens-without-log",
-    invariant: "R8: the log that the manifest names must exist.",
+    invariant: "D8: the log that the manifest names must exist.",
     file: "cluster/kv/level-manifest.ts",
     find: "!names.has(log)",
     replace: "false",
@@ -22,7 +22,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/repairs-truncated-manifest",
-    invariant: "R8: tables that a truncated manifest omits are not deleted.",
+    invariant: "D8: tables that a truncated manifest omits are not deleted.",
     file: "cluster/kv/level-repair.ts",
     find: "!hasUnlisted || isExplained",
     replace: "missing.length > 0",
@@ -30,7 +30,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/fsck-opens-original",
-    invariant: "R8: fsck changes nothing.",
+    invariant: "D8: fsck changes nothing.",
     file: "osd/store/offline-store.ts",
     find: "copy ?? options",
     replace: "options",
@@ -38,7 +38,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/repairs-without-counting",
-    invariant: "R9: a repair is recorded before it drops records.",
+    invariant: "D9: a repair is recorded before it drops records.",
     file: "cluster/kv/level-store.ts",
     find: "await beforeRepair?.(problem);",
     replace: "beforeRepair?.(problem).catch(() => {});",
@@ -46,7 +46,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/repairs-without-guards",
-    invariant: "R9: metadata is dropped only if guards reveal the loss.",
+    invariant: "D9: metadata is dropped only if guards reveal the loss.",
     file: "osd/store/level-object-store.ts",
     find: "hasGuards || this.#options.verifyAll",
     replace: "true",
@@ -54,7 +54,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/ignores-commit-mark",
-    invariant: "R9: a damaged committed entry is not taken for a torn one.",
+    invariant: "D9: a damaged committed entry is not taken for a torn one.",
     file: "osd/store/journal.ts",
     find: "file.commitMark ?? 0",
     replace: "0",
@@ -62,7 +62,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/full-replica-stays-silent",
-    invariant: "R10: an OSD tells its peers as soon as it reaches its limit.",
+    invariant: "D10: an OSD tells its peers as soon as it reaches its limit.",
     file: "osd/daemon/failsafe.ts",
     find: "this.#isFull && !wasFull",
     replace: "false",
@@ -146,7 +146,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/recovers-onto-full-osd",
-    invariant: "R10: recovery does not fill a disk.",
+    invariant: "D10: recovery does not fill a disk.",
     file: "osd/pg/recovery/recovery.ts",
     find: "|| host.isFailsafeFull(osd)",
     replace: "",
@@ -157,7 +157,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/accepts-outdated-metadata-device",
-    invariant: "R14: a store opens only with its current metadata device.",
+    invariant: "D14: a store opens only with its current metadata device.",
     file: "osd/store/metadata-device.ts",
     find: "accepted.includes(await readGenerationText(metadata))",
     replace: "accepted.length > 0",
@@ -165,7 +165,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/index-move-misses-writes",
-    invariant: "R22: the copy gets the writes made during a move.",
+    invariant: "D22: the copy gets the writes made during a move.",
     file: "osd/store/movable-index.ts",
     find: "[...records, ...missed.values()]",
     replace: "records",
@@ -173,7 +173,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/index-move-unsynced",
-    invariant: "R22: the marker is durable before the copy takes writes.",
+    invariant: "D22: the marker is durable before the copy takes writes.",
     file: "osd/store/movable-index.ts",
     find: "await syncDirectory(directory, vfs);",
     replace: "",
@@ -181,7 +181,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/index-move-unsynced-at-start",
-    invariant: "R22: a start syncs the marker that it has read.",
+    invariant: "D22: a start syncs the marker that it has read.",
     file: "osd/store/movable-index.ts",
     find: "await ignoreMissing(syncDirectory(directory, vfs));",
     replace: "void ignoreMissing;",
@@ -189,7 +189,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/index-move-ignores-failed-commit",
-    invariant: "R22: no write follows a failed commit.",
+    invariant: "D22: no write follows a failed commit.",
     file: "osd/store/movable-index.ts",
     find: "this.#stopped.abort(error);",
     replace: "",
@@ -221,7 +221,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/open-failure-unhandled",
-    invariant: "R8: a missing table fails its reads, not the process.",
+    invariant: "D8: a missing table fails its reads, not the process.",
     file: "osd/blob/file-reader.ts",
     find: "file.descriptor.catch(() => undefined);",
     replace: "void file;",
@@ -229,7 +229,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/fills-metadata-device",
-    invariant: "R10: the limit applies to both devices.",
+    invariant: "D10: the limit applies to both devices.",
     file: "osd/daemon/failsafe.ts",
     find: "Math.min(bytes,",
     replace: "Math.max(bytes,",
@@ -237,7 +237,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk/skips-deferred-index-checks",
-    invariant: "R9: every metadata table's index is verified after a start.",
+    invariant: "D9: every metadata table's index is verified after a start.",
     file: "cluster/kv/level-repair.ts",
     find: "this.#deferredTables.push(table);",
     replace: "",

@@ -61,7 +61,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "endpoint/relayed-script",
-    invariant: "S20: a stored script cannot load in the dashboard's origin.",
+    invariant: "A21: a stored script cannot load in the dashboard's origin.",
     file: "admin/api/s3-relay.ts",
     find: 'MEDIA_TYPE.exec(type)?.[0] ?? "application/octet-stream"',
     replace: "MEDIA_TYPE.exec(type)?.[0] ?? type",
@@ -69,7 +69,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "endpoint/relay-as-client",
-    invariant: "S20: policies see the browser's address.",
+    invariant: "A21: policies see the browser's address.",
     file: "gateway/http/dashboard-access.ts",
     find: "{ ...original, headers }",
     replace: "{ ...original, headers, remoteAddress: request.remoteAddress }",

@@ -8,7 +8,7 @@ const SECURITY_LOG = "test/controller/daemon/security-log.test.ts";
 export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   {
     name: "exposure/join-writes-as-root",
-    invariant: "S18: root writes in a host's directory as its owner.",
+    invariant: "N18: root writes in a host's directory as its owner.",
     file: "agent/host/setup.ts",
     find: "asUser(owner, obtainGrant)",
     replace: "obtainGrant()",
@@ -16,7 +16,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/child-can-regain-root",
-    invariant: "S18: a child process that reads another user's files cannot become root.",
+    invariant: "N18: a child process that reads another user's files cannot become root.",
     file: "cluster/kv/path-owner.ts",
     find: "process.setuid?.(uid);",
     replace: "process.seteuid?.(uid);",
@@ -24,7 +24,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/renewal-resolves-twice",
-    invariant: "S18: a renewal stays in one directory.",
+    invariant: "N18: a renewal stays in one directory.",
     file: "cluster/auth/key-file.ts",
     find: "if (isRoot()) {",
     replace: "if (Boolean(0)) {",
@@ -32,7 +32,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/budget-per-address",
-    invariant: "S19: a principal has one budget.",
+    invariant: "A20: a principal has one budget.",
     file: "cluster/base/author.ts",
     find: 'author.includes("@")',
     replace: "false",
@@ -40,7 +40,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/gateway-reports-as-admin",
-    invariant: "S19: a daemon cannot use an administrator's budget.",
+    invariant: "A20: a daemon cannot use an administrator's budget.",
     file: "controller/daemon/controller.ts",
     find: 'return "daemon";',
     replace: 'return "admin";',
@@ -48,7 +48,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/unredacted-bundle",
-    invariant: "S15: a bundle holds no secrets.",
+    invariant: "N15: a bundle holds no secrets.",
     file: "admin/doctor/bundle.ts",
     find: "name, redact(text)",
     replace: "name, text",
@@ -56,7 +56,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/bundle-follows-links",
-    invariant: "S15: a bundle holds only allowlisted files.",
+    invariant: "N15: a bundle holds only allowlisted files.",
     file: "agent/doctor/host-inspector.ts",
     find: " | constants.O_NOFOLLOW",
     replace: "",
@@ -88,7 +88,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/listen-on-every-port",
-    invariant: "S16: kelp up exposes only ports that authenticate their clients.",
+    invariant: "N16: kelp up exposes only ports that authenticate their clients.",
     file: "agent/layout/daemons.ts",
     find: "(isAuthenticated && layout.listen)",
     replace: "(layout.listen)",
@@ -96,7 +96,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/files-of-another-server",
-    invariant: "S8: a server gets only its own secrets.",
+    invariant: "N8: a server gets only its own secrets.",
     file: "agent/host/isolated-server.ts",
     find: 'if (kindOf(name) !== "gateway") return files;',
     replace: "",
@@ -104,7 +104,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/dashboard-port-of-future-monitor",
-    invariant: "S8: a server cannot take the dashboard's port.",
+    invariant: "N8: a server cannot take the dashboard's port.",
     file: "agent/host/systemd.ts",
     find: "if (!member?.hasClusterKey) return [];",
     replace: "if (!member?.serverLines) return [];",

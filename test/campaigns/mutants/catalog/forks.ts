@@ -130,7 +130,7 @@ export const FORK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "forks/removals-outrun-cleaner",
-    invariant: "R10: The writes of fork removals do not fill the disk.",
+    invariant: "D10: The writes of fork removals do not fill the disk.",
     file: "osd/store/cleaner.ts",
     find: "(isCritical || garbage",
     replace: "(isCritical && garbage",

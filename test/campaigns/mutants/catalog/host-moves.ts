@@ -6,7 +6,7 @@ const TEST = "test/agent/host/address-change.test.ts";
 export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "host-moves/shared-address",
-    invariant: "S26: no two hosts have the same address.",
+    invariant: "N26: no two hosts have the same address.",
     file: MOVES,
     find: "requireDistinctAddresses(addresses, due,",
     replace: "requireDistinctAddresses(addresses, [],",
@@ -14,7 +14,7 @@ export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "host-moves/delayed-move",
-    invariant: "S26: a move applies only to the address that it was planned from.",
+    invariant: "N26: a move applies only to the address that it was planned from.",
     file: MOVES,
     find: "hosts.get(name)?.address === from",
     replace: "hosts.get(name)?.address !== to",
@@ -22,7 +22,7 @@ export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "host-moves/unrecorded-start",
-    invariant: "S27: a moved host starts no OSD before its move is recorded.",
+    invariant: "N27: a moved host starts no OSD before its move is recorded.",
     file: "agent/host/address-startup.ts",
     find: "?.to === address",
     replace: "?.to !== undefined",
@@ -30,7 +30,7 @@ export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "host-moves/no-pause",
-    invariant: "S27: an offline move pauses backups and replication.",
+    invariant: "N27: an offline move pauses backups and replication.",
     file: MOVES,
     find: "mayBeCopy = isOffline ||",
     replace: "mayBeCopy = isOffline &&",
@@ -38,7 +38,7 @@ export const HOST_MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "host-moves/replaced-machine",
-    invariant: "S14: a replaced machine cannot move its successor's record.",
+    invariant: "N14: a replaced machine cannot move its successor's record.",
     file: "agent/host/address-change.ts",
     find: "(secretHash ?? record.secretHash) === record.secretHash",
     replace: "true",

@@ -128,7 +128,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "identity/restore-keeps-taken-name",
-    invariant: "A7: a restored user does not take a stranger's ID.",
+    invariant: "P7: a restored user does not take a stranger's ID.",
     file: "admin/backup/state/identities.ts",
     find: "localNames.has(name) ?",
     replace: "false ?",
@@ -136,7 +136,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "identity/restore-trusts-lineage",
-    invariant: "A7: a lineage alone does not transfer a replica.",
+    invariant: "P7: a lineage alone does not transfer a replica.",
     file: "admin/backup/state/bucket-plan.ts",
     find: "tokens.includes(token)",
     replace: 'token !== ""',
@@ -144,7 +144,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "identity/restore-merges-used-default",
-    invariant: "A7: a default user that is in use keeps its rights to itself.",
+    invariant: "P7: a default user that is in use keeps its rights to itself.",
     file: "admin/backup/state/identities.ts",
     find: "isUsed ? undefined : user",
     replace: "isUsed ? user : user",
@@ -152,7 +152,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "identity/restore-trusts-any-sender",
-    invariant: "A7: without a token, a replica that a stranger could have sent is not transferred.",
+    invariant: "P7: without a token, a replica that a stranger could have sent is not transferred.",
     file: "admin/backup/state/bucket-plan.ts",
     find: "id === DEFAULT_USER ||",
     replace: "id === DEFAULT_USER || id !== owner ||",

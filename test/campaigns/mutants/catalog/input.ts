@@ -99,7 +99,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "input/replicates-foreign-segments",
-    invariant: "G42: A replicated manifest names only segments that its sender can read.",
+    invariant: "X42: A replicated manifest names only segments that its sender can read.",
     file: "gateway/s3/handlers/replica.ts",
     find: "authorizeStaticSegments(call, segments)",
     replace: "authorizeStaticSegments(call, segments.slice(0, 1))",
@@ -110,7 +110,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "input/follows-undeclared-nesting",
-    invariant: "G42: A manifest reaches nested segments only if its writer was allowed to nest.",
+    invariant: "X42: A manifest reaches nested segments only if its writer was allowed to nest.",
     file: "gateway/swift/large-objects.ts",
     find: "&& !segment.sub_slo)",
     replace: "&& !segment.name)",
@@ -121,7 +121,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "input/parses-oversized-manifest",
-    invariant: "G42: A stored manifest is bounded before it is read.",
+    invariant: "X42: A stored manifest is bounded before it is read.",
     file: "gateway/swift/large-objects.ts",
     find: "size > MAX_STORED_MANIFEST_BYTES",
     replace: "size > 2 * MAX_STORED_MANIFEST_BYTES",

@@ -8,7 +8,7 @@ const CLIENT = "agent/host/join-client.ts";
 export const JOIN_MUTANTS: readonly Mutant[] = [
   {
     name: "join/repeat-changes-rack",
-    invariant: "S5: repeating a join does not change the rack.",
+    invariant: "N5: repeating a join does not change the rack.",
     file: "agent/host/admission.ts",
     find: "if (findIdByName(crush.itemNames, host) !== undefined) return;",
     replace: "",
@@ -96,7 +96,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "rejoin/any-host",
-    invariant: "S14: a token lets only its own host rejoin.",
+    invariant: "N14: a token lets only its own host rejoin.",
     file: READMISSION,
     find: "host.id !== hostId",
     replace: "hostId === -1",
@@ -104,7 +104,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "rejoin/any-osd",
-    invariant: "S14: a host adopts only its own OSDs.",
+    invariant: "N14: a host adopts only its own OSDs.",
     file: READMISSION,
     find: "findHostOsds(map, name, before)",
     replace: "map.osds",
@@ -112,7 +112,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "rejoin/missing-disk-keeps-credential",
-    invariant: "S14: a rejoin revokes all old credentials.",
+    invariant: "N14: a rejoin revokes all old credentials.",
     file: READMISSION,
     find: "...owned.map(",
     replace: "...disks.map(({ osd }) => [osd]).map(",
@@ -120,7 +120,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "rejoin/token-reused",
-    invariant: "S14: a rejoin token works once.",
+    invariant: "N14: a rejoin token works once.",
     file: READMISSION,
     find: "spending ?? client.transaction()",
     replace: "client.transaction()",
@@ -128,7 +128,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "rejoin/old-secret-yields-osds",
-    invariant: "S14: an ordinary token never yields an existing OSD.",
+    invariant: "N14: an ordinary token never yields an existing OSD.",
     file: ADMISSION,
     find: "stores.has(uuid)",
     replace: "stores.has(uuid.slice(1))",
@@ -136,7 +136,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "rejoin/unreachable-monitor",
-    invariant: "S14: recovery does not take an unreachable monitor for a stopped one.",
+    invariant: "N14: recovery does not take an unreachable monitor for a stopped one.",
     file: "agent/host/rejoin.ts",
     find: 'else if (outcome !== "ECONNREFUSED") unreachable.push(name);',
     replace: "",
@@ -144,7 +144,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "join/down-ignores-maintenance",
-    invariant: "S23: kelp down asks unless the cluster can spare the host.",
+    invariant: "N23: kelp down asks unless the cluster can spare the host.",
     file: "admin/cluster/hosts.ts",
     find: "[name, ...map.maintenance]",
     replace: "[name]",
@@ -152,7 +152,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "join/link-to-private-directory",
-    invariant: "S22: the service accepts no directory that a restart erases.",
+    invariant: "N22: the service accepts no directory that a restart erases.",
     file: "agent/host/systemd.ts",
     find: "PRIVATE_PATH.test(real) || ",
     replace: "",
@@ -163,7 +163,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "join/api-adds-any-directory",
-    invariant: "S22: an API admin can add only a disk of its own.",
+    invariant: "N22: an API admin can add only a disk of its own.",
     file: "agent/host/disk-replacement.ts",
     find: "!isDiskRoot(path, mount) ||",
     replace: "!isDiskRoot(path, mount) &&",

@@ -3,23 +3,23 @@ import type { Mutant } from "../mutant.ts";
 export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/commits-before-large-extents",
-    invariant: "R3: large extents are durable before the journal refers to them.",
+    invariant: "D3: large extents are durable before the journal refers to them.",
     file: "osd/store/sequencer.ts",
     find: "await Promise.all([written, expanded]);",
     replace: "void Promise.all([written, expanded]);",
-    killedBy: { test: "test/sim/invariants/osd-store.test.ts", title: "R3:" },
+    killedBy: { test: "test/sim/invariants/osd-store.test.ts", title: "D3:" },
   },
   {
     name: "journal/applies-metadata-before-extents",
-    invariant: "R3: journaled extents reach their database before the metadata does.",
+    invariant: "D3: journaled extents reach their database before the metadata does.",
     file: "osd/store/write-ahead-log.ts",
     find: "await extents.write(",
     replace: "void extents.write(",
-    killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "(invariant R3)" },
+    killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "(invariant D3)" },
   },
   {
     name: "journal/skips-replay",
-    invariant: "R3: startup replays the journal records that the databases lack.",
+    invariant: "D3: startup replays the journal records that the databases lack.",
     file: "osd/store/write-ahead-log.ts",
     find: "if (bodies.length > 0) {",
     replace: "if (bodies.length < 0) {",
@@ -38,7 +38,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/ignores-lost-record",
-    invariant: "R4: a journal that lost a synced record is rejected.",
+    invariant: "D4: a journal that lost a synced record is rejected.",
     file: "osd/store/write-ahead-log.ts",
     find: "if (problem !== undefined) throw meta.corruptionError(problem);",
     replace: "",
@@ -49,7 +49,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/accepts-foreign-journal",
-    invariant: "R4: a store is opened only with its own journal.",
+    invariant: "D4: a store is opened only with its own journal.",
     file: "osd/store/write-ahead-log.ts",
     find: "state.journalId !== file.id;",
     replace: "false;",
@@ -57,7 +57,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/ignores-lost-bypass",
-    invariant: "R4: replay fails if a transaction that bypassed the journal is lost.",
+    invariant: "D4: replay fails if a transaction that bypassed the journal is lost.",
     file: "osd/store/write-ahead-log.ts",
     find: "bypassCount !== state.bypassCount",
     replace: "bypassCount < 0",
@@ -68,7 +68,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/skips-extent-checksum",
-    invariant: "R4: extents are verified against their checksum when read.",
+    invariant: "D4: extents are verified against their checksum when read.",
     file: "osd/store/extent-store.ts",
     find: "=== checksum ? bytes : undefined",
     replace: "=== checksum ? bytes : bytes",
@@ -79,7 +79,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/rehashes-unverified-extent",
-    invariant: "R18: an unverified extent is sent with its stored checksum.",
+    invariant: "D18: an unverified extent is sent with its stored checksum.",
     file: "osd/store/extent-store.ts",
     find: " && cacheChecksum(bytes, extent.checksum)",
     replace: " && cacheChecksum(bytes, freshXxh64(bytes))",
@@ -90,7 +90,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/sends-unaligned-extent-unverified",
-    invariant: "R18: an unverified extent is one checksum block.",
+    invariant: "D18: an unverified extent is one checksum block.",
     file: "osd/store/extent-store.ts",
     find: "=== offset + at *",
     replace: "<= offset + at *",
@@ -101,7 +101,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/sends-several-reads-unverified",
-    invariant: "R18: unverified extents are the whole payload.",
+    invariant: "D18: unverified extents are the whole payload.",
     file: "osd/op/plan.ts",
     find: '"read").length > 1',
     replace: '"read").length > 2',
@@ -112,7 +112,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/repeats-read-unverified",
-    invariant: "R18: the OSD verifies a repeated read.",
+    invariant: "D18: the OSD verifies a repeated read.",
     file: "client/cluster-client.ts",
     find: "attempt === 1 &&",
     replace: "attempt <= 3 &&",
@@ -145,7 +145,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "journal/forgets-overlay-references",
-    invariant: "R3: removing an object frees its overlay extents too.",
+    invariant: "D3: removing an object frees its overlay extents too.",
     file: "osd/store/object-data.ts",
     find: "for (const { extent } of chunk) numbers.push(extent.number);",
     replace: "for (const { extent } of chunk.slice(0, 1)) numbers.push(extent.number);",

@@ -87,7 +87,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/rewrap-changes-material",
-    invariant: "C13: a rewrapped version has the same key material as its backup.",
+    invariant: "L13: a rewrapped version has the same key material as its backup.",
     file: "gateway/store/key-store.ts",
     find: "expected ?? material",
     replace: "material ?? expected",

@@ -3,7 +3,7 @@ import type { Mutant } from "../mutant.ts";
 export const LOSS_MUTANTS: readonly Mutant[] = [
   {
     name: "loss/shard-forgotten",
-    invariant: "C30: The replacement of a lost shard keeps an incident open.",
+    invariant: "L30: The replacement of a lost shard keeps an incident open.",
     file: "gateway/check/shards.ts",
     find: "await scan.context.recordLoss(bucketSubject(bucket), message, range);",
     replace: "void [message, range];",
@@ -11,7 +11,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/shard-replaced-first",
-    invariant: "C30: A loss is durable before the repair hides it.",
+    invariant: "L30: A loss is durable before the repair hides it.",
     file: "gateway/check/shards.ts",
     find: "await scan.context.recordLoss(bucketSubject(bucket), message, range);",
     replace: "void scan.context.recordLoss(bucketSubject(bucket), message, range).catch(() => {});",
@@ -19,7 +19,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/refill-keeps-history",
-    invariant: "C31: The history of a range starts again before the first copy.",
+    invariant: "L31: The history of a range starts again before the first copy.",
     file: "admin/check/refill.ts",
     find: "await refill.beforeAdd();",
     replace: "",
@@ -27,7 +27,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/revert-forgotten",
-    invariant: "C30: An object that survived in a lost PG counts as a loss.",
+    invariant: "L30: An object that survived in a lost PG counts as a loss.",
     file: "client/damage.ts",
     find: "if (isLost(pool, object))",
     replace: "if (isLost(pool, object) && !location)",
@@ -35,7 +35,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/damaged-list-is-empty",
-    invariant: "C30: A damaged list concerns the whole cluster.",
+    invariant: "L30: A damaged list concerns the whole cluster.",
     file: "cluster/coordination/loss-list.ts",
     find: "if (data === undefined) return {",
     replace: "if (!data?.length) return {",
@@ -43,7 +43,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/refill-ignores-range",
-    invariant: "C31: A refill covers only the lost range.",
+    invariant: "L31: A refill covers only the lost range.",
     file: "admin/backup/buckets/rebuild.ts",
     find: "listKeys(reader, request.lostRange)",
     replace: "listKeys(reader)",
@@ -51,7 +51,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/refill-undoes-delete",
-    invariant: "C31: A refill respects the deletions in the history.",
+    invariant: "L31: A refill respects the deletions in the history.",
     file: "admin/backup/buckets/rebuild.ts",
     find: "if (hasSameId && version.modifiedAtMs >= saved.modifiedAtMs) return true;",
     replace: "if (hasSameId) break;",
@@ -59,7 +59,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/forgotten-counts-as-ended",
-    invariant: "B26: Only a loss that has provably ended releases its pin.",
+    invariant: "P26: Only a loss that has provably ended releases its pin.",
     file: "admin/repository/pins.ts",
     find: "!ended.includes(recordedMs)",
     replace: "ended.includes(recordedMs)",
@@ -67,7 +67,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "loss/pinned-chunks-pruned",
-    invariant: "B26: Pruning spares the objects of a pinned backup.",
+    invariant: "P26: Pruning spares the objects of a pinned backup.",
     file: "admin/repository/series.ts",
     find: "Math.max(0, ...pinnedIds)",
     replace: "0",

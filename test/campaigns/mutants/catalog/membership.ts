@@ -94,7 +94,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "paxos/empty-members-join-restored",
-    invariant: "Empty members do not bootstrap together with a restored one (C9).",
+    invariant: "Empty members do not bootstrap together with a restored one (L9).",
     file: "monitor/paxos/bootstrap.ts",
     find: "promise.round === state.promise.round,",
     replace: "promise.round >= 0,",

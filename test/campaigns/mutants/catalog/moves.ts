@@ -4,7 +4,7 @@ import type { Mutant } from "../mutant.ts";
 export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "moves/picks-a-copy",
-    invariant: "S28: an agent does not choose between two copies of a disk.",
+    invariant: "N28: an agent does not choose between two copies of a disk.",
     file: "agent/host/disk-relocation.ts",
     find: "if (copies.length > 1) continue;",
     replace: "",
@@ -12,7 +12,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "moves/trusts-agent",
-    invariant: "S29: an agent's claim alone does not yield another host's OSD.",
+    invariant: "N29: an agent's claim alone does not yield another host's OSD.",
     file: "admin/cluster/adopt-osd.ts",
     find: "former !== host && !isConfirmed",
     replace: "false",
@@ -20,7 +20,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "moves/replaces-running-host",
-    invariant: "S14: a host that still runs is not replaced from another address.",
+    invariant: "N14: a host that still runs is not replaced from another address.",
     file: "agent/host/readmission.ts",
     find: "  const stillRunning = ",
     replace: "  if (name) return undefined;\n  const stillRunning = ",
@@ -28,7 +28,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "moves/revokes-before-check",
-    invariant: "S14: a rejoin checks its empty disks before it revokes anything.",
+    invariant: "N14: a rejoin checks its empty disks before it revokes anything.",
     file: "agent/host/disk-assignment.ts",
     find: 'await context.execute({ type: "osdReplace", osd });',
     replace: "",
@@ -36,7 +36,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "moves/chooses-uuid",
-    invariant: "S14: a host does not choose the UUIDs of its empty disks.",
+    invariant: "N14: a host does not choose the UUIDs of its empty disks.",
     file: "agent/host/disk-assignment.ts",
     find: "store && derived.includes(uuid)",
     replace: "store",

@@ -38,7 +38,7 @@ export const OLD_STORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "old-stores/keeps-format-3",
-    invariant: "R17: an OSD records format 4 before its first bulk-loaded table.",
+    invariant: "D17: an OSD records format 4 before its first bulk-loaded table.",
     file: "osd/daemon/directory-disk.ts",
     find: "return await upgradeFormat(directory, BULK_LOAD_FORMAT);",
     replace: "return await upgradeFormat(directory, BULK_LOAD_FORMAT - 1);",

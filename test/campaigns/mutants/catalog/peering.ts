@@ -24,7 +24,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "peering/skips-survivor-that-fails",
-    invariant: "C7: peering waits for a survivor that goes down before it responds.",
+    invariant: "O29: peering waits for a survivor that goes down before it responds.",
     file: "osd/pg/peering/peering.ts",
     find: " && !priorSet.probe.has(osd)",
     replace: "",
@@ -59,15 +59,15 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "peering/wiped-osd-is-survivor",
-    invariant: "C6: an OSD that lost its disk is not a survivor of earlier intervals.",
+    invariant: "O28: an OSD that lost its disk is not a survivor of earlier intervals.",
     file: "osd/pg/state/past-intervals.ts",
     find: "info.born <= first",
     replace: "true",
-    killedBy: { test: "test/sim/invariants/osd-peering.test.ts", title: "C6:" },
+    killedBy: { test: "test/sim/invariants/osd-peering.test.ts", title: "O28:" },
   },
   {
     name: "peering/recreates-existing-pg",
-    invariant: "C7: an OSD creates a PG only while the map lists it as creating.",
+    invariant: "O29: an OSD creates a PG only while the map lists it as creating.",
     file: "osd/daemon/pg-registry.ts",
     find: "of pgEntries(map.creating)",
     replace:
@@ -79,13 +79,13 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "peering/ignores-map-gap",
-    invariant: "C7: an OSD that missed trimmed map epochs treats its PGs as outdated.",
+    invariant: "O29: an OSD that missed trimmed map epochs treats its PGs as outdated.",
     file: "osd/daemon/pg-registry.ts",
     find: "before.epoch > 0;",
     replace: "before.epoch < 0;",
     killedBy: {
       test: "test/osd/pg/pg.test.ts",
-      title: "an OSD with a gap in its map history (C7)",
+      title: "an OSD with a gap in its map history (O29)",
     },
   },
   {
@@ -199,7 +199,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "peering/lost-history-given-up-unrecorded",
-    invariant: "C14: a copy without past intervals continues only after a recorded loss.",
+    invariant: "L14: a copy without past intervals continues only after a recorded loss.",
     file: "osd/pg/peering/peering.ts",
     find: "areMembersUnknown && isLossRecorded",
     replace: "areMembersUnknown",
@@ -207,7 +207,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "peering/lost-history-rules-out-osds",
-    invariant: "C14: a PG with unknown former members may need any OSD.",
+    invariant: "L14: a PG with unknown former members may need any OSD.",
     file: "osd/daemon/pg-status.ts",
     find: "primary.blocker && hasUnknownMembers(local.info)",
     replace: "false",

@@ -62,7 +62,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reads/part-unverified",
-    invariant: "R20: a partial read is verified.",
+    invariant: "D20: a partial read is verified.",
     file: "osd/store/extent-store.ts",
     find: "isComplete && verifyParts(extent.partCrcs ?? [], slice, bytes)",
     replace: "isComplete && (verifyParts([], slice, bytes) || true)",
@@ -70,7 +70,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reads/scrub-reads-parts",
-    invariant: "R20: a deep scrub verifies whole extents.",
+    invariant: "D20: a deep scrub verifies whole extents.",
     file: "osd/store/extent-store.ts",
     find: 'mode !== "stored" && ',
     replace: "",
@@ -78,7 +78,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reads/table-crc-omits-header",
-    invariant: "R17: a block's CRC is valid for LevelDB.",
+    invariant: "D17: a block's CRC is valid for LevelDB.",
     file: "osd/blob/bulk-table.ts",
     find: "blob.offset - BLOB_AT, blob.offset",
     replace: "blob.offset, blob.offset",

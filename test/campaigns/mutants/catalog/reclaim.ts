@@ -63,7 +63,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/trusts-incomplete-index",
-    invariant: "R13: the cleaner drops only blobs that are marked as deleted.",
+    invariant: "D13: the cleaner drops only blobs that are marked as deleted.",
     file: "osd/blob/partitioned-blob-store.ts",
     find: "entries.length === partition.entryCount",
     replace: "entries.length <= partition.entryCount",
@@ -71,7 +71,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/discards-committed-copy",
-    invariant: "R13: a start completes a cleaning that the index has committed.",
+    invariant: "D13: a start completes a cleaning that the index has committed.",
     file: "osd/blob/partition-recovery.ts",
     find: "await this.#vfs.rename(this.#pathOf(entry), this.#pathOf(name));\n        names.add(name);",
     replace: "await removeDirectory(this.#pathOf(entry), this.#vfs);",
@@ -79,7 +79,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/drops-intact-log",
-    invariant: "R8: an open partition without a manifest keeps the blobs in its log.",
+    invariant: "D8: an open partition without a manifest keeps the blobs in its log.",
     file: "osd/blob/partition-recovery.ts",
     find: "await this.#salvageLogs(name);",
     replace: "void this.#salvageLogs;",
@@ -87,7 +87,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/table-trusts-torn-footer",
-    invariant: "R17: a client cannot forge an index.",
+    invariant: "D17: a client cannot forge an index.",
     file: "osd/blob/bulk-table.ts",
     find: "listDataBlocks(table, this.#marker)",
     replace: "listDataBlocks(table, this.#marker.subarray(0, 1))",
@@ -95,7 +95,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/table-corrects-torn-blob",
-    invariant: "R17: a torn append is never corrected.",
+    invariant: "D17: a torn append is never corrected.",
     file: "osd/blob/bulk-table.ts",
     find: "problem === undefined ? [] : damaged",
     replace: "damaged",
@@ -103,7 +103,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/unsealed-table-opens",
-    invariant: "R17: LevelDB refuses to open an unsealed partition.",
+    invariant: "D17: LevelDB refuses to open an unsealed partition.",
     file: "osd/blob/bulk-writer.ts",
     find: '"CURRENT"',
     replace: '"LOG"',
@@ -111,7 +111,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/table-without-salt",
-    invariant: "R17: a client cannot forge a block.",
+    invariant: "D17: a client cannot forge a block.",
     file: "osd/blob/bulk-table.ts",
     find: "basename(directory)",
     replace: 'basename("1-777777777777")',
@@ -119,7 +119,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/table-ignores-gap",
-    invariant: "R17: a gap before a later append counts as a repair.",
+    invariant: "D17: a gap before a later append counts as a repair.",
     file: "osd/blob/bulk-table.ts",
     find: "startsAppend && gapAt !== undefined",
     replace: "startsAppend && gapAt === -1",
@@ -127,7 +127,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/table-written-through-link",
-    invariant: "R8: recovering a scratch copy leaves the store unchanged.",
+    invariant: "D8: recovering a scratch copy leaves the store unchanged.",
     file: "osd/blob/bulk-table.ts",
     find: ".isSymbolicLink()",
     replace: ".isSocket()",
@@ -135,7 +135,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/repair-corrects-last-append",
-    invariant: "R17: the last append is not corrected, even if an earlier one is.",
+    invariant: "D17: the last append is not corrected, even if an earlier one is.",
     file: "osd/blob/bulk-table.ts",
     find: "range.offset > lastAppendAt",
     replace: "range.offset === lastAppendAt",
@@ -143,7 +143,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/removes-unrecorded-partition",
-    invariant: "R13: a partition that has lost its record keeps its blobs.",
+    invariant: "D13: a partition that has lost its record keeps its blobs.",
     file: "osd/blob/partition-recovery.ts",
     find: "(?:ldb|log)",
     replace: "ldb",
@@ -151,7 +151,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/removes-partition-under-read",
-    invariant: "R13: a partition is removed only after earlier reads have finished.",
+    invariant: "D13: a partition is removed only after earlier reads have finished.",
     file: "osd/blob/partitioned-blob-store.ts",
     find: "await this.#readTracker.waitForEarlierReads();",
     replace: "void this.#readTracker.waitForEarlierReads();",
@@ -159,7 +159,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/partition-write-not-synced",
-    invariant: "R3: a write to the active partition is synced.",
+    invariant: "D3: a write to the active partition is synced.",
     file: "osd/blob/partitioned-blob-store.ts",
     find: "{ durable: true }",
     replace: "{ durable: false }",

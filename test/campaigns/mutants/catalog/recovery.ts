@@ -1,4 +1,4 @@
-/** Mutants of restore and disaster recovery (invariants C9 to C11). */
+/** Mutants of restore and disaster recovery (invariants L9 to C11). */
 import type { Mutant } from "../mutant.ts";
 
 const FENCE_TEST = "test/osd/daemon/recovery-fence.test.ts";

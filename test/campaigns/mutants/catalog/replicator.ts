@@ -6,7 +6,7 @@ const currentVersionTest = "test/gateway/replication/current-version.test.ts";
 export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   {
     name: "replicator/replaced-target-keeps-epoch",
-    invariant: "G38: a re-created target gets every version again.",
+    invariant: "X38: a re-created target gets every version again.",
     file: "gateway/replication/bucket-stream.ts",
     find: "current.generation + 1",
     replace: "replication.epoch",
@@ -14,7 +14,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/null-version-accepted",
-    invariant: "G38: a write that created no version does not count as a copy.",
+    invariant: "X38: a write that created no version does not count as a copy.",
     file: "gateway/replication/plain-target.ts",
     find: 'id === "null"',
     replace: 'id === ""',
@@ -22,7 +22,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/any-success-acknowledges",
-    invariant: "G38: only the target's own response acknowledges a copy.",
+    invariant: "X38: only the target's own response acknowledges a copy.",
     file: "gateway/replication/kelp-target.ts",
     find: "checkAcknowledged(response);",
     replace: "",
@@ -30,7 +30,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/old-version-stays-current",
-    invariant: "G39: the newest copy ends up as the current version.",
+    invariant: "X39: the newest copy ends up as the current version.",
     file: "gateway/replication/sender.ts",
     find: "{ isChecked: false }",
     replace: "{ isChecked: true }",
@@ -38,7 +38,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/two-tasks-per-key",
-    invariant: "G39: the versions of a key are sent one at a time.",
+    invariant: "X39: the versions of a key are sent one at a time.",
     file: "gateway/replication/scheduler.ts",
     find: "(this.#tasks.get(key) ?? previous) !== previous",
     replace: "false",
@@ -54,7 +54,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/lease-never-expires",
-    invariant: "G39: one gateway sends at a time.",
+    invariant: "X39: one gateway sends at a time.",
     file: "gateway/replication/replicator.ts",
     find: "clock.nowMs() + LEASE_MS",
     replace: "clock.nowMs() + 100 * LEASE_MS",
@@ -62,7 +62,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/restored-version-stays-hidden",
-    invariant: "G35: a restored version becomes current on a plain target.",
+    invariant: "X35: a restored version becomes current on a plain target.",
     file: "gateway/replication/plain-target.ts",
     find: "if (!version.isCurrent)",
     replace: "if (version.size > 0)",
@@ -70,7 +70,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/scrub-fights-lifecycle",
-    invariant: "G38: a scrub does not restore what the target has expired.",
+    invariant: "X38: a scrub does not restore what the target has expired.",
     file: "gateway/replication/scrub.ts",
     find: "days * dayMs",
     replace: "(days + 99) * dayMs",
@@ -78,7 +78,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/scrub-skips-history",
-    invariant: "G38: a scrub restores lost noncurrent versions.",
+    invariant: "X38: a scrub restores lost noncurrent versions.",
     file: "gateway/replication/scrub.ts",
     find: "days * dayMs",
     replace: "Math.min(days, 0) * dayMs",
@@ -86,7 +86,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/noncurrent-sentinel",
-    invariant: "G38: an expired version does not look like a replaced target.",
+    invariant: "X38: an expired version does not look like a replaced target.",
     file: "gateway/replication/bucket-stream.ts",
     find: "!isCurrent ||",
     replace: "isCurrent === undefined ||",
@@ -94,7 +94,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/scrub-queues-nothing",
-    invariant: "G38: a copy that the target has lost is sent again.",
+    invariant: "X38: a copy that the target has lost is sent again.",
     file: "gateway/replication/scrub.ts",
     find: 'state: "pending"',
     replace: 'state: "completed"',
@@ -102,7 +102,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/removed-key-stays-visible",
-    invariant: "G44: removing a key's last version hides the key at the target.",
+    invariant: "X44: removing a key's last version hides the key at the target.",
     file: "osd/class/bucket-index/key-versions.ts",
     find: "removed.isDeleteMarker && isSent",
     replace: "isSent",
@@ -110,7 +110,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/raise-expires-early",
-    invariant: "G35: a raised copy starts the noncurrent days of the version that it replaces.",
+    invariant: "X35: a raised copy starts the noncurrent days of the version that it replaces.",
     file: "osd/class/bucket-index/copies.ts",
     find: "to, receivedAtMs: shard.timestampOf(request)",
     replace: "to",
@@ -118,7 +118,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/reverted-target-unnoticed",
-    invariant: "G45: a replica that is restored from an older image gets every change again.",
+    invariant: "X45: a replica that is restored from an older image gets every change again.",
     file: "gateway/replication/bucket-stream.ts",
     find: "checkpoint < last",
     replace: "checkpoint < 0",
@@ -126,7 +126,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "replicator/lost-write-hidden",
-    invariant: "G45: a restored source does not hide the writes that it has lost.",
+    invariant: "X45: a restored source does not hide the writes that it has lost.",
     file: "gateway/replication/current-version.ts",
     find: "Date.parse(served.modified)",
     replace: "0",

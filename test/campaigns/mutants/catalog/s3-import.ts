@@ -5,7 +5,7 @@ const test = "test/gateway/import/import-bucket.test.ts";
 export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   {
     name: "s3-import/replaces-local-object",
-    invariant: "G40: an import replaces only imported versions.",
+    invariant: "X40: an import replaces only imported versions.",
     file: "osd/class/bucket-index/copies.ts",
     find: "if (!rival.isImported)",
     replace: "if (rival.modifiedAtMs > modifiedAtMs + 60_000)",
@@ -13,7 +13,7 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "s3-import/undoes-local-hold",
-    invariant: "G40: an import keeps the tags and holds that a client has set.",
+    invariant: "X40: an import keeps the tags and holds that a client has set.",
     file: "osd/class/bucket-index/copies.ts",
     find: "? !version.isImported :",
     replace: "? false :",
@@ -21,7 +21,7 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "s3-import/deletes-local-version",
-    invariant: "G40: an import deletes only imported versions.",
+    invariant: "X40: an import deletes only imported versions.",
     file: "gateway/import/import-bucket.ts",
     find: "unmatched.filter(({ indexed }) => indexed.isImported)",
     replace: "unmatched",
@@ -29,7 +29,7 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "s3-import/trusts-listing-for-deletion",
-    invariant: "G40: an import deletes a version only if the source confirms that it is gone.",
+    invariant: "X40: an import deletes a version only if the source confirms that it is gone.",
     file: "gateway/import/import-bucket.ts",
     find: "successor === undefined &&",
     replace: "successor !== undefined &&",
@@ -37,7 +37,7 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "s3-import/replaces-local-setting",
-    invariant: "G40: an import keeps a setting that was changed in Kelp.",
+    invariant: "X40: an import keeps a setting that was changed in Kelp.",
     file: "gateway/import/settings.ts",
     find: "local === imported || local === wanted",
     replace: "local !== wanted",
@@ -45,7 +45,7 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "s3-import/grant-covers-all-buckets",
-    invariant: "S17: a grant covers only the remote buckets that it names.",
+    invariant: "A19: a grant covers only the remote buckets that it names.",
     file: "gateway/remotes/remote.ts",
     find: ": bucket === buckets",
     replace: ": true",

@@ -5,7 +5,7 @@ const test = "test/gateway/s3/handlers/replica.test.ts";
 export const SITE_MUTANTS: readonly Mutant[] = [
   {
     name: "sites/writable-replica",
-    invariant: "G36: only its source changes a replica.",
+    invariant: "X36: only its source changes a replica.",
     file: "gateway/store/buckets.ts",
     find: "!isAllowedOnReplica(method.method, input)",
     replace: '!isAllowedOnReplica("putPart", input)',
@@ -13,7 +13,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sites/stream-checked-once",
-    invariant: "G36: the token is checked against the settings under which a copy commits.",
+    invariant: "X36: the token is checked against the settings under which a copy commits.",
     file: "gateway/s3/handlers/call.ts",
     find: "checkStream(current,",
     replace: "checkStream(bucket,",
@@ -21,7 +21,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sites/old-token-accepted",
-    invariant: "G37: the old source cannot undo a failover.",
+    invariant: "X37: the old source cannot undo a failover.",
     file: "gateway/service/sites.ts",
     find: "site.term], site.tokens[0])",
     replace: "site.term], site.tokens.at(-1))",

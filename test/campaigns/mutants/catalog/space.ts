@@ -179,7 +179,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/write-fills-full-replica",
-    invariant: "R10: a write does not push its object to a replica at the failsafe limit.",
+    invariant: "D10: a write does not push its object to a replica at the failsafe limit.",
     file: "osd/pg/recovery/recovery.ts",
     find: "host.isFailsafeFull(osd) && !isUndecided(",
     replace: "host.isFailsafeFull(osd) && isUndecided(",
@@ -187,7 +187,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/write-skips-needed-replica",
-    invariant: "R10: a write is stored by min_size OSDs, even if one of them is full.",
+    invariant: "D10: a write is stored by min_size OSDs, even if one of them is full.",
     file: "osd/pg/recovery/recovery.ts",
     find: "!this.backend.isReadable(object)",
     replace: "this.#context.local.missing.has(object)",
@@ -195,7 +195,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/refused-write-fills-primary",
-    invariant: "R10: a primary at the failsafe limit refuses a write before it pulls the object.",
+    invariant: "D10: a primary at the failsafe limit refuses a write before it pulls the object.",
     file: "osd/pg/client-operations.ts",
     find: "payload.byteLength === 0 ||",
     replace: "payload.byteLength >= 0 ||",
@@ -203,7 +203,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/ignores-recovery-in-flight",
-    invariant: "R10: recovery in flight counts against the limits.",
+    invariant: "D10: recovery in flight counts against the limits.",
     file: "osd/daemon/failsafe.ts",
     find: "this.#unmeasuredBytes + this.#inFlightBytes",
     replace: "this.#unmeasuredBytes",
@@ -211,7 +211,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/recovery-exceeds-capacity",
-    invariant: "R10: recovery stops at the OSD's capacity.",
+    invariant: "D10: recovery stops at the OSD's capacity.",
     file: "osd/daemon/failsafe.ts",
     find: "roomBelow(this.space, 1)",
     replace: "roomBelow(this.space, 2)",
@@ -219,7 +219,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/refused-object-keeps-space",
-    invariant: "R10: a refused object frees its earlier chunks.",
+    invariant: "D10: a refused object frees its earlier chunks.",
     file: "osd/pg/recovery/push-receiver.ts",
     find: "for (const { object } of chunks) this.#drop(object);\n    this.dropOmap();",
     replace: "this.dropOmap();",
@@ -230,7 +230,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/refusal-counts-as-corruption",
-    invariant: "R10: a refused push does not make the source corrupt.",
+    invariant: "D10: a refused push does not make the source corrupt.",
     file: "osd/pg/recovery/replicated-backend.ts",
     find: 'return result ?? "failed";',
     replace: 'return result === "complete" ? result : "failed";',
@@ -238,7 +238,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/gives-up-object-without-room",
-    invariant: "R10: an object is not given up for lack of space.",
+    invariant: "D10: an object is not given up for lack of space.",
     file: "osd/pg/recovery/unfound.ts",
     find: '!== "unfound") return undefined',
     replace: '=== "recovered") return undefined',
@@ -246,7 +246,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/revert-deletes-without-room",
-    invariant: "R10: a revert does not delete an object for lack of space.",
+    invariant: "D10: a revert does not delete an object for lack of space.",
     file: "osd/pg/recovery/replicated-backend.ts",
     find: 'if (result === "full") return "full";',
     replace: 'if (result === "full") return "unfound";',
@@ -278,7 +278,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/handover-waits-for-backfill",
-    invariant: "R10: a full primary hands its PG over before it backfills.",
+    invariant: "D10: a full primary hands its PG over before it backfills.",
     file: "osd/pg/primary.ts",
     find: "if (chooseHandover(services) !== undefined) return false;",
     replace: "",
@@ -286,7 +286,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/full-primary-keeps-pg",
-    invariant: "R10: a primary at the failsafe limit hands over a PG in which it lacks objects.",
+    invariant: "D10: a primary at the failsafe limit hands over a PG in which it lacks objects.",
     file: "osd/pg/peering/full-primary.ts",
     find: "local.missing.size === 0",
     replace: "local.missing.size >= 0",
@@ -294,7 +294,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/peering-undoes-handover",
-    invariant: "R10: peering leaves the PG with the temporary primary.",
+    invariant: "D10: peering leaves the PG with the temporary primary.",
     file: "osd/pg/peering/full-primary.ts",
     find: "primary: mapping.acting.primary",
     replace: "primary: mapping.up.primary",
@@ -302,7 +302,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/temporary-primary-returns-pg-early",
-    invariant: "R10: the temporary primary keeps the PG while the full OSD lacks objects.",
+    invariant: "D10: the temporary primary keeps the PG while the full OSD lacks objects.",
     file: "osd/pg/peering/full-primary.ts",
     find: "missing.size > 0",
     replace: "missing.size < 0",
@@ -310,7 +310,7 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "space/small-disk-cleans-late",
-    invariant: "R10: the cleaner keeps up with writers on a small disk.",
+    invariant: "D10: the cleaner keeps up with writers on a small disk.",
     file: "osd/daemon/space-reclaimer.ts",
     find: "Math.min(MIN_WRITE_BYTES,",
     replace: "Math.max(MIN_WRITE_BYTES,",

@@ -77,7 +77,7 @@ export const SPLITTING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "splitting/recovery-forgets-split",
-    invariant: "C10: the recovered map includes a split that only the OSDs' PGs have recorded.",
+    invariant: "L10: the recovered map includes a split that only the OSDs' PGs have recorded.",
     file: "admin/recovery/recover-map.ts",
     find: "splitPoolsToLimit({",
     replace: "({",

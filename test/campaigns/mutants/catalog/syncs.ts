@@ -7,7 +7,7 @@ const DURABLE_FILE = { test: "test/cluster/kv/durable-file.test.ts", title: "a p
 export const SYNC_MUTANTS: readonly Mutant[] = [
   {
     name: "unsynced/table-append",
-    invariant: "R17: an append is durable when it is acknowledged.",
+    invariant: "D17: an append is durable when it is acknowledged.",
     file: "osd/blob/bulk-writer.ts",
     find: "O_WRONLY | O_DSYNC",
     replace: "O_WRONLY & ~O_DSYNC",
@@ -15,7 +15,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/table-drive-cache",
-    invariant: "R17: an append flushes the drive's cache on macOS.",
+    invariant: "D17: an append flushes the drive's cache on macOS.",
     file: "osd/blob/bulk-writer.ts",
     find: "await this.#file.sync();",
     replace: "await this.#file.stat();",
@@ -23,7 +23,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/table-entry",
-    invariant: "R17: a table's name is durable before its first append.",
+    invariant: "D17: a table's name is durable before its first append.",
     file: "osd/blob/bulk-writer.ts",
     find: "await syncDirectory(directory, vfs);",
     replace: "",
@@ -31,7 +31,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/partition-entry",
-    invariant: "R17: a partition's name is durable before its record.",
+    invariant: "D17: a partition's name is durable before its record.",
     file: "osd/blob/bulk-writer.ts",
     find: "syncDirectory(dirname(directory), vfs)",
     replace: "vfs.stat(dirname(directory))",
@@ -39,7 +39,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/table-index",
-    invariant: "R17: a sealed table's index is durable.",
+    invariant: "D17: a sealed table's index is durable.",
     file: "osd/blob/bulk-table.ts",
     find: 'flag: "a", flush: true',
     replace: 'flag: "a"',
@@ -47,7 +47,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/manifest",
-    invariant: "R17: a sealed partition's manifest is durable.",
+    invariant: "D17: a sealed partition's manifest is durable.",
     file: "osd/blob/bulk-table.ts",
     find: "manifest, { flush: true }",
     replace: "manifest",
@@ -55,7 +55,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/current",
-    invariant: "R17: a sealed partition's CURRENT is durable.",
+    invariant: "D17: a sealed partition's CURRENT is durable.",
     file: "osd/blob/bulk-table.ts",
     find: "`, { flush: true }",
     replace: "`",
@@ -63,7 +63,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/manifest-entry",
-    invariant: "R17: the name of a sealed partition's manifest is durable.",
+    invariant: "D17: the name of a sealed partition's manifest is durable.",
     file: "osd/blob/bulk-table.ts",
     find: "await syncDirectory(this.#directory, this.#vfs);",
     replace: "void syncDirectory;",
@@ -71,7 +71,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/partition-index",
-    invariant: "R13: changes to the partition index are durable.",
+    invariant: "D13: changes to the partition index are durable.",
     file: "osd/blob/partition-index.ts",
     find: "{ durable: true }",
     replace: "{ durable: false }",
@@ -79,7 +79,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/partition-removal",
-    invariant: "R13: a partition's removal is durable before its records are deleted.",
+    invariant: "D13: a partition's removal is durable before its records are deleted.",
     file: "osd/blob/partition-recovery.ts",
     find: "await syncDirectory(this.#options.directory, this.#vfs);\n    await this.#index.remove",
     replace: "await this.#index.remove",
@@ -87,7 +87,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/discarded-copy",
-    invariant: "R13: a discarded copy never becomes a partition.",
+    invariant: "D13: a discarded copy never becomes a partition.",
     file: "osd/blob/partition-recovery.ts",
     find: "await syncDirectory(this.#options.directory, this.#vfs);\n    await this.#index.retire",
     replace: "await this.#index.retire",
@@ -98,7 +98,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/salvaged-table",
-    invariant: "R8: a salvaged table is durable before it is indexed.",
+    invariant: "D8: a salvaged table is durable before it is indexed.",
     file: "osd/blob/partition-recovery.ts",
     find: "renameDurably(join(staging, table.name), join(directory, unused), this.#vfs)",
     replace: "this.#vfs.rename(join(staging, table.name), join(directory, unused))",
@@ -109,7 +109,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/direct-journal-write",
-    invariant: "R3: a direct write to the journal is synced too.",
+    invariant: "D3: a direct write to the journal is synced too.",
     file: "osd/store/journal-file.ts",
     find: "openDirect(path, SYNC_FLAGS",
     replace: "openDirect(path, O_RDWR",
@@ -120,7 +120,7 @@ export const SYNC_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "unsynced/replayed-entry",
-    invariant: "R3: a journal entry is durable before it is replayed.",
+    invariant: "D3: a journal entry is durable before it is replayed.",
     file: "osd/store/journal.ts",
     find: "await file.write(last.from, bytes.subarray(last.from, last.end));",
     replace: "await file.read();",

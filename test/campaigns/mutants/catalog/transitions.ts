@@ -45,7 +45,7 @@ export const TRANSITION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "transitions/changes-reverted-shard",
-    invariant: "C15: transitions pause while the index may have reverted.",
+    invariant: "L15: transitions pause while the index may have reverted.",
     file: "gateway/jobs/transition-run.ts",
     find: 'if (this.#signal.aborted) throw new Error("the job was stopped");',
     replace: "",

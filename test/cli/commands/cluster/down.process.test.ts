@@ -1,4 +1,4 @@
-/** `kelp down` on a joined host, whose service is a process that only waits (invariant S23). */
+/** `kelp down` on a joined host, whose service is a process that only waits (invariant N23). */
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** Invariant G42: Swift manifests that arrive through replication. */
+/** Invariant X42: Swift manifests that arrive through replication. */
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";

@@ -1,4 +1,4 @@
-/** Recovery does not fill a disk, and clients can still free space (invariant R10). */
+/** Recovery does not fill a disk, and clients can still free space (invariant D10). */
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";

@@ -86,13 +86,13 @@ describe("the prior set", () => {
   // Each case lists the states of the OSDs, the interval's members, `probe` and `blockedBy`.
   test.each<[string, Parameters<typeof mapOf>[0], number[], number[], number[]]>([
     [
-      "does not count a new store as a survivor (C6)",
+      "does not count a new store as a survivor (O28)",
       { 1: NEW_STORE, 2: DOWN },
       [1, 2],
       [],
       [1, 2],
     ],
-    ["does not probe an OSD with a new store (C6)", { 1: NEW_STORE }, [1, 2], [2], []],
+    ["does not probe an OSD with a new store (O28)", { 1: NEW_STORE }, [1, 2], [2], []],
     ["waits for the other members when one is lost", { 1: LOST, 2: DOWN }, [1, 2], [], [2]],
     ["does not wait when all members are lost", { 1: LOST, 2: LOST }, [1, 2], [], []],
     ["treats an OSD that was removed from the map as lost", { 2: DOWN }, [OSDS, 2], [], [2]],
