@@ -57,3 +57,11 @@ export function randomNonce({ randomBytes }: RandomSource): number {
 export function randomNumber({ randomBytes }: RandomSource): number {
   return 1 + Number(randomBytes(8).readBigUInt64BE() & ((1n << 52n) - 1n));
 }
+
+/** Returns a version 4 UUID, like `crypto.randomUUID`. */
+export function randomUuid({ randomBytes }: RandomSource): string {
+  const bytes = randomBytes(16);
+  bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x40, 6);
+  bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
+  return bytes.toString("hex").replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+}
