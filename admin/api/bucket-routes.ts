@@ -133,7 +133,8 @@ export const S3_ROUTES = {
       const credentials = selectCredentials(call, target.user, shareSeconds);
       if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
         const ticket: RelayTicket = { secret: request.headers["x-session-secret"], target };
-        const sealed = sealJson(context.options.keyring.secret("relayTickets"), method, ticket);
+        const key = context.options.keyring.secret("relayTickets");
+        const sealed = sealJson(key, method, ticket, context.session.machine);
         return { url: `${access.originOf(request)}${RELAY_PATH}?ticket=${sealed}` };
       }
       const [gateway] = listUrls(context.gateways, request.host);

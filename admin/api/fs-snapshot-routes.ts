@@ -16,7 +16,7 @@ type FileInput = Shape<typeof fileInput>;
 /** A ticket holds a session's secret, and can be decrypted only for one file. */
 const scopeOf = ({ name, snapshot, path }: FileInput) => JSON.stringify([name, snapshot, path]);
 
-export function createSnapshotRoutes({ options: { keyring } }: AdminContext) {
+export function createSnapshotRoutes({ options: { keyring }, session }: AdminContext) {
   // Stuck changes and slow downloads must not block listings.
   const query = { respond: limitOperations() };
   const change = { respond: limitOperations() };
@@ -37,7 +37,8 @@ export function createSnapshotRoutes({ options: { keyring } }: AdminContext) {
       output: json.object({ ticket: text }),
       async handle(file, { request }) {
         const secret = request.headers["x-session-secret"];
-        return { ticket: sealJson(keyring.secret("relayTickets"), scopeOf(file), { secret }) };
+        const key = keyring.secret("relayTickets");
+        return { ticket: sealJson(key, scopeOf(file), { secret }, session.machine) };
       },
     }),
     "GET /file-systems/:name/snapshots/:snapshot/content": defineRoute({

@@ -28,7 +28,7 @@ interface SignedCall {
 
 export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { context }) => {
   const { users, options } = context;
-  const seal = createRgwSeal(options.keyring);
+  const seal = createRgwSeal(options.keyring, context.session.machine);
   const authenticator = new Authenticator({
     findKey(accessKey) {
       const secret = seal.open(findRgwSecret(users.byApiKey(accessKey), accessKey));

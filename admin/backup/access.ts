@@ -6,7 +6,7 @@ import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/p
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
-import type { OperationContext } from "../core/context.ts";
+import { type OperationContext, remoteIoOf } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { guardBackupLocks, requireCli } from "../core/safeguards.ts";
 import { AsOfStore } from "../repository/as-of.ts";
@@ -198,7 +198,7 @@ export async function withStore<T>(
 ): Promise<T> {
   const { signal } = context.caller;
   const remote = await requireRemote(context, parseRemotePath(target).remote);
-  const store = new S3Store(remote, target, context.session.remoteIo);
+  const store = new S3Store(remote, target, remoteIoOf(context.session));
   const close = () => store.client.close();
   signal?.addEventListener("abort", close);
   try {

@@ -68,7 +68,8 @@ async function openCheckers(context: OperationContext, from?: string, fileSystem
   const checkers = new Map<ServiceRole, Checker>();
   if (fileSystem === undefined) {
     const copies = await openCopies(context, from);
-    const s3 = await openS3Checker({ zookeeper, client, clock: zookeeper.clock, keyring, copies });
+    const { clock, randomBytes } = context.session.machine;
+    const s3 = await openS3Checker({ zookeeper, client, clock, randomBytes, keyring, copies });
     if (s3 !== undefined) checkers.set("gateway", s3);
     checkers.set("nbd", (await openVolumes(context)).createChecker());
   } else checkComplete(await fileSystems.require(fileSystem));

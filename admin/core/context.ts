@@ -1,6 +1,6 @@
 /** What an operation runs with: the connections of its process, and its caller. */
 
-import type { S3ClientOptions } from "../../client/s3/s3-client.ts";
+import { retryTimingOf, type S3ClientOptions } from "../../client/s3/s3-client.ts";
 import type { ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
@@ -61,6 +61,11 @@ export interface Session {
   /** Called if a connection fails permanently. */
   readonly fail: (error: unknown) => void;
   readonly onClose: (close: () => Promise<void>) => void;
+}
+
+/** Returns the options with which the session's operations connect to a remote. */
+export function remoteIoOf({ machine, remoteIo }: Session): S3ClientOptions {
+  return { ...retryTimingOf(machine), ...remoteIo };
 }
 
 /** The roles of the admin API's callers, by the role of their sign-in. */

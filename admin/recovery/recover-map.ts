@@ -17,6 +17,7 @@ import { RECOVERY_AUTHOR } from "../../cluster/coordination/recoveries.ts";
 import { requireBaselineFeatures } from "../../cluster/map/features.ts";
 import { diffMaps, nextEpoch, toIncremental } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
@@ -104,9 +105,19 @@ function canCatchUp(
 }
 
 /** Publishes the epochs that follow the recovered map, and returns the last one. */
-export async function continueMap({ client, acl }: TreeAccess): Promise<Epoch> {
+export async function continueMap(
+  { client, acl }: TreeAccess,
+  { randomBytes }: RandomSource,
+): Promise<Epoch> {
   const newest = await readNewestMap(client);
-  const publisher = new MapPublisher({ client, check: CHECK, newest, acl, log: SILENT_LOG });
+  const publisher = new MapPublisher({
+    client,
+    check: CHECK,
+    newest,
+    acl,
+    log: SILENT_LOG,
+    randomBytes,
+  });
   let { map } = newest;
   const publish = async (edited: OsdMap, what: string): Promise<void> => {
     const diff = diffMaps(map, edited);

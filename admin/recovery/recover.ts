@@ -102,7 +102,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
       throw configError(message);
     }
     const { map, stranded } = await mergeOsdMaps(access, extracts);
-    const epoch = await continueMap(access);
+    const epoch = await continueMap(access, session.machine);
     await appendRecovery(client, { zxid, mapEpoch: map.epoch });
     await invalidateCredentialCaches(client);
     // A credential that was issued after the snapshot is still valid, but cannot create these.
@@ -121,7 +121,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   const info = { createdMs: source?.createdMs ?? createdMs, isRecovered: true };
   return {
     report: { cluster, osds, zxid, snapshot: source, ...outcome, ...dropped },
-    file: () => encodeSnapshot(checkpoint, info, keyring),
+    file: () => encodeSnapshot(checkpoint, info, { keyring, random: REAL_MACHINE }),
   };
 }
 

@@ -105,7 +105,12 @@ export async function sendToGateway(
   const url = presignUrl({ ...target, ...validity, endpoint: origin }, credentials);
   const [rawPath, rawQuery] = url.slice(origin.length).split("?");
   const key = context.session.keyring.secret("dashboardOrigin");
-  const sealed = sealJson(key, method, { ...client, method, rawPath, rawQuery });
+  const sealed = sealJson(
+    key,
+    method,
+    { ...client, method, rawPath, rawQuery },
+    context.session.machine,
+  );
   const agent = protocol === "https:" ? await openHttpsAgent(context) : undefined;
   const options = { headers: transfer.headers, method, agent, timeout: IDLE_TIMEOUT_MS };
   const outgoing = (agent ? https : http).request(`${endpoint}/`, options);

@@ -15,7 +15,7 @@ import { connectRemote, parseRemotePath } from "../../gateway/remotes/remote.ts"
 import { groupByKey } from "../../gateway/replication/copy.ts";
 import { S3Source } from "../../gateway/replication/s3-source.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
-import type { OperationContext } from "../core/context.ts";
+import { type OperationContext, remoteIoOf } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { optionalFlag, optionalText, text } from "../view/json-schema.ts";
 import { openObjects } from "./objects.ts";
@@ -78,7 +78,7 @@ export const importBuckets = defineOperation({
     if (options.deletesStale)
       confirm?.(`imported versions that ${source} no longer has will be deleted`);
     const services = await openObjects(context);
-    const client = connectRemote(remote, context.session.remoteIo);
+    const client = connectRemote(remote, remoteIoOf(context.session));
     client.onRetry = ({ message }) => progress?.printLine(`Retrying after an error: ${message}`);
     const interrupt = () => client.interrupt();
     signal?.addEventListener("abort", interrupt);

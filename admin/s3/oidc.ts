@@ -55,7 +55,9 @@ export const putProvider = defineOperation({
     const provider: Provider = {
       ...input,
       sealedSecret:
-        clientSecret === undefined ? undefined : sealClientSecret(keyring, issuer, clientSecret),
+        clientSecret === undefined
+          ? undefined
+          : sealClientSecret(keyring, issuer, clientSecret, session.machine),
       audiences: input.audiences ?? [],
       scopes: input.scopes ?? [],
       groupsClaim: input.groupsClaim ?? "groups",

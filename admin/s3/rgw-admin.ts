@@ -6,7 +6,7 @@
 import { randomBytes } from "node:crypto";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import { BUCKET_ID_HEADER, emptyBucket } from "../../client/s3/deletion.ts";
-import { S3Client } from "../../client/s3/s3-client.ts";
+import { retryTimingOf, S3Client } from "../../client/s3/s3-client.ts";
 import { toHttpServer } from "../../client/s3/transport.ts";
 import { readTrustedAuthorities } from "../../cluster/auth/https-certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -175,6 +175,7 @@ export const removeManagedBucket = defineOperation({
       gatewayUrl,
       { ...server, ...credentials, sessionToken: undefined, region: "us-east-1" },
       new Map(),
+      retryTimingOf(context.session.machine),
     );
     // During the purge, the bucket may change its owner, or a new bucket may take its name.
     const headers = {

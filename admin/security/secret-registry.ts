@@ -98,7 +98,7 @@ export async function resealSecrets(session: Session): Promise<void> {
 
 async function resealUsers(session: Session): Promise<void> {
   const users = openUsers({ session });
-  const seal = createRgwSeal(session.keyring);
+  const seal = createRgwSeal(session.keyring, session.machine);
   for (const { name } of await users.list(({ message }) => session.log.warn(message))) {
     await users
       .update(name, (user) => mapRgwSecrets(user, (secret) => seal.reseal(secret)))
@@ -109,12 +109,15 @@ async function resealUsers(session: Session): Promise<void> {
   }
 }
 
-function resealClientSecrets({ client, keyring }: Session): Promise<void> {
+function resealClientSecrets({ client, keyring, machine }: Session): Promise<void> {
   return updateProviders(client, (providers) =>
     providers.map((provider) => {
       const secret = openClientSecret(keyring, provider);
       if (secret === undefined) return provider;
-      return { ...provider, sealedSecret: sealClientSecret(keyring, provider.issuer, secret) };
+      return {
+        ...provider,
+        sealedSecret: sealClientSecret(keyring, provider.issuer, secret, machine),
+      };
     }),
   );
 }

@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from "node:util";
 import { createDiskKey, type DiskSeal } from "../../cluster/auth/disk-keys.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { runTool } from "./block-device.ts";
 
 /** The label until the file system exists. Such a device has never held data. */
@@ -39,7 +40,7 @@ export class LuksDevice {
   }
 
   async format(uuid: string, { recipient, host }: SealTarget): Promise<void> {
-    const { key, seal } = createDiskKey(recipient, host);
+    const { key, seal } = createDiskKey(recipient, host, REAL_MACHINE);
     const names = [`--uuid=${uuid}`, `--label=${UNFINISHED_LABEL}`, `--key-slot=${SLOTS[0]}`];
     const format = ["--type=luks2", "--luks2-keyslots-size=2m", ...FAST_PBKDF];
     this.run("luksFormat", [...names, ...format, "--key-file=-"], key);
@@ -75,7 +76,7 @@ export class LuksDevice {
     const spare = current.slot === SLOTS[0] ? SLOTS[1] : SLOTS[0];
     this.#removeSlot(spare);
     if (current.recipient !== recipient || current.host !== host) {
-      const { key, seal } = createDiskKey(recipient, host);
+      const { key, seal } = createDiskKey(recipient, host, REAL_MACHINE);
       const options = [`--key-file=${this.#files.key}`, `--key-slot=${spare}`, ...FAST_PBKDF];
       this.run("luksAddKey", [...options, "-"], key);
       await this.#commitSlot(spare, key, seal);

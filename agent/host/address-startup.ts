@@ -162,7 +162,7 @@ export async function recordMove(
 
 /** Replaces only addresses of a subnet that this host has left, so a late host undoes no change. */
 async function moveFloatingAddresses(
-  { client, keyring }: ControllerAccess,
+  { client, keyring, machine }: ControllerAccess,
   { directory, layout: { address: source } }: StartupOptions,
   addresses: readonly string[],
 ): Promise<void> {
@@ -177,7 +177,8 @@ async function moveFloatingAddresses(
       if (problem !== undefined) throw usageError(`cannot use ${address}: ${problem}`);
     }
     const moved = { ...old, address: first, extraAddresses: extras[0] ? extras : undefined };
-    return { ...moved, clusterCertificate: await issueClusterCertificate(keyring, moved) };
+    const clusterCertificate = await issueClusterCertificate({ keyring, machine }, moved);
+    return { ...moved, clusterCertificate };
   });
 }
 

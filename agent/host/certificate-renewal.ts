@@ -54,17 +54,18 @@ export function createCertificateJob(context: RenewalContext): Job {
 }
 
 /** Throws CONFIG_INVALID, and keeps the stored certificate, if the files are unusable. */
-export async function publishRenewal({ client, keyring, host, log }: RenewalContext) {
+export async function publishRenewal({ client, keyring, machine, host, log }: RenewalContext) {
   await updateEndpoint(client, async (old) => {
     if (old?.certificateFiles?.host !== host) return old;
     const { name, certificateFiles: paths } = old;
-    const renewed = parseOperatorCertificate(name, await readFiles(paths), paths);
+    const texts = await readFiles(paths);
+    const renewed = parseOperatorCertificate(name, texts, machine.clock.wallMs(), paths);
     const stored = unsealCertificate(keyring, old.operatorCertificate);
     if (isDeepStrictEqual(renewed, stored)) return old;
     if (stored && coversBuckets(stored, name) && !coversBuckets(renewed, name))
       throw configError(`${paths.certFile} no longer covers *.${name}`);
     log.info(`publishing the renewed certificate ${paths.certFile}`);
-    return { ...old, operatorCertificate: sealCertificate(keyring, renewed) };
+    return { ...old, operatorCertificate: sealCertificate(keyring, renewed, machine) };
   });
 }
 

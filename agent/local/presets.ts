@@ -3,9 +3,10 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { type PublicAccess, withPublicAccess } from "../../admin/view/public-access.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
-import { S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
+import { retryTimingOf, S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../cluster/net/address.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
 import { createKeyPair, newUser, type UserKey, validateUser } from "../../gateway/users/user.ts";
 import { addressOf, urlOf } from "../layout/daemons.ts";
@@ -92,7 +93,7 @@ interface LocalDirectory {
 export function openS3Client(
   { directory, layout }: LocalDirectory,
   { accessKey, secretKey }: UserKey,
-  options?: S3ClientOptions,
+  options?: Pick<S3ClientOptions, "maxAttempts">,
 ): S3Client {
   const file = caPath(directory);
   const endpoint = {
@@ -104,5 +105,6 @@ export function openS3Client(
     secretKey: secretKey.reveal(),
     sessionToken: undefined,
   };
-  return new S3Client(new URL(urlOf(layout, "gateway.1")), endpoint, new Map(), options);
+  const url = new URL(urlOf(layout, "gateway.1"));
+  return new S3Client(url, endpoint, new Map(), { ...retryTimingOf(REAL_MACHINE), ...options });
 }

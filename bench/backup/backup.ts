@@ -6,11 +6,12 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { listVersions } from "../../client/s3/listing.ts";
-import type { S3Endpoint } from "../../client/s3/s3-client.ts";
+import { retryTimingOf, type S3Endpoint } from "../../client/s3/s3-client.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { connectRemote } from "../../gateway/remotes/remote.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { compiledPath, KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
@@ -222,13 +223,9 @@ async function fill({ sizes, progress }: Setup, data: DataSet, stride: number): 
 
 async function measureStored({ port, accessKey, secretKey }: S3Endpoint): Promise<number> {
   const keys = { accessKey, secretKey: new Secret(secretKey) };
-  const client = connectRemote({
-    name: "",
-    url: `http://127.0.0.1:${port}`,
-    region: "us-east-1",
-    grants: [],
-    ...keys,
-  });
+  const url = `http://127.0.0.1:${port}`;
+  const remote = { name: "", url, region: "us-east-1", grants: [], ...keys };
+  const client = connectRemote(remote, retryTimingOf(REAL_MACHINE));
   let total = 0;
   for await (const page of listVersions(client, "kelp")) for (const { size } of page) total += size;
   client.close();

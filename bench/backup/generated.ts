@@ -13,9 +13,11 @@ import { Series } from "../../admin/repository/series.ts";
 import { TreeReader } from "../../admin/repository/tree.ts";
 import { BackupWriter } from "../../admin/repository/writer.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
+import { retryTimingOf } from "../../client/s3/s3-client.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { BUCKET_OWNER_ACL } from "../../gateway/s3/handlers/stored-settings.ts";
 import { storedTags } from "../../gateway/s3/protocol/tagging.ts";
@@ -84,7 +86,11 @@ const remote = {
   region: "us-east-1",
   grants: [],
 };
-const store = new S3Store({ ...remote, accessKey, secretKey: new Secret(secret) }, "vault/kelp");
+const store = new S3Store(
+  { ...remote, accessKey, secretKey: new Secret(secret) },
+  "vault/kelp",
+  retryTimingOf(REAL_MACHINE),
+);
 await store.ensureBucket();
 const series = Series.named(new Repository(store, new Uint8Array(32)), "s3://bench");
 const { newest: base } = await series.readNewest();

@@ -8,13 +8,14 @@ import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import { call, decodeOutput } from "../../client/class/class-method.ts";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
-import type { S3Client, S3Endpoint } from "../../client/s3/s3-client.ts";
+import { retryTimingOf, type S3Client, type S3Endpoint } from "../../client/s3/s3-client.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import { MAX_OPERATION_STEPS } from "../../cluster/message/osd-op.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { connectRemote } from "../../gateway/remotes/remote.ts";
 import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
 import { BucketIndex, shardSettingsOf } from "../../gateway/store/bucket-index.ts";
@@ -335,7 +336,10 @@ async function waitForCopies({ clients }: Setup, bucket: string, count: number):
 
 function connect({ port, accessKey, secretKey }: S3Endpoint): S3Client {
   const keys = { accessKey, secretKey: new Secret(secretKey) };
-  return connectRemote({ name: "", url: urlOf(port), region: "us-east-1", grants: [], ...keys });
+  return connectRemote(
+    { name: "", url: urlOf(port), region: "us-east-1", grants: [], ...keys },
+    retryTimingOf(REAL_MACHINE),
+  );
 }
 
 function urlOf(port: number): string {

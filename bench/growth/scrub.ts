@@ -4,8 +4,9 @@ import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { S3Client } from "../../client/s3/s3-client.ts";
+import { retryTimingOf, S3Client } from "../../client/s3/s3-client.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { COUNT_ONLY, DiskModel, HARD_DISK } from "../disk/disk-model.ts";
@@ -101,7 +102,8 @@ async function measurePuts(site: Site, work: string, start: (pool: PoolId) => Pr
   const url = new URL(`http://${endpoint.host}:${endpoint.port}`);
   const defaults = { region: "us-east-1", isTls: false, ca: undefined, sessionToken: undefined };
   const access = { ...defaults, ...endpoint };
-  const connect = (maxAttempts: number) => new S3Client(url, access, new Map(), { maxAttempts });
+  const connect = (maxAttempts: number) =>
+    new S3Client(url, access, new Map(), { ...retryTimingOf(REAL_MACHINE), maxAttempts });
   const [retrying, strict] = [connect(8), connect(1)];
   const request = { method: "PUT", bucket: "small", isPayloadUnsigned: true } as const;
   const put = (s3: S3Client) =>

@@ -119,6 +119,7 @@ export class Site {
       clock: this.meter.clockFor("controller"),
       log: SILENT_LOG,
       network: POWERED_OFF_NETWORK,
+      randomBytes: REAL_MACHINE.randomBytes,
       address: "controller:6800",
       attach: (handler) => this.port.attach(name, handler),
       settings: this.#settings,
@@ -261,6 +262,7 @@ async function publishFirstEpochs(client: ZooKeeperClient, built: OsdMap): Promi
     newest: await readNewestMap(client),
     acl: ACL,
     log: SILENT_LOG,
+    randomBytes: REAL_MACHINE.randomBytes,
   });
   const first = publicationOf(EMPTY_MAP, { ...built, epoch: EMPTY_MAP.epoch }, "created");
   const second = toggleNoout(first.map);

@@ -1,6 +1,7 @@
 /** One-way CHAP (RFC 1994, and RFC 7143, section 12.1.3). */
-import { createHash, randomBytes, randomInt, timingSafeEqual } from "node:crypto";
+import { createHash, timingSafeEqual } from "node:crypto";
 import { toHex } from "../../cluster/base/bytes.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import type { TextKey } from "./protocol.ts";
 
 /** In order of preference. */
@@ -17,12 +18,12 @@ export interface Challenge {
 }
 
 /** Returns undefined if the offer has no supported algorithm. */
-export function createChallenge(offer: string): Challenge | undefined {
+export function createChallenge(offer: string, random: RandomSource): Challenge | undefined {
   const algorithm = ALGORITHMS.find(({ id }) => offer.split(",").includes(id));
   if (algorithm === undefined) return undefined;
   const { id, hash, size } = algorithm;
-  const identifier = randomInt(256);
-  const challenge = randomBytes(size);
+  const identifier = random.randomBytes(1).readUInt8();
+  const challenge = random.randomBytes(size);
   return {
     keys: [
       ["CHAP_A", id],

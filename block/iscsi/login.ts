@@ -3,8 +3,8 @@
  * only when the CHAP response arrives, and a missing target, a missing grant and a wrong secret all
  * get the same status.
  */
-import { randomInt } from "node:crypto";
 import type { TextSeal } from "../../cluster/auth/text-seal.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { MAX_NAME_LENGTH } from "../volume/initiators.ts";
 import type { VolumeRecord } from "../volume/record.ts";
 import { type Challenge, createChallenge } from "./chap.ts";
@@ -47,7 +47,7 @@ export class LoginError extends Error {
   }
 }
 
-export interface LoginOptions {
+export interface LoginOptions extends RandomSource {
   readonly portGroup: number;
   readonly seal: TextSeal;
   findVolume(target: string): Promise<VolumeRecord | undefined>;
@@ -116,7 +116,8 @@ export class Login {
   async accept(): Promise<void> {
     const response = this.#createResponse(true);
     // Sessions are never looked up by their handle, because they cannot gain connections.
-    response.writeUInt16BE(randomInt(1, 0x1_0000), FIELD.tsih);
+    const handle = Math.max(1, this.#options.randomBytes(2).readUInt16BE());
+    response.writeUInt16BE(handle, FIELD.tsih);
     await this.#respond(response);
     this.#connection.parameters = this.#parameters;
   }
@@ -176,7 +177,7 @@ export class Login {
     if (this.#challenge === undefined) {
       const algorithms = keys.get("CHAP_A");
       if (algorithms === undefined) return;
-      this.#challenge = createChallenge(algorithms);
+      this.#challenge = createChallenge(algorithms, this.#options);
       if (this.#challenge === undefined) throw fail("no CHAP algorithm is supported");
       this.#answers.push(...this.#challenge.keys);
       return;

@@ -15,6 +15,7 @@ import {
   userPrincipal,
 } from "../../cluster/net/ledger.ts";
 import { listenOn } from "../../cluster/net/tcp.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { parseTargetName } from "../volume/initiators.ts";
 import type { VolumePaths } from "../volume/paths.ts";
 import type { VolumeRecord, VolumeRef } from "../volume/record.ts";
@@ -37,7 +38,7 @@ const LOOKUPS = { resource: "lookups", capacity: 32, share: 1 / 2 };
 const LOGINS = { resource: "logins", capacity: 1_024, share: 1 / 2 };
 const DISCOVERIES = { resource: "discoveries", capacity: 64, share: 1 / 4 };
 
-export interface IscsiServerOptions {
+export interface IscsiServerOptions extends RandomSource {
   readonly volumes: Volumes;
   /** Decrypts CHAP secrets. */
   readonly seal: TextSeal;
@@ -124,6 +125,7 @@ export class IscsiServer {
     const login = new Login(connection, {
       portGroup: portGroupOf(this.#portal),
       seal: this.#options.seal,
+      randomBytes: this.#options.randomBytes,
       findVolume: (name) => withSlot(this.#lookups, anonymous, channel, () => this.#find(name)),
     });
     try {

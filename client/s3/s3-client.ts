@@ -3,10 +3,10 @@ import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { IncomingHttpHeaders } from "node:http";
 import { sizeOf } from "../../cluster/base/bytes.ts";
-import { type Clock, exponentialBackoffMs } from "../../cluster/base/clock.ts";
+import { type Clock, exponentialBackoffMs, type Timer } from "../../cluster/base/clock.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { pause } from "../../cluster/base/waiters.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import { type Hints, S3ClientError } from "./client-error.ts";
 import { S3Error } from "./protocol/s3-error.ts";
 import { presignUrl, signRequest, UNSIGNED_PAYLOAD } from "./protocol/signing.ts";
@@ -38,11 +38,18 @@ export interface S3Endpoint extends HttpServer {
   readonly sessionToken?: string | undefined;
 }
 
-export interface S3ClientOptions {
-  readonly transport?: S3Transport;
-  readonly clock?: Clock;
+interface RetryTiming {
+  readonly clock: Clock;
   /** Returns a number in [0, 1), for the jitter of retries. */
-  readonly random?: () => number;
+  readonly random: () => number;
+}
+
+export function retryTimingOf(machine: Pick<Machine, "clock" | "randomBytes">): RetryTiming {
+  return { clock: machine.clock, random: () => machine.randomBytes(4).readUInt32BE() / 2 ** 32 };
+}
+
+export interface S3ClientOptions extends RetryTiming {
+  readonly transport?: S3Transport;
   readonly maxAttempts?: number;
   /** Limits request and response bodies together. */
   readonly bytesPerSecond?: number | undefined;
@@ -89,6 +96,7 @@ export class S3Client {
   readonly #throttle: Throttle | undefined;
   readonly #interrupt = new AbortController();
   readonly #cleanup = new AbortController();
+  #cleanupTimer: Timer | undefined;
   #hasConnected = false;
   #hasWarned = false;
 
@@ -96,13 +104,13 @@ export class S3Client {
     url: URL,
     endpoint: Required<S3Endpoint>,
     hints: Hints,
-    options: S3ClientOptions & { readonly throttle?: Throttle | undefined } = {},
+    options: S3ClientOptions & { readonly throttle?: Throttle | undefined },
   ) {
     this.hints = hints;
     this.url = url;
     this.region = endpoint.region;
     this.#endpoint = endpoint;
-    const { clock = realClock, random = Math.random, maxAttempts = MAX_ATTEMPTS } = options;
+    const { clock, random, maxAttempts = MAX_ATTEMPTS } = options;
     const { transport = createHttpTransport(endpoint), bytesPerSecond, onBytes } = options;
     this.#throttle =
       bytesPerSecond || onBytes
@@ -119,13 +127,15 @@ export class S3Client {
 
   /** Fails all current and future requests, except those that are needed for cleanup. */
   interrupt(): void {
+    if (this.signal.aborted) return;
+    this.#cleanupTimer = this.#options.clock.after(CLEANUP_TIMEOUT_MS, () => this.#cleanup.abort());
     this.#interrupt.abort();
-    setTimeout(() => this.#cleanup.abort(), CLEANUP_TIMEOUT_MS).unref();
   }
 
   close(): void {
     this.#interrupt.abort();
     this.#cleanup.abort();
+    this.#cleanupTimer?.cancel();
     this.#options.transport.close();
   }
 

@@ -42,7 +42,7 @@ async function load(
 ): Promise<ServerCertificate> {
   const [cert, key] = [await readPem(certFile), await readPem(keyFile)];
   if (cert === previous?.cert && key === previous.key) return previous;
-  checkCertificate({ cert, key }, { certFile, keyFile });
+  checkCertificate({ cert, key }, { certFile, keyFile }, Date.now());
   return { cert, key };
 }
 
@@ -50,6 +50,7 @@ async function load(
 export function checkCertificate(
   { cert, key }: ServerCertificate,
   { certFile, keyFile }: CertificatePaths,
+  nowMs: number,
 ): X509Certificate {
   const leaf = check(() => new X509Certificate(cert), `${certFile} is not a PEM certificate`);
   const privateKey = check(
@@ -59,7 +60,7 @@ export function checkCertificate(
   if (!leaf.checkPrivateKey(privateKey)) {
     throw configError(`${keyFile} is not the key of the first certificate in ${certFile}`);
   }
-  if (expiryOf(leaf) < Date.now()) {
+  if (expiryOf(leaf) < nowMs) {
     throw configError(
       `the certificate in ${certFile} expired at ${formatTime(expiryOf(leaf))} UTC`,
     );

@@ -5,14 +5,9 @@
  * agreement between that pair and a random one, whose public half is stored in the disk's header.
  * Any host can therefore create a disk key, and only the cluster key can compute it again.
  */
-import {
-  createPrivateKey,
-  createPublicKey,
-  diffieHellman,
-  hkdfSync,
-  randomBytes,
-} from "node:crypto";
+import { createPrivateKey, createPublicKey, diffieHellman, hkdfSync } from "node:crypto";
 import { toHex } from "../base/bytes.ts";
+import type { RandomSource } from "../base/random-source.ts";
 import type { Keyring } from "./keyring.ts";
 import { listDiskSecrets } from "./secrets.ts";
 
@@ -39,8 +34,8 @@ export function listRecipients(keyring: Keyring): string[] {
   return (entry && toHex(entry).match(/.{64}/g)) ?? [];
 }
 
-export function createDiskKey(recipient: string, host: string) {
-  const secret = randomBytes(KEY_SIZE);
+export function createDiskKey(recipient: string, host: string, random: RandomSource) {
+  const secret = random.randomBytes(KEY_SIZE);
   const seal: DiskSeal = { recipient, ephemeral: publicKeyOf(secret), host };
   return { seal, key: agreeOnKey(secret, recipient, seal) };
 }

@@ -3,15 +3,10 @@
  * contain them (invariant S2). The labels must never change.
  * admin/security/secret-registry.ts says what happens to each secret when the key is rotated.
  */
-import {
-  createCipheriv,
-  createDecipheriv,
-  hkdfSync,
-  randomBytes,
-  timingSafeEqual,
-} from "node:crypto";
+import { createCipheriv, createDecipheriv, hkdfSync, timingSafeEqual } from "node:crypto";
 import { concatBytes } from "../base/bytes.ts";
 import { ROLES, type Role } from "../base/principal.ts";
+import type { RandomSource } from "../base/random-source.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 
 const SECRET_SIZE = 32;
@@ -79,10 +74,10 @@ export function isRotatedKey(clusterKey: Uint8Array): boolean {
   return clusterKey.byteLength > CLUSTER_KEY_SIZE;
 }
 
-export function generateNextKey(clusterKey: Uint8Array): Uint8Array {
+export function generateNextKey(clusterKey: Uint8Array, random: RandomSource): Uint8Array {
   const inherited = INHERITED_SECRETS.map((name) => deriveSecret(clusterKey, name));
   inherited.push(...listDiskSecrets(clusterKey).slice(1 - MAX_KEY_GENERATIONS));
-  return concatBytes(randomBytes(CLUSTER_KEY_SIZE), ...inherited);
+  return concatBytes(random.randomBytes(CLUSTER_KEY_SIZE), ...inherited);
 }
 
 export function deriveSecret(clusterKey: Uint8Array, name: SecretName): Uint8Array {

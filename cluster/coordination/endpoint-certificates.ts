@@ -1,5 +1,5 @@
 /** Issues, checks, encrypts and renews the certificates in the endpoint record (invariant S12). */
-import { randomBytes, X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { coversHost, expiryOf, renewalTimeOf } from "../auth/certificate.ts";
 import {
   type CertificatePaths,
@@ -14,6 +14,7 @@ import { decodeUtf8, utf8 } from "../base/bytes.ts";
 import { configError } from "../base/error.ts";
 import { formatTime, truncate } from "../base/format.ts";
 import { DAY_MS } from "../base/units.ts";
+import type { Machine, RandomSource } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import {
   addressesOf,
@@ -32,11 +33,16 @@ const MAX_WARNING_MS = 30 * DAY_MS;
 export interface EndpointAccess {
   readonly client: ZooKeeperClient;
   readonly keyring: Keyring;
+  readonly machine: Pick<Machine, "clock" | "randomBytes">;
 }
 
-export function sealCertificate(keyring: Keyring, pem: ServerCertificate): SealedCertificate {
+export function sealCertificate(
+  keyring: Keyring,
+  pem: ServerCertificate,
+  random: RandomSource,
+): SealedCertificate {
   const [key] = deriveGatewaySecrets(keyring, "endpointKeys");
-  const parameters = { key, nonce: randomBytes(NONCE_SIZE), additionalData: utf8(pem.cert) };
+  const parameters = { key, nonce: random.randomBytes(NONCE_SIZE), additionalData: utf8(pem.cert) };
   return { chain: pem.cert, sealedKey: sealRecord(parameters, utf8(pem.key)) };
 }
 
@@ -52,26 +58,28 @@ export function unsealCertificate(
 }
 
 export async function issueClusterCertificate(
-  keyring: Keyring,
+  { keyring, machine }: Omit<EndpointAccess, "client">,
   endpoint: Pick<Endpoint, "name" | "address" | "extraAddresses">,
 ): Promise<SealedCertificate> {
   const { publicKey, privateKey } = (await import("../auth/authority.ts")).generateKeyPair();
   const certificate = await (await keyring.oldest.authority()).issueForEndpoint({
     publicKey,
     hosts: [endpoint.name, `*.${endpoint.name}`, ...addressesOf(endpoint).map(ipOf)],
-    issuedAtMs: Date.now(),
+    issuedAtMs: machine.clock.wallMs(),
     lifetimeMs: CLUSTER_LIFETIME_MS,
   });
-  return sealCertificate(keyring, { cert: `${certificate}`, key: formatPrivateKey(privateKey) });
+  const pem = { cert: `${certificate}`, key: formatPrivateKey(privateKey) };
+  return sealCertificate(keyring, pem, machine);
 }
 
 /**
  * Returns only the chain and the key. Either text may contain both, and the chain is stored
- * unencrypted. Throws CONFIG_INVALID unless they can serve `name` now.
+ * unencrypted. Throws CONFIG_INVALID unless they can serve `name` at `nowMs`.
  */
 export function parseOperatorCertificate(
   name: string,
   texts: ServerCertificate,
+  nowMs: number,
   paths: CertificatePaths = { certFile: "cert", keyFile: "key" },
 ): ServerCertificate {
   const pem = {
@@ -80,9 +88,9 @@ export function parseOperatorCertificate(
   };
   if (Math.max(pem.cert.length, pem.key.length) > MAX_PEM_LENGTH)
     throw configError(`the certificate chain or its key is larger than ${MAX_PEM_LENGTH} bytes`);
-  const leaf = checkCertificate(pem, paths);
+  const leaf = checkCertificate(pem, paths, nowMs);
   const startMs = Date.parse(leaf.validFrom);
-  if (startMs > Date.now())
+  if (startMs > nowMs)
     throw configError(`the certificate is not valid before ${formatTime(startMs)} UTC`);
   if (coversHost(leaf, name)) return pem;
   const names = truncate(leaf.subjectAltName?.replaceAll("DNS:", "") ?? "no host name", 100);
@@ -103,10 +111,10 @@ export function coversBuckets({ cert }: ServerCertificate, name: string): boolea
 }
 
 /** Encrypts the private keys with the current generation of the cluster key. */
-export async function resealEndpoint({ client, keyring }: EndpointAccess): Promise<void> {
+export async function resealEndpoint({ client, keyring, machine }: EndpointAccess): Promise<void> {
   const reseal = (sealed: SealedCertificate) => {
     const pem = unsealCertificate(keyring, sealed);
-    return pem ? sealCertificate(keyring, pem) : sealed;
+    return pem ? sealCertificate(keyring, pem, machine) : sealed;
   };
   await updateEndpoint(
     client,
@@ -120,28 +128,33 @@ export async function resealEndpoint({ client, keyring }: EndpointAccess): Promi
 }
 
 /** Replaces the cluster CA's certificate if it is due, damaged or from a retired CA. */
-export function renewClusterCertificate({ client, keyring }: EndpointAccess) {
+export function renewClusterCertificate({ client, keyring, machine }: EndpointAccess) {
   return updateEndpoint(client, async (old) => {
     if (old === undefined) return undefined;
     const pem = unsealCertificate(keyring, old.clusterCertificate);
     const leaf = pem && new X509Certificate(pem.cert);
     const { publicKey } = (await keyring.oldest.authority()).certificate;
-    const nowMs = Date.now();
+    const nowMs = machine.clock.wallMs();
     const isFresh = leaf && Date.parse(leaf.validFrom) <= nowMs && nowMs < renewalTimeOf(leaf);
     if (isFresh && leaf.verify(publicKey)) return old;
-    return { ...old, clusterCertificate: await issueClusterCertificate(keyring, old) };
+    const clusterCertificate = await issueClusterCertificate({ keyring, machine }, old);
+    return { ...old, clusterCertificate };
   });
 }
 
 /** Returns why the operator must replace their certificate, if they must. */
-export function findCertificateProblem(keyring: Keyring, endpoint: Endpoint | undefined) {
+export function findCertificateProblem(
+  keyring: Keyring,
+  endpoint: Endpoint | undefined,
+  nowMs: number,
+) {
   if (endpoint?.operatorCertificate === undefined) return undefined;
   const pem = unsealCertificate(keyring, endpoint.operatorCertificate);
   if (pem === undefined) return `the stored certificate for ${endpoint.name} is damaged`;
   const leaf = new X509Certificate(pem.cert);
   const endMs = expiryOf(leaf);
   const warningMs = Math.min((endMs - Date.parse(leaf.validFrom)) / 4, MAX_WARNING_MS);
-  if (Date.now() < endMs - warningMs) return undefined;
-  const verb = Date.now() < endMs ? "expires" : "expired";
+  if (nowMs < endMs - warningMs) return undefined;
+  const verb = nowMs < endMs ? "expires" : "expired";
   return `the certificate for ${endpoint.name} ${verb} at ${formatTime(endMs)} UTC`;
 }

@@ -2,7 +2,6 @@
  * Creates OSDs for hosts. The caller, which has the cluster key, chooses the store's UUID, and the
  * controller the ID, so a host cannot obtain the credential of an existing OSD (invariant N5).
  */
-import { randomUUID } from "node:crypto";
 import { ClusterError } from "../base/error.ts";
 import { type OsdId, osdId } from "../base/ids.ts";
 import type { OsdInfo } from "../map/osd-info.ts";
@@ -10,6 +9,7 @@ import type { OsdMap } from "../map/osd-map.ts";
 import type { AgentMessage } from "../message/agent.ts";
 import type { Command } from "../message/command.ts";
 import { parseAddress } from "../net/address.ts";
+import { randomUuid } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { AGENT_TIMEOUT_MS, type AgentEndpoint, requestAgent } from "./agent-requests.ts";
@@ -65,7 +65,7 @@ export async function findOrRestoreHost(
 /** Returns the command's JSON result. Throws REMOTE_FAILED if the controller rejects it. */
 export async function executeCommand(access: ControllerAccess, author: string, command: Command) {
   const response = await withControllerClient(access, (controller) =>
-    controller.request({ type: "command", requestId: randomUUID(), author, command }),
+    controller.request({ type: "command", requestId: randomUuid(access.machine), author, command }),
   );
   if (response.type === "commandDone") return response.json;
   const reason = response.type === "rejected" ? response.message : response.type;
@@ -110,7 +110,7 @@ export async function addDisk(
 ): Promise<AgentMessage | undefined> {
   const check = await requestAgent(agent, { type: "checkDisk", ...disks }, AGENT_TIMEOUT_MS);
   if (check?.type !== "agentDone") return check;
-  const enrolled = await enrollOsd(access, host, randomUUID());
+  const enrolled = await enrollOsd(access, host, randomUuid(access.machine));
   const response = await requestAgent(
     agent,
     { type: "addDisk", ...disks, ...enrolled },

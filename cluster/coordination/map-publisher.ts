@@ -7,13 +7,13 @@
  * After "deposed", this publisher writes nothing more, and the outcome of its last publish is
  * unknown. The next controller learns it from the request IDs in the epoch's record.
  */
-import { randomBytes } from "node:crypto";
 import { assert } from "../base/assert.ts";
-import { equalBytes, toHex } from "../base/bytes.ts";
+import { equalBytes } from "../base/bytes.ts";
 import type { Epoch } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { type EpochRecord, epochRecord, type UndoRecord, undoRecord } from "../map/epoch-record.ts";
 import type { OsdMap } from "../map/osd-map.ts";
+import { type RandomSource, randomHex } from "../runtime/machine.ts";
 import { encode } from "../wire/codec.ts";
 import { createOp } from "../zookeeper/client/transaction.ts";
 import type { Acl } from "../zookeeper/protocol/acl.ts";
@@ -35,15 +35,13 @@ const TOKEN_SIZE = 8;
 /** Maximum chunk writes in flight (2 MiB in total). */
 const MAX_CONCURRENT_CHUNK_WRITES = 8;
 
-export interface MapPublisherOptions extends LeaderTerm {
+export interface MapPublisherOptions extends LeaderTerm, RandomSource {
   /** The newest map, read after winning the election. */
   readonly newest: NewestMap;
   readonly acl: readonly Acl[];
   readonly log: Log;
   /** Epochs between checkpoints. */
   readonly checkpointEpochs?: number;
-  /** Generates a unique token for the chunk names of each attempt. */
-  readonly token?: () => string;
 }
 
 export interface Publication {
@@ -103,7 +101,9 @@ export class MapPublisher {
   }
 
   async #publish({ map, record, undo }: Publication): Promise<boolean> {
-    const { acl, token = randomToken } = this.#options;
+    const { acl } = this.#options;
+    // The token makes the chunk names of each attempt unique.
+    const token = () => randomHex(this.#options, TOKEN_SIZE);
     const body = encode(epochRecord, record);
     const incrementalBody = prepareBody(body, { mapEpoch: map.epoch, token: token() });
     const undoBody = prepareBody(encode(undoRecord, undo), { mapEpoch: map.epoch, token: token() });
@@ -181,8 +181,4 @@ export class MapPublisher {
         this.#checkpointing = undefined;
       });
   }
-}
-
-function randomToken(): string {
-  return toHex(randomBytes(TOKEN_SIZE));
 }

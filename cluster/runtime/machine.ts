@@ -4,13 +4,12 @@
  * outlives the process.
  */
 import type { Clock } from "../base/clock.ts";
+import type { RandomSource } from "../base/random-source.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 
-export interface Machine {
+export interface Machine extends RandomSource {
   readonly clock: Clock;
   readonly network: StreamNetwork;
-  /** Generates secrets, nonces and IDs, so only the simulator may seed it (invariant P10). */
-  readonly randomBytes: (size: number) => Buffer;
   /** Undefined if there is no operating system to ask, as in the simulator. */
   readonly system?: System | undefined;
 }
@@ -42,7 +41,7 @@ export interface MachineLoad {
   readonly linkBytes: number | undefined;
 }
 
-export type RandomSource = Pick<Machine, "randomBytes">;
+export type { RandomSource };
 
 export function randomHex({ randomBytes }: RandomSource, size: number): string {
   return randomBytes(size).toString("hex");

@@ -39,6 +39,7 @@ import {
   type JobAlert,
   jobReport,
 } from "../../cluster/message/job-report.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
@@ -52,7 +53,7 @@ import type { EpochRequests } from "../core/recent-requests.ts";
 import { formatMutes, type Mute, parseMutes } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 
-export interface TermOptions {
+export interface TermOptions extends RandomSource {
   readonly client: ZooKeeperClient;
   readonly check: MultiOp;
   readonly log: Log;
@@ -140,7 +141,7 @@ export class ControllerTerm {
   }
 
   async #start(): Promise<void> {
-    const { client, log, checkpointEpochs } = this.#options;
+    const { client, log, randomBytes, checkpointEpochs } = this.#options;
     const newest = await withRetries(client, async () => {
       // Make sure to see everything that earlier controllers published.
       await client.sync(PATHS.mapEpoch);
@@ -157,6 +158,7 @@ export class ControllerTerm {
       newest,
       acl: client.aclFor(PATHS.map),
       log,
+      randomBytes,
       ...(checkpointEpochs !== undefined && { checkpointEpochs }),
     });
     this.#submit({ type: "elected", map: newest.map, requests, oldestEpoch, mutes });

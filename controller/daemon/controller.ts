@@ -26,6 +26,7 @@ import type {
 } from "../../cluster/net/transport.ts";
 import { LONG_TICK_SLACK_MS } from "../../cluster/runtime/core.ts";
 import { Loop } from "../../cluster/runtime/loop.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
@@ -55,7 +56,7 @@ const MAX_UNDO_READS = 32;
  */
 const TERM_RETRY_MS = 1_000;
 
-export interface ControllerOptions {
+export interface ControllerOptions extends RandomSource {
   readonly name: PeerName;
   /** The election ID, unique to this process. */
   readonly id: string;
@@ -195,11 +196,12 @@ export class Controller {
     // After a reconnect with the same election znode, the current term continues.
     if (this.#term?.path === path) return;
     this.#endTerm();
-    const { client, log, fail, checkpointEpochs } = this.#options;
+    const { client, log, randomBytes, fail, checkpointEpochs } = this.#options;
     const term: ControllerTerm = new ControllerTerm({
       client,
       check,
       log,
+      randomBytes,
       submit: (event) => this.submit(event),
       onLost: () => {
         if (this.#term?.term !== term) return;

@@ -129,6 +129,7 @@ async function start(
     clock: machine.clock,
     log,
     network: machine.network,
+    randomBytes: machine.randomBytes,
     address,
     attach: (handler) =>
       attach(

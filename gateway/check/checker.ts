@@ -1,5 +1,4 @@
 /** The part of `kelp check` that covers S3 and Swift: the root objects, then each bucket. */
-import { randomBytes } from "node:crypto";
 import type { CheckContext, Checker, Problem, Subject } from "../../client/damage.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
@@ -41,13 +40,13 @@ import { StripeListing } from "./stripe-listing.ts";
 export async function openS3Checker({
   zookeeper,
   ...options
-}: Pick<S3CheckerOptions, "client" | "clock" | "keyring" | "copies"> & {
+}: Pick<S3CheckerOptions, "client" | "clock" | "keyring" | "randomBytes" | "copies"> & {
   readonly zookeeper: ZooKeeperClient;
 }): Promise<Checker | undefined> {
   const pools = await readRecordedPools(zookeeper);
   if (pools === undefined) return undefined;
   const marker = createRootMarker(zookeeper, pools.index);
-  return new S3Checker({ ...options, pools, marker, randomBytes });
+  return new S3Checker({ ...options, pools, marker });
 }
 
 export class S3Checker implements Checker {

@@ -3,6 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { counter, gauge, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { NotifierOptions } from "../jobs/notifier.ts";
 import type { Replicator, ReplicatorOptions } from "../replication/replicator.ts";
@@ -102,6 +103,7 @@ export const REPLICATION_METRICS = {
 /** Only the gateway that replicates has series. */
 export function addReplicationMetrics(
   metrics: Metrics,
+  clock: Clock,
   getReports: () => Replicator["reports"],
 ): NonNullable<ReplicatorOptions["onReplicated"]> {
   const { copiedBytes, delay, ...gauges } = metrics.add(REPLICATION_METRICS);
@@ -111,7 +113,7 @@ export function addReplicationMetrics(
     });
   for (const name of ["versions", "bytes", "failed"] as const)
     expose(name, (report) => report[name]);
-  expose("lag", ({ oldestMs = Infinity }) => Math.max(0, Date.now() - oldestMs) / 1_000);
+  expose("lag", ({ oldestMs = Infinity }) => Math.max(0, clock.wallMs() - oldestMs) / 1_000);
   expose("isStopped", ({ problem }) => (problem ? 1 : 0));
   return ({ remote, bytes, lagMs }) => {
     copiedBytes.add(bytes, { remote });

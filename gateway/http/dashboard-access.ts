@@ -5,11 +5,11 @@
  * The admin API encrypts a presigned request together with its client's address and scheme. A gateway
  * that cannot decrypt them has no request to run, so no policy sees the relay as the client (invariant A21).
  */
-import { randomBytes } from "node:crypto";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Generations } from "../../cluster/auth/secrets.ts";
 import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
@@ -19,8 +19,13 @@ export const RELAY_SCHEME = "Kelp-Relay ";
 export const RELAYED_HEADER = "x-kelp-relayed";
 
 /** The result opens only for a request with the same HTTP method. */
-export function sealJson(key: Uint8Array, method: string, value: object): string {
-  const parameters = { key, nonce: randomBytes(NONCE_SIZE), additionalData: utf8(method) };
+export function sealJson(
+  key: Uint8Array,
+  method: string,
+  value: object,
+  random: RandomSource,
+): string {
+  const parameters = { key, nonce: random.randomBytes(NONCE_SIZE), additionalData: utf8(method) };
   return Buffer.from(sealRecord(parameters, utf8(JSON.stringify(value)))).toString("base64url");
 }
 

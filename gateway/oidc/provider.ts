@@ -2,12 +2,12 @@
  * The cluster's OpenID Connect providers. They share one znode, so that a conditional write keeps
  * their issuers unique. Gateways can read it, but cannot change it or decrypt its client secrets.
  */
-import { randomBytes } from "node:crypto";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { OIDC_PATH } from "../../cluster/coordination/paths.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import {
   bytes,
   encode,
@@ -77,8 +77,13 @@ function decodeProviders(data: Uint8Array | undefined): readonly Provider[] {
   throw errorWithHint("IO", `the OIDC providers in ${OIDC_PATH} are corrupt`, hint);
 }
 
-export function sealClientSecret(keyring: Keyring, issuer: string, secret: string): Uint8Array {
-  const nonce = randomBytes(NONCE_SIZE);
+export function sealClientSecret(
+  keyring: Keyring,
+  issuer: string,
+  secret: string,
+  random: RandomSource,
+): Uint8Array {
+  const nonce = random.randomBytes(NONCE_SIZE);
   const parameters = { key: keyring.secret("oidcSecrets"), nonce, additionalData: utf8(issuer) };
   return sealRecord(parameters, utf8(secret));
 }

@@ -127,7 +127,7 @@ const HINTS = new Map([
 ]);
 
 /** The caller must close the client. */
-export function connectRemote(remote: RemoteSettings, options?: S3ClientOptions): S3Client {
+export function connectRemote(remote: RemoteSettings, options: S3ClientOptions): S3Client {
   const url = new URL(remote.url);
   const endpoint = {
     ...toHttpServer(url, remote.ca),

@@ -11,7 +11,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { connectRemote, type Remote } from "../remotes/remote.ts";
+import type { Remote } from "../remotes/remote.ts";
 import type { RemoteStore } from "../remotes/remote-store.ts";
 import type { ObjectService } from "../service/object-service.ts";
 import { findRule, readReplication, shardReplicationOf } from "../store/bucket-replication.ts";
@@ -33,7 +33,7 @@ export interface VerifyOptions {
   readonly objects: ObjectService;
   readonly remotes: Pick<RemoteStore, "get">;
   readonly clock: Clock;
-  readonly connect?: (remote: Remote) => S3Client;
+  readonly connect: (remote: Remote) => S3Client;
 }
 
 export interface VerifyCounts {
@@ -63,7 +63,7 @@ interface Comparison {
 }
 
 export async function verifyReplica(
-  { index, objects, remotes, clock, connect = connectRemote }: VerifyOptions,
+  { index, objects, remotes, clock, connect }: VerifyOptions,
   bucket: Bucket,
   caller: { signal?: AbortSignal | undefined; onProgress?(counts: VerifyCounts): void } = {},
 ): Promise<VerifyCounts> {

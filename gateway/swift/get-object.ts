@@ -1,5 +1,5 @@
 /** GET and HEAD of an object, with conditions and ranges. */
-import { createHash, randomUUID } from "node:crypto";
+import { createHash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { STATIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
@@ -8,6 +8,7 @@ import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
+import { randomUuid } from "../../cluster/runtime/machine.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import {
   contentRange,
@@ -129,7 +130,8 @@ function prepareRead(
     headers["x-parts-count"] = String(part.partCount);
     ranges.push(requirePartRange(part, unsatisfiableHeaders(headers, size)));
   }
-  if (ranges.length > 1) return prepareMultipart(headers, content, ranges);
+  if (ranges.length > 1)
+    return prepareMultipart(headers, content, ranges, randomUuid(call.gateway));
   const [range] = ranges;
   const bytes = toByteRange(range ?? { first: 0, last: size - 1 });
   headers["content-length"] = String(bytes.length);
@@ -211,8 +213,8 @@ function prepareMultipart(
   headers: Record<string, string>,
   content: Content,
   ranges: readonly HttpRange[],
+  boundary: string,
 ): PreparedRead {
-  const boundary = randomUUID();
   const { "content-type": type = DEFAULT_CONTENT_TYPE } = headers;
   const parts = ranges.map((range, index) => {
     const fields = `Content-Type: ${type}\r\nContent-Range: ${contentRange(range, content.size)}`;

@@ -141,7 +141,8 @@ export class BackupService {
     }
     const checkpoint = new CheckpointReader(store, clock, minZxid);
     const info = { createdMs: Math.floor(clock.wallMs()), isRecovered: false };
-    const file = new ByteReader(encodeSnapshot(checkpoint, info, keyring, wrappedKeys()));
+    const keys = { keyring, adminKeys: wrappedKeys(), random: machine };
+    const file = new ByteReader(encodeSnapshot(checkpoint, info, keys));
     this.#backups.set(client, { checkpoint, file, nextIndex: 0, idleTimer: undefined });
   }
 

@@ -12,13 +12,13 @@
  * The header holds the data key, wrapped with a key derived from the cluster key, and the wrapped
  * key of each admin credential (invariant S4).
  */
-import { randomBytes } from "node:crypto";
 import { NONCE_SIZE, openGcm, sealGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { unwrapKey, type WrappedKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { concatBytes, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { KeyValue } from "../../cluster/kv/store.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import {
   bool,
   bytes,
@@ -73,14 +73,20 @@ export interface TreeSnapshot extends SnapshotInfo {
   readonly tree: Tree;
 }
 
+interface SnapshotKeys {
+  readonly keyring: Keyring;
+  readonly adminKeys?: readonly WrappedKey[];
+  /** Generates the data key. */
+  readonly random: RandomSource;
+}
+
 /** Yields the bytes of a file that the cluster key, or the holder of a wrapped key, can decrypt. */
 export async function* encodeSnapshot(
   records: AsyncIterable<KeyValue> | Iterable<KeyValue>,
   info: SnapshotInfo,
-  keyring: Keyring,
-  adminKeys: readonly WrappedKey[] = [],
+  { keyring, adminKeys = [], random }: SnapshotKeys,
 ): AsyncGenerator<Uint8Array> {
-  const dataKey = randomBytes(KEY_SIZE);
+  const dataKey = random.randomBytes(KEY_SIZE);
   const wrapped = wrapKey(keyring.secret("snapshots"), dataKey);
   const wrappedKeys = [{ id: clusterKeyId(keyring), wrapped }, ...adminKeys];
   yield concatBytes(MAGIC, encode(bytes, encode(snapshotFileHeader, wrappedKeys)));

@@ -76,7 +76,8 @@ function registerBackup(monitor: Command): void {
         keyring.unlock(wrappedKeys);
         const { records } = extractZnodes(stopped);
         const info = { createdMs: Date.now(), isRecovered: false };
-        snapshot = await save(encodeSnapshot(records, info, keyring, wrappedKeys), keyring);
+        const keys = { keyring, adminKeys: wrappedKeys, random: REAL_MACHINE };
+        snapshot = await save(encodeSnapshot(records, info, keys), keyring);
       }
       const { tree, createdMs } = snapshot;
       const { size } = await stat(out);

@@ -2,9 +2,10 @@
 
 import type { Command } from "@commander-js/extra-typings";
 import type { S3Url } from "../../../client/s3/protocol/uri.ts";
-import { S3Client } from "../../../client/s3/s3-client.ts";
+import { retryTimingOf, S3Client } from "../../../client/s3/s3-client.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { AdvertisedUrl } from "../../../cluster/coordination/endpoint.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addEndpointOptions,
@@ -75,7 +76,7 @@ export async function withS3<T>(
   body: (client: S3Client, advertised: AdvertisedUrl) => Promise<T>,
 ): Promise<T> {
   const [url, endpoint, advertised] = await resolveEndpoint(withEndpointVariable(flags));
-  const client = new S3Client(url, endpoint, HINTS);
+  const client = new S3Client(url, endpoint, HINTS, retryTimingOf(REAL_MACHINE));
   client.onRetry = ({ message }) => warn(`retrying after an error: ${message}`);
   try {
     return await body(client, advertised);

@@ -2,6 +2,7 @@
 
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
+import type { RandomSource } from "../../../cluster/runtime/machine.ts";
 import type { Issuers } from "../../oidc/issuers.ts";
 import type { RemoteStore } from "../../remotes/remote-store.ts";
 import type { ObjectService } from "../../service/object-service.ts";
@@ -53,7 +54,7 @@ export interface Gateway {
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
-  readonly randomBytes: (size: number) => Uint8Array;
+  readonly randomBytes: RandomSource["randomBytes"];
   readonly region: string;
   /** Domains for virtual-hosted-style requests (`bucket.domain`). */
   readonly domains: readonly string[];

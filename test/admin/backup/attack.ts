@@ -8,22 +8,27 @@ import { directoryOf, lockHeaders, REFUSALS, S3Store } from "../../../admin/repo
 import { backupManifest } from "../../../admin/repository/series.ts";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../../client/s3/deletion.ts";
-import type { S3ClientOptions } from "../../../client/s3/s3-client.ts";
+import { retryTimingOf, type S3ClientOptions } from "../../../client/s3/s3-client.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 
 type Access = Readonly<Record<"url" | "accessKey" | "secretKey", string>>;
 
 const SUSPEND = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
 
-export function openStore(access: Access, target: string, options?: S3ClientOptions): S3Store {
+export function openStore(
+  access: Access,
+  target: string,
+  options?: Partial<S3ClientOptions>,
+): S3Store {
   const secretKey = new Secret(access.secretKey);
   return new S3Store(
     { id: "", name: "", region: "us-east-1", grants: [], ...access, secretKey },
     target,
-    options,
+    { ...retryTimingOf(REAL_MACHINE), ...options },
   );
 }
 
@@ -60,7 +65,7 @@ export async function attackRepository(
   access: Access,
   target: string,
   backupKey: Uint8Array,
-  options?: S3ClientOptions,
+  options?: Partial<S3ClientOptions>,
 ): Promise<void> {
   const store = openStore(access, target, options);
   const repository = new Repository(store, backupKey);

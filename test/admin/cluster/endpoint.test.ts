@@ -29,6 +29,7 @@ import {
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
@@ -51,7 +52,8 @@ const pem = await issue();
 const both = (text: string) => ({ cert: text, key: text });
 const serialOf = (text = "") => new X509Certificate(text).serialNumber;
 const read = async () => assertDefined(await readEndpoint(cluster.client), "the endpoint");
-const sessionOf = (keyring = cluster.keyring) => ({ client: cluster.client, keyring }) as Session;
+const sessionOf = (keyring = cluster.keyring) =>
+  ({ client: cluster.client, keyring, machine: REAL_MACHINE }) as Session;
 
 function set(input: object, host?: string) {
   const context = new OperationContext(sessionOf(), { role: "admin", author: "ann" });
@@ -166,11 +168,11 @@ test("no daemon accepts the endpoint's certificate", async () => {
 test("both certificates survive a rotation of the cluster key", async () => {
   const { switched, retire } = rotationStages(cluster.keyring);
   const old = (await read()).clusterCertificate.chain;
-  expect(findCertificateProblem(retire, await read())).toBeDefined();
+  expect(findCertificateProblem(retire, await read(), Date.now())).toBeDefined();
   assert(typeof SECRET_REGISTRY.endpointKeys === "function", "the keys must be resealed");
   await SECRET_REGISTRY.endpointKeys(sessionOf(switched));
   await renewClusterCertificate(sessionOf(switched));
-  expect(findCertificateProblem(retire, await read())).toBeUndefined();
+  expect(findCertificateProblem(retire, await read(), Date.now())).toBeUndefined();
   expect(unsealCertificate(retire, (await read()).clusterCertificate)?.cert).toBe(old);
   await renewClusterCertificate(sessionOf(retire));
   const { publicKey } = (await retire.authority()).certificate;
@@ -288,7 +290,7 @@ describe("a port", () => {
     const holders = async () => (await Promise.all(names.map(holderOf))).join(" ");
     expect(await holders()).toBe("operator operator monitor monitor");
     await set(both(await issue({ names: [NAME, "localhost"], isRsa: true })));
-    const clusterCertificate = await issueClusterCertificate(cluster.keyring, {
+    const clusterCertificate = await issueClusterCertificate(sessionOf(), {
       name: NAME,
       address: `${host}/8`,
     });

@@ -13,6 +13,7 @@ import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { unlockKeyring } from "../../../cluster/coordination/credential-renewal.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { encodeRegistration } from "../../../cluster/coordination/registration.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -32,7 +33,7 @@ test("only a copy of the current key counts as saved", async () => {
   const directory = temporaryDirectory();
   const [copy, credential] = [join(directory, "copy"), join(directory, "admin")];
   const check = async (file: string) => (await kelp.run("auth", "check-key", file)).exitCode;
-  const next = new Keyring(generateNextKey(kelp.keyring.clusterKey));
+  const next = new Keyring(generateNextKey(kelp.keyring.clusterKey, REAL_MACHINE));
   await kelp.run("auth", "create", "ann", "--role", "admin", "--out", credential);
   for (const text of ["", "junk", next.exportClusterKeys(), readFileSync(credential)]) {
     writeFileSync(copy, text);

@@ -60,7 +60,7 @@ function osdAt(osd: number, after: number, last: number, history = HISTORY): Osd
 test("every OSD can follow the recovered history, epoch by epoch", async () => {
   const osds = [osdAt(0, 4, 9), osdAt(1, 1, 2), osdAt(2, 2, 5)];
   expect(await mergeOsdMaps(access, osds)).toMatchObject({ map: { epoch: 9 }, stranded: [] });
-  expect(await continueMap(access)).toBe(9 + EPOCH_MARGIN + 1);
+  expect(await continueMap(access, REAL_MACHINE)).toBe(9 + EPOCH_MARGIN + 1);
   const records = await readStoredIncrementals(access.client);
   const { map: newest } = await readNewestMap(access.client);
   let map = assertDefined(osds[1]?.map, "the oldest map");
@@ -79,7 +79,7 @@ test("takes the next step of a split, which an OSD may have taken already", asyn
   const poolScaling = new Map([[pool, { pgNumTarget: 8 * pgNum, autoscale: true }]]);
   const last = assertDefined(publishEpoch(before, { ...before, poolScaling }), "a change");
   await mergeOsdMaps(access, [osdAt(0, 1, 10, [...HISTORY, last])]);
-  await continueMap(access);
+  await continueMap(access, REAL_MACHINE);
   const { map } = await readNewestMap(access.client);
   expect(map.pools.get(pool)).toMatchObject({ pgNum: 2 * pgNum, pgpNum: pgNum });
 });

@@ -7,6 +7,7 @@ import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { deriveRoleSecrets, type SecretName } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
@@ -44,8 +45,9 @@ describe("resealing users", () => {
 
   test("keeps the secret of an RGW admin key readable", async () => {
     const { before, switched, retire } = rotationStages();
-    const sessionOf = (keyring: Keyring) => ({ client: cluster.client, keyring }) as Session;
-    const rgwSecret = createRgwSeal(before).seal("secret");
+    const sessionOf = (keyring: Keyring) =>
+      ({ client: cluster.client, keyring, machine: REAL_MACHINE }) as Session;
+    const rgwSecret = createRgwSeal(before, REAL_MACHINE).seal("secret");
     const apiKeys = [{ accessKey: "key", secretHash: "", createdMs: 0, rgwSecret }];
     await openUsers({ session: sessionOf(before) }).create(
       newUser({ name: "cloud", createdMs: 0, apiKeys }),
@@ -53,12 +55,13 @@ describe("resealing users", () => {
     assert(typeof SECRET_REGISTRY.userRecords === "function", "users must be resealed");
     await SECRET_REGISTRY.userRecords(sessionOf(switched));
     const [key] = (await openUsers({ session: sessionOf(retire) }).get("cloud")).apiKeys;
-    expect(createRgwSeal(retire).open(key?.rgwSecret)).toBe("secret");
+    expect(createRgwSeal(retire, REAL_MACHINE).open(key?.rgwSecret)).toBe("secret");
   });
 
   test("continues after a user that was removed since the listing", async () => {
     const { before, switched, retire } = rotationStages();
-    const sessionOf = (keyring: Keyring) => ({ client: cluster.client, keyring }) as Session;
+    const sessionOf = (keyring: Keyring) =>
+      ({ client: cluster.client, keyring, machine: REAL_MACHINE }) as Session;
     const bob = await openUsers({ session: sessionOf(before) }).create(
       newUser({ name: "bob", createdMs: 0 }),
     );

@@ -18,6 +18,7 @@ import { createDiskKey, listRecipients, recoverDiskKeys } from "../../../cluster
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { PG_STATES, type PgStateName } from "../../../cluster/map/pg-state.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 
 describe("N30: formatting", () => {
   const blank: BlockDevice = {
@@ -95,12 +96,13 @@ describe("N30: formatting", () => {
 
 describe("N31: disk keys", () => {
   const sealFor = (key: Uint8Array) =>
-    createDiskKey(listRecipients(new Keyring(key)).at(-1) ?? "", "host1");
+    createDiskKey(listRecipients(new Keyring(key)).at(-1) ?? "", "host1", REAL_MACHINE);
 
   test("a key file opens the disks of all earlier generations, and of no later one", () => {
     // An earlier build rotated to the first key, which therefore has no disk secrets.
-    const keys = [generateNextKey(randomBytes(32)).subarray(0, 96)];
-    for (const previous of keys) if (keys.length < 4) keys.push(generateNextKey(previous));
+    const keys = [generateNextKey(randomBytes(32), REAL_MACHINE).subarray(0, 96)];
+    for (const previous of keys)
+      if (keys.length < 4) keys.push(generateNextKey(previous, REAL_MACHINE));
     const disks = keys.map(sealFor);
     for (const [generation, key] of keys.entries()) {
       const { clusterKey } = Keyring.parse("key", new Keyring(key).exportClusterKeys());

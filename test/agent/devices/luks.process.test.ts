@@ -8,6 +8,7 @@ import { LuksDevice } from "../../../agent/devices/luks.ts";
 import { listRecipients, recoverDiskKeys } from "../../../cluster/auth/disk-keys.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -16,7 +17,7 @@ const CRYPTSETUP = "/sbin/cryptsetup";
 const run: typeof runTool = ([file = "", ...args], input) =>
   runTool([file === "cryptsetup" ? CRYPTSETUP : file, ...args], input);
 const oldKey = randomBytes(32);
-const newKey = generateNextKey(oldKey);
+const newKey = generateNextKey(oldKey, REAL_MACHINE);
 const recipients = listRecipients(new Keyring(newKey));
 
 async function createDisk() {

@@ -47,6 +47,7 @@ import {
 } from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, SERVICE_ROLES, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { findAncestor } from "../../../controller/edit/crush-ancestry.ts";
@@ -399,7 +400,7 @@ describe("a rejoin", () => {
     const [recipient = ""] = listRecipients(
       Keyring.parse("agent", own.grant.credentials.get("agent") ?? ""),
     );
-    const { key, seal } = createDiskKey(recipient, own.original.name);
+    const { key, seal } = createDiskKey(recipient, own.original.name, REAL_MACHINE);
     const seals = [{ generation: 0, ephemeral: Buffer.from(seal.ephemeral, "hex") }];
     const yieldsKey = async (token: JoinToken) =>
       Buffer.from((await requestDiskKeys(token, seals)).keys[0] ?? []).equals(key);

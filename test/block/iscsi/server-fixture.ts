@@ -9,6 +9,7 @@ import { Latch } from "../../../cluster/base/waiters.ts";
 import { LoadMeter } from "../../../cluster/coordination/load-meter.ts";
 import { Budget, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { FakeClient, FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { DISK_SIZE, OBJECT_SIZE, until } from "../nbd/server-fixture.ts";
 import { MemoryCluster } from "../volume/memory-cluster.ts";
@@ -16,7 +17,7 @@ import { type Account, BLOCK, IscsiClient, type Keys } from "./iscsi-client.ts";
 
 export const HOST = "iqn.2026-01.test:host";
 export const OTHER_HOST = "iqn.2026-01.test:other";
-export const SEAL = new TextSeal([new Uint8Array(32)]);
+export const SEAL = new TextSeal([new Uint8Array(32)], REAL_MACHINE);
 export const OLD = Buffer.alloc(BLOCK, "old");
 export const NEW = Buffer.alloc(BLOCK, "new");
 export const ZERO = Buffer.alloc(BLOCK);
@@ -54,6 +55,7 @@ async function startServer(cluster: MemoryCluster, account: Account, portals: st
     meter: new LoadMeter(),
     volumes: ownVolumes,
     seal: SEAL,
+    randomBytes: REAL_MACHINE.randomBytes,
     clock,
     budget,
     log: SILENT_LOG,

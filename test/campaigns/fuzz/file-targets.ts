@@ -21,6 +21,7 @@ import { isOperationError, OperationError } from "../../../cluster/base/operatio
 import { forkPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import type { KeyValue } from "../../../cluster/kv/store.ts";
 import { diffMaps, EMPTY_MAP, toIncremental } from "../../../cluster/map/incremental.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import { encode, record, u32, u64 } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
@@ -113,7 +114,8 @@ function createTreeRecords() {
 }
 
 function encrypt(records: readonly KeyValue[]): Promise<Buffer> {
-  return buffer(encodeSnapshot(records, { createdMs: 5, isRecovered: false }, KEY));
+  const keys = { keyring: KEY, random: REAL_MACHINE };
+  return buffer(encodeSnapshot(records, { createdMs: 5, isRecovered: false }, keys));
 }
 
 function snapshotFormat(): FileFormat {

@@ -9,6 +9,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { type Prng, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { Budget, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { realClock as clock } from "../../../cluster/runtime/real-clock.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import {
   type Account,
   BLOCK,
@@ -51,7 +52,8 @@ export async function startIscsiTarget(onFailure: (reason: string) => void): Pro
     warn: (text: string) => onFailure(`the iSCSI server logged: ${text}`),
   };
   const server = new IscsiServer({
-    seal: new TextSeal([new Uint8Array(32)]),
+    seal: new TextSeal([new Uint8Array(32)], REAL_MACHINE),
+    randomBytes: REAL_MACHINE.randomBytes,
     volumes,
     clock,
     log,

@@ -112,11 +112,12 @@ async function createSites(trial: Trial) {
   const clock = new FakeClock();
   const [near, far] = [new ReplicatedBucket(clock), new ReplicatedBucket(clock)];
   const remote = new HostileRemote(trial, transportTo(far.gateway));
-  near.clientOptions = { transport: remote, clock, maxAttempts: 1 };
+  const options = { transport: remote, clock, random: Math.random, maxAttempts: 1 };
+  near.clientOptions = options;
   // Both clusters would otherwise give their bucket the same ID.
   far.gateway.newId();
   await far.s3.put("/bucket", "", WITH_LOCK);
-  return { near, far, remote, client: connectRemote(near.remote, near.clientOptions) };
+  return { near, far, remote, client: connectRemote(near.remote, options) };
 }
 
 async function writeVersions(site: Site): Promise<void> {

@@ -10,6 +10,7 @@ import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { buildCurrentDeb } from "../../deploy/debs.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -125,7 +126,7 @@ describeWithLinux("devices", () => {
         `cat ${file} >/var/lib/kelp/key && systemctl restart kelp-disk-keys && grep -o 'recipient[^,]*' /var/lib/kelp-disks/*.json`,
       );
     const { clusterKey } = await readKeyring(join(root, "real.key"));
-    const forged = new Keyring(generateNextKey(clusterKey));
+    const forged = new Keyring(generateNextKey(clusterKey, REAL_MACHINE));
     writeFileSync(join(root, "forged.key"), forged.exportClusterKeys());
     const [real, other] = listRecipients(forged);
     await host.run("systemctl stop kelp kelp-disk-keys.path");

@@ -2,8 +2,9 @@
 import { parseTarget } from "../../../admin/view/history.ts";
 import { COMMAND } from "../../../block/nbd/protocol.ts";
 import { listObjects } from "../../../client/s3/listing.ts";
-import { S3Client } from "../../../client/s3/s3-client.ts";
+import { retryTimingOf, S3Client } from "../../../client/s3/s3-client.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { NbdClient, type NbdRequest } from "../../block/nbd/nbd-client.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { type Contents, digestOf } from "./model.ts";
@@ -34,7 +35,7 @@ export function connectS3({ addresses, key }: Site): S3Client {
   const url = new URL(`http://${addresses.gateway}`);
   const server = { host: url.hostname, port: Number(url.port), isTls: false, ca: undefined };
   const endpoint = { ...server, ...key, region: "us-east-1", sessionToken: undefined };
-  return new S3Client(url, endpoint, new Map(), { maxAttempts: 3 });
+  return new S3Client(url, endpoint, new Map(), { ...retryTimingOf(REAL_MACHINE), maxAttempts: 3 });
 }
 
 async function openBucket(site: Site, bucket: string): Promise<Client> {

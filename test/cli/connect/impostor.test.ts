@@ -13,6 +13,7 @@ import { createKeyFile, readKeyring } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { HANDSHAKE_RECORD } from "../../../cluster/net/tls.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { openMonitorKeyring, readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { credentialText } from "../../cluster/auth/credential-fixture.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -144,7 +145,7 @@ test("a storage host that plants a key gets no password from a resumed rotation"
   await createStorageHost({ hasClusterKey: true, externalTls: "off" });
   await createKeyFile(keyPath(directory));
   const { clusterKey, tls } = await readKeyring(outsideKey);
-  const next = new Keyring(generateNextKey(clusterKey));
+  const next = new Keyring(generateNextKey(clusterKey, REAL_MACHINE));
   const text = new Keyring(clusterKey, tls, { next }).exportClusterKeys();
   writeFileSync(join(root, "new.key"), text, { mode: 0o600 });
   expect(await kelp("auth rotate-cluster-key ~/new.key")).toMatchObject({ exitCode: INVALID });

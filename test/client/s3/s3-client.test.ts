@@ -2,7 +2,8 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { BUCKET_ID_HEADER, pinBucket } from "../../../client/s3/deletion.ts";
-import { S3Client } from "../../../client/s3/s3-client.ts";
+import { retryTimingOf, S3Client } from "../../../client/s3/s3-client.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 
 const PUT = { method: "PUT", bucket: "bucket", key: "key" } as const;
 
@@ -19,7 +20,12 @@ async function connectTo(
   const { address: host, port } = server.address() as AddressInfo;
   const keys = { region: "here", accessKey: "a", secretKey: "b", sessionToken: undefined };
   const endpoint = { host, port, isTls: false, ca: undefined, ...keys };
-  const client = new S3Client(new URL(`http://${host}:${port}`), endpoint, new Map());
+  const client = new S3Client(
+    new URL(`http://${host}:${port}`),
+    endpoint,
+    new Map(),
+    retryTimingOf(REAL_MACHINE),
+  );
   onTestFinished(() => {
     client.close();
     server.close();

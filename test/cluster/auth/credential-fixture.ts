@@ -27,7 +27,7 @@ export function newClusterKeyring(tls?: TlsSettings): Keyring {
 /** Returns the keyrings before a rotation and at each of its three stages. */
 export function rotationStages(before = newClusterKeyring()) {
   const { clusterKey, tls } = before;
-  const retire = new Keyring(generateNextKey(clusterKey), tls);
+  const retire = new Keyring(generateNextKey(clusterKey, REAL_MACHINE), tls);
   const accept = new Keyring(clusterKey, tls, { next: retire });
   const switched = new Keyring(retire.clusterKey, tls, { previous: before });
   return { before, accept, switched, retire };

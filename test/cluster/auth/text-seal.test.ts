@@ -2,10 +2,11 @@ import { expect, test } from "vitest";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { deriveChapKeys } from "../../../cluster/auth/secrets.ts";
 import { TextSeal } from "../../../cluster/auth/text-seal.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { rotationStages } from "./credential-fixture.ts";
 
 const { before, accept, switched, retire } = rotationStages();
-const sealOf = (keyring: Keyring) => new TextSeal(deriveChapKeys(keyring));
+const sealOf = (keyring: Keyring) => new TextSeal(deriveChapKeys(keyring), REAL_MACHINE);
 
 test("a plaintext secret of an earlier build is read, and encrypted by a reseal", () => {
   const seal = sealOf(before);

@@ -1,5 +1,5 @@
 /** Runs the coordination layer against both Apache ZooKeeper and Kelp's monitors (invariant C3). */
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -96,7 +96,7 @@ eachServer({ name: "a cluster's tree", size: 3, tools: [KAZOO] }, (ensemble) => 
     await roles.untilLast("leading");
     const newest = await readNewestMap(client);
     const term = { client, check: assertDefined(election.check(), "the leader's check") };
-    const options = { ...term, newest, acl: ACL, log: SILENT_LOG, checkpointEpochs };
+    const options = { ...term, newest, acl: ACL, log: SILENT_LOG, randomBytes, checkpointEpochs };
     return { client, election, term, publisher: new MapPublisher(options), newest };
   }
 

@@ -1,4 +1,5 @@
 /** Test fixture: small OSD maps, and controllers that publish them to a fake ZooKeeper. */
+import { randomBytes } from "node:crypto";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -124,7 +125,7 @@ export class MapFixture extends ClientFixture {
     await this.untilTrue(() => election.role === "leading");
     const newest = await this.until(readNewestMap(client));
     const term = { client, check: assertDefined(election.check(), "the leader's check") };
-    const options = { ...term, newest, acl: ACL, log: this.log, checkpointEpochs };
+    const options = { ...term, newest, acl: ACL, log: this.log, randomBytes, checkpointEpochs };
     return { client, election, term, publisher: new MapPublisher(options), map: newest.map };
   }
 

@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, test } from "vitest";
 import { MapPublisher } from "../../../cluster/coordination/map-publisher.ts";
 import {
@@ -159,7 +160,13 @@ describe("with racing publishers", () => {
   // Shares the election znode, so that only the version check separates the two.
   async function createRival(): Promise<MapPublisher> {
     const newest = await fixture.until(readNewestMap(controller.client));
-    return new MapPublisher({ ...controller.term, newest, acl: ACL, log: fixture.log });
+    return new MapPublisher({
+      ...controller.term,
+      newest,
+      acl: ACL,
+      log: fixture.log,
+      randomBytes,
+    });
   }
 
   test("one publishes the epoch and the other is deposed", async () => {

@@ -13,6 +13,7 @@ import {
 import { Messenger } from "../../../cluster/net/messenger.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import type { InboundMessage, TransportHandler } from "../../../cluster/net/transport.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -129,6 +130,7 @@ export class ControllerFixture extends MapFixture {
       clock: this.clock,
       log: this.log,
       network: this.host(name),
+      randomBytes: REAL_MACHINE.randomBytes,
       address: addressOf(name),
       attach: (handler) => {
         const messenger = this.messenger(name, handler);

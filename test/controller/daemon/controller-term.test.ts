@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -40,6 +41,7 @@ async function startTerm(elected?: Controller): Promise<RunningTerm> {
     client: winner.client,
     check: assertDefined(winner.election.check(), "the election check"),
     log: fixture.log,
+    randomBytes,
     submit: (event) => events.push(event),
     onLost: () => {
       running.lostCount += 1;

@@ -34,7 +34,12 @@ async function lose({ cluster, gateway }: Site, select = (_name: string) => true
 }
 
 function copyAt({ remote, clock, gateway }: Site): CopySource {
-  const client = connectRemote(remote, { clock, maxAttempts: 1, transport: transportTo(gateway) });
+  const client = connectRemote(remote, {
+    clock,
+    random: Math.random,
+    maxAttempts: 1,
+    transport: transportTo(gateway),
+  });
   return remoteSource(client, "bucket");
 }
 

@@ -154,7 +154,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     swift: createSwiftServices(parts, {
       index,
       secrets: [KEYRING.clusterKey],
-      seal: new TextSeal([KEYRING.clusterKey]),
+      seal: new TextSeal([KEYRING.clusterKey], { randomBytes }),
       keystone,
       isEnabled: () => true,
     }),

@@ -85,7 +85,11 @@ async function run(options: Partial<ImportJob> = {}) {
   };
   const done = importBucket({
     ...target.gateway,
-    client: connectRemote(REMOTE, { transport: { ...direct, send }, clock: source.clock }),
+    client: connectRemote(REMOTE, {
+      transport: { ...direct, send },
+      clock: source.clock,
+      random: Math.random,
+    }),
     remoteName: "old",
     sourceBucket: "bucket",
     targetBucket: "bucket",

@@ -60,7 +60,7 @@ async function failOverAndBack(sites: Sites): Promise<void> {
   await sites.runUntil(() => far.isDrained());
   await startTerm(options, await far.getBucket(), "retiring");
   expect((await sites.target.delete(`${(await listPaths(sites.target))[0]}`)).status).toBe(403);
-  const client = connectRemote(far.remote, { clock, ...far.clientOptions });
+  const client = connectRemote(far.remote, { clock, random: Math.random, ...far.clientOptions });
   await handOver(options, await far.getBucket(), client, async () => {});
   replicator.stop();
   await sites.drain();

@@ -38,13 +38,18 @@ export class ReplicatedBucket<Time extends Clock> extends GatewayFixture<Time> {
     secretKey: new Secret("alice"),
     grants: [],
   };
-  clientOptions: S3ClientOptions = {};
+  clientOptions: Partial<S3ClientOptions> = {};
   /** The details of the health check in the latest run of the job. */
   alerts: readonly string[] = [];
   readonly #link = {
     remotes: { get: async () => this.remote },
     connect: (remote: Remote) =>
-      connectRemote(remote, { clock: this.clock, maxAttempts: 1, ...this.clientOptions }),
+      connectRemote(remote, {
+        clock: this.clock,
+        random: Math.random,
+        maxAttempts: 1,
+        ...this.clientOptions,
+      }),
   };
 
   getBucket(name = "bucket") {

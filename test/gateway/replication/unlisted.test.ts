@@ -29,7 +29,7 @@ async function restore({ gateway, remote, clock, clientOptions, s3 }: Sites) {
   const omitted: ImportSubject[] = [];
   await importBucket({
     ...gateway,
-    client: connectRemote(remote, { clock, ...clientOptions }),
+    client: connectRemote(remote, { clock, random: Math.random, ...clientOptions }),
     remoteName: "far",
     sourceBucket: "bucket",
     targetBucket: "restored",

@@ -2,6 +2,7 @@ import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { generateNextKey, MAX_KEY_GENERATIONS, wrapKey } from "../../../cluster/auth/secrets.ts";
 import { MAX_ADMINS } from "../../../cluster/coordination/credential-store.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { decodeSnapshot, encodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
 import { contentOf, withSession } from "../tree/tree-fixture.ts";
@@ -52,7 +53,8 @@ test("can be read with any of its keys, and with no other", async () => {
 
 test("stays readable with the longest cluster key and the most admin credentials", async () => {
   let key = KEY.clusterKey;
-  for (let count = 0; count < MAX_KEY_GENERATIONS; count++) key = generateNextKey(key);
+  for (let count = 0; count < MAX_KEY_GENERATIONS; count++)
+    key = generateNextKey(key, REAL_MACHINE);
   const wrapped = wrapKey(KEY.clusterKey, key);
   const adminKeys = Array.from({ length: MAX_ADMINS }, (_, id) => ({ id: `${id}`, wrapped }));
   expect(await failureOf(await snapshotFileOf(treeWith(1), { adminKeys }))).toBe("accepted");
@@ -88,9 +90,10 @@ test("rejects frames that were removed, reordered, marked as last or taken from 
 
 test("rejects authentic records that do not form a tree", async () => {
   const info = { createdMs: 0, isRecovered: false };
-  expect(await failureOf(await buffer(encodeSnapshot([], info, KEY)))).toMatch(/has no tree/);
+  const keys = { keyring: KEY, random: REAL_MACHINE };
+  expect(await failureOf(await buffer(encodeSnapshot([], info, keys)))).toMatch(/has no tree/);
   const garbage = [[Buffer.from("z/a"), Buffer.from("x")]] as const;
-  expect(await failureOf(await buffer(encodeSnapshot(garbage, info, KEY)))).toMatch(
+  expect(await failureOf(await buffer(encodeSnapshot(garbage, info, keys)))).toMatch(
     /^SNAPSHOT_INVALID: cannot decode/,
   );
 });

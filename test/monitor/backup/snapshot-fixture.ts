@@ -2,6 +2,7 @@
 import { buffer } from "node:stream/consumers";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import type { WrappedKey } from "../../../cluster/auth/secrets.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
 import { takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
 import type { Tree } from "../../../monitor/tree/state.ts";
@@ -17,7 +18,6 @@ export function snapshotFileOf(
 ): Promise<Buffer> {
   const store = new SnapshotStore();
   store.write(takeDirtyRecords(tree, 7));
-  return buffer(
-    encodeSnapshot(store.entries(), { createdMs, isRecovered: false }, keyring, adminKeys),
-  );
+  const keys = { keyring, adminKeys, random: REAL_MACHINE };
+  return buffer(encodeSnapshot(store.entries(), { createdMs, isRecovered: false }, keys));
 }

@@ -99,6 +99,8 @@ export class SimStore extends S3Store {
     const send = () => Promise.reject(new Error("this request is not simulated"));
     super({ id: "", name: "", grants: [], ...access }, "remote/backups", {
       transport: { send, close() {} },
+      clock: env.clock,
+      random: () => 0,
     });
     this.#env = env;
     this.#remote = remote;

@@ -7,7 +7,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { randomBytes, randomInt, randomU32 } from "../../../cluster/base/prng.ts";
+import { createPrng, randomBytes, randomInt, randomU32 } from "../../../cluster/base/prng.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
 import { createAclPolicy, openCoordinator } from "../../../cluster/coordination/identity.ts";
@@ -183,7 +183,10 @@ export async function runController(
   const { cluster } = await withRetry(env, () =>
     initCluster(client, { id: "simulated", wallMs: 1 }),
   );
-  const id = randomNonce(env).toString(36);
+  const nonce = randomNonce(env);
+  const id = nonce.toString(36);
+  // A generator of its own, so that chunk names do not shift the draws of recorded seeds.
+  const prng = createPrng(nonce);
   onCandidate?.(env.name, id);
   const messengers: Messenger<ControllerMessage>[] = [];
   const controller: Controller = new Controller({
@@ -194,6 +197,7 @@ export async function runController(
     clock: env.clock,
     log,
     network: env.streams,
+    randomBytes: (size) => Buffer.from(randomBytes(prng, size)),
     address: addressOf(env.name),
     attach: (handler) => {
       const messenger = createControllerMessenger(env, handler);

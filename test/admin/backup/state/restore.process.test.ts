@@ -112,7 +112,12 @@ beforeAll(async () => {
       readOnlyGroups: [],
       userGroups: [],
     };
-    const sealedSecret = sealClientSecret(context.session.keyring, issuer, "client secret");
+    const sealedSecret = sealClientSecret(
+      context.session.keyring,
+      issuer,
+      "client secret",
+      context.session.machine,
+    );
     await updateProviders(context.session.client, () => [
       { name: "id", issuer, audiences: [], scopes: [], sealedSecret, ...groups },
     ]);
@@ -192,7 +197,9 @@ test("an RGW admin key works with the new cluster key, and a namesake does not m
     expect(await users.get("ann")).toMatchObject({ managedBy: "bob-restored" });
     const [{ rgwSecret } = {}] = (await users.get("bob-restored")).apiKeys;
     expect(rgwSecret).not.toBe(rgwKey.secretKey);
-    expect(createRgwSeal(context.session.keyring).open(rgwSecret)).toBe(rgwKey.secretKey);
+    expect(createRgwSeal(context.session.keyring, context.session.machine).open(rgwSecret)).toBe(
+      rgwKey.secretKey,
+    );
   }));
 
 test("the old site keeps sending until the failover, and the new one sends nothing", async () => {

@@ -489,7 +489,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/rgw-plaintext-secret",
     invariant: "A3: a gateway cannot read the secret of an RGW admin key.",
     file: "admin/s3/users.ts",
-    find: "return createRgwSeal(context.session.keyring).seal(secret);",
+    find: "return createRgwSeal(context.session.keyring, context.session.machine).seal(secret);",
     replace: "return secret;",
     killedBy: {
       test: "test/admin/api/rgw-admin.process.test.ts",
