@@ -178,8 +178,6 @@ const REAL_IO_USERS = [
   /^admin\/(?:api\/|daemon\/|incidents\/disk-checks|recovery\/recover\.ts|doctor\/bundle)/,
   // Mail, webhooks, DNS and TLS probes, and the dashboard's HTTP requests to a gateway.
   /^admin\/(?:alerts\/send|cluster\/(?:probes|hosts)|s3\/buckets)\.ts$/,
-  // The default for a session without `remoteIo`.
-  /^admin\/repository\/s3-store\.ts$/,
 ];
 
 const REAL_MACHINE_FILE = "cluster/runtime/real-machine.ts";

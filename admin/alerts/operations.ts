@@ -1,10 +1,10 @@
 /** Operations on the destinations of alerts. None returns or logs a secret (invariant A13). */
-import { randomUUID } from "node:crypto";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { markAnnounced, readAnnouncements } from "../../cluster/coordination/announcements.ts";
 import { ALERT_DELIVERY_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
+import { randomUuid } from "../../cluster/runtime/machine.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
@@ -45,7 +45,7 @@ export const createAlert = defineOperation({
   output: changeView,
   async run(context, { replace, ...input }) {
     if (replace) requireCli(context, "replace an alert destination");
-    const added = parseDestination({ ...input, id: randomUUID() });
+    const added = parseDestination({ ...input, id: randomUuid(context.session.machine) });
     const ifDamaged = replace ? "discard" : "throw";
     const before = await readDestinations(context.session, ifDamaged);
     const old = replace ? before.find(({ name }) => name === added.name) : undefined;

@@ -94,7 +94,7 @@ export class AdminContext extends OperationContext {
     this.users = new UserDirectory({ client, seal, log, onUpdate, onFailure: fail });
     const listProviders = () => this.issuers.listProviders();
     this.callers = new CallerWatch({ clock: client.clock, users: this.users, listProviders });
-    this.signIns = new SignIns(client, keyring);
+    this.signIns = new SignIns(client, keyring, machine);
     this.issuers = openIssuers(client, log);
     this.gateways = this.#watch("gateway");
     this.dashboards = this.#watch("dashboard");

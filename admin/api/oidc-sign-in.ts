@@ -10,6 +10,7 @@ import { createHmac } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { checkEndpoint, fetchFromProvider, type Issuers } from "../../gateway/oidc/issuers.ts";
 import { openClientSecret, readProviders } from "../../gateway/oidc/provider.ts";
 import type { OperationContext } from "../core/context.ts";
@@ -25,7 +26,7 @@ export async function startOidcSignIn(
   origin: string,
 ): Promise<OidcStart> {
   const { oidc, provider, configuration } = await openClient(context, name);
-  const seed = randomToken();
+  const seed = randomToken(REAL_MACHINE);
   const { redirectUri, state, nonce, verifier } = deriveAttempt(seed, name, origin);
   const { href } = oidc.buildAuthorizationUrl(configuration, {
     redirect_uri: redirectUri,

@@ -4,6 +4,7 @@ import type { FastifyInstance } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
+import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { LIFETIME_MS, randomToken, type SignIn } from "../s3/sign-ins.ts";
 import { json } from "../view/json-schema.ts";
 import { CALLBACK_PATH, oidcStartView, providerName } from "../view/oidc-schemas.ts";
@@ -70,8 +71,8 @@ export const SESSION_ROUTES = {
         throw accessDenied(
           `User ${caller.user.name} is a provisioner, which cannot use the dashboard.`,
         );
-      const cookie = randomToken();
-      const secret = randomToken();
+      const cookie = randomToken(REAL_MACHINE);
+      const secret = randomToken(REAL_MACHINE);
       await context.signIns.create("session", caller, toSessionToken(cookie, secret));
       const maxAge = LIFETIME_MS.session / 1_000;
       reply.setCookie(access.cookieName, cookie, { ...cookieOptions(isSecure), maxAge });

@@ -8,6 +8,7 @@ import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { guardBackupLocks, requireCli } from "../core/safeguards.ts";
 import { AsOfStore } from "../repository/as-of.ts";
 import {
@@ -187,7 +188,7 @@ export async function withRepository<T>(
     throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
   return await withStore(context, checkTarget(from), (store) => {
     const view = atMs === undefined ? store : new AsOfStore(store, atMs, input.allowDamage);
-    return body(new Repository(view, key), store);
+    return body(new Repository(view, key, remoteIoOf(context.session)), store);
   });
 }
 
@@ -198,7 +199,7 @@ export async function withStore<T>(
 ): Promise<T> {
   const { signal } = context.caller;
   const remote = await requireRemote(context, parseRemotePath(target).remote);
-  const store = new S3Store(remote, target, context.session.remoteIo);
+  const store = new S3Store(remote, target, remoteIoOf(context.session));
   const close = () => store.client.close();
   signal?.addEventListener("abort", close);
   try {

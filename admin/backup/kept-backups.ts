@@ -1,9 +1,10 @@
 /** Lists one subject's backups with their restore commands. It reveals nothing of their contents. */
-import { randomBytes } from "node:crypto";
 import { shellQuote } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { type RandomSource, randomHex } from "../../cluster/runtime/machine.ts";
 import { attempt } from "../cluster/probes.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { findLoss, type History, readHistories } from "../repository/listing.ts";
 import { openBackupKey } from "../repository/plan.ts";
 import { Repository } from "../repository/repository.ts";
@@ -35,7 +36,8 @@ export const listKeptBackups = defineOperation({
     const key = openBackupKey(context.session.keyring, plan);
     const { value, error } = await withStore(context, plan.target, (store) => {
       checkLockedUrl(plan, store);
-      return attempt(readKeptBackups(store, new Repository(store, key), series), TIMEOUT_MS);
+      const repository = new Repository(store, key, remoteIoOf(context.session));
+      return attempt(context.clock, readKeptBackups(store, repository, series), TIMEOUT_MS);
     });
     if (value !== undefined) return value;
     throw new OperationError("IO", `cannot list the backups on ${plan.target}: ${error}`);
@@ -57,7 +59,8 @@ export async function readKeptBackups(store: Scanner, repository: Repository, na
       const isPinned = pins.some((pin) => pin.id === id);
       const followsLoss = pins.some((pin) => id > (pin.id ?? 0));
       const atMs = times.get(id);
-      const command = atMs === undefined ? undefined : composeCommand(name, atMs);
+      const command =
+        atMs === undefined ? undefined : composeCommand(name, atMs, repository.random);
       return { id, createdMs, size, isPinned, followsLoss, doubt, command };
     });
   const problems: string[] = [];
@@ -89,12 +92,12 @@ async function listSelectingTimes(store: Scanner, directory: string) {
 }
 
 /** The copy has a random name, or another user could create that bucket first and get the data. */
-export function composeCommand(series: string, atMs: number): string {
+export function composeCommand(series: string, atMs: number, random: RandomSource): string {
   const source = parseSeriesName(series);
   const { tenant, name } = parseBucketName(source.name);
   // A new bucket needs a valid S3 name of up to 63 characters, even if it copies a Swift container.
   const stem = name.toLowerCase().replaceAll(/[^a-z0-9]/g, "-");
-  const copy = { tenant, name: `restored-${stem.slice(0, 40)}-${randomBytes(4).toString("hex")}` };
+  const copy = { tenant, name: `restored-${stem.slice(0, 40)}-${randomHex(random, 4)}` };
   const to = formatTarget({ ...source, name: formatBucketName(copy) });
   const options = `--from-backup --at ${formatInstant(atMs)} --to ${shellQuote(to)}`;
   return `kelp restore ${shellQuote(formatTarget(source))} ${options}`;

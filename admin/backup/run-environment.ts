@@ -5,6 +5,7 @@ import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { LoadReporter } from "../../cluster/coordination/load-reporter.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { type OperationContext, openController } from "../core/context.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { LockingStore, removeSuperseded } from "../repository/locks.ts";
 import { openBackupKey, type Plan } from "../repository/plan.ts";
 import { Repository } from "../repository/repository.ts";
@@ -41,7 +42,7 @@ export function createRunEnvironment(context: OperationContext) {
         await store.ensureBucket({ hasObjectLock: plan.isLocked ?? false });
         const locks = plan.isLocked ? new LockingStore(store, plan.keepMs) : undefined;
         const key = openBackupKey(context.session.keyring, plan);
-        const repository = new Repository(locks ?? store, key);
+        const repository = new Repository(locks ?? store, key, remoteIoOf(context.session));
         const assess = () => assessRemote(context, store, plan);
         // A full remote fails the probe until the run has pruned it, so only a second failure counts.
         const isAssessed = await assess().then(

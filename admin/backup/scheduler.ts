@@ -1,17 +1,13 @@
 /**
  * Starts off-site backups when they are due, and raises their health checks.
  *
- * Each run is a child process (backup-main.ts), so it can neither delay Paxos nor crash the monitor.
  * The schedule follows from the znodes, and so survives a controller failover.
  */
-import { type ChildProcess, fork } from "node:child_process";
-import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
 import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
-import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { ageOf, listProblems, readPlan, readProgress } from "../repository/plan.ts";
@@ -19,28 +15,26 @@ import { ageOf, listProblems, readPlan, readProgress } from "../repository/plan.
 const CHECK_INTERVAL_MS = 2_000;
 /** The minimum time between two runs of an unchanged plan, unless its interval is shorter. */
 const RETRY_MS = 10 * 60_000;
-const CHILD_MODULE = locateEntryPoint("admin/daemon/backup-main.js");
 
-export interface RunnerSettings {
-  readonly name: string;
-  readonly coordinator: string;
-  readonly clusterKeys: string;
-  readonly tls: TlsSettings;
+export interface BackupRun {
+  isRunning(): boolean;
+  /** Asks the run to end, without waiting for it. Does nothing if it has ended. */
+  stop(): void;
 }
 
 export class BackupScheduler {
   /** The value of the metric: 0 before the first complete run, and undefined while disabled. */
   protectedMs: number | undefined;
   readonly #context: LeaderJobContext;
+  readonly #startRun: () => BackupRun;
   readonly #job: ScheduledJob;
   readonly #wake = (): void => this.#job.wake();
   #isIdle = true;
-  #last:
-    | { readonly child: ChildProcess; readonly planMs: number; readonly startMs: number }
-    | undefined;
+  #last: { readonly run: BackupRun; readonly planMs: number; readonly startMs: number } | undefined;
 
-  constructor(context: LeaderJobContext) {
+  constructor(context: LeaderJobContext, startRun: () => BackupRun) {
     this.#context = context;
+    this.#startRun = startRun;
     this.#job = context.jobs.start({
       name: "backup schedule",
       deletesData: false,
@@ -55,7 +49,7 @@ export class BackupScheduler {
 
   cancelBackup(): void {
     this.protectedMs = undefined;
-    this.#last?.child.kill();
+    this.#last?.run.stop();
   }
 
   async #update(signal: AbortSignal, alerts: JobAlerts): Promise<void> {
@@ -84,41 +78,19 @@ export class BackupScheduler {
     this.#isIdle = !isEnabled && !isDue;
 
     if (isPaused) {
-      this.#last?.child.kill();
+      this.#last?.run.stop();
       this.#last = undefined;
       return;
     }
     if (this.#last !== undefined) {
-      const { child, planMs, startMs } = this.#last;
+      const { run, planMs, startMs } = this.#last;
       const isOutdated = planMs !== plan.changedMs;
       const isRecent = clock.nowMs() - startMs < Math.min(RETRY_MS, plan.intervalMs);
-      if (isOutdated) child.kill();
+      if (isOutdated) run.stop();
       else if (isRecent) return;
-      if (child.connected) return;
+      if (run.isRunning()) return;
     }
     if (!isDue) return;
-    this.#last = { child: this.#startRunner(), planMs: plan.changedMs, startMs: clock.nowMs() };
-  }
-
-  #startRunner(): ChildProcess {
-    const { name, coordinator, keyring, log } = this.#context;
-    const child = fork(CHILD_MODULE, {
-      detached: true, // Gets its own share of the CPU, like the admin API.
-      execArgv: [],
-      serialization: "advanced",
-      stdio: ["ignore", "ignore", "inherit", "ipc"],
-    });
-    child.on("error", (error) => log.error("cannot start the backup process", { error }));
-    child.on("exit", (_, signal) => {
-      if (signal) log.warn("the backup process was killed", { signal });
-    });
-    const tls: TlsSettings = { ...keyring.tls, ...(keyring.credential && { mode: "always" }) };
-    child.send({
-      name,
-      coordinator,
-      clusterKeys: keyring.exportClusterKeys(),
-      tls,
-    } satisfies RunnerSettings);
-    return child;
+    this.#last = { run: this.#startRun(), planMs: plan.changedMs, startMs: clock.nowMs() };
   }
 }

@@ -70,10 +70,10 @@ export async function readProtection(
 ): Promise<ProtectionView> {
   const nowMs = Math.floor(context.session.client.clock.wallMs());
   const [{ value: status, error }, buckets, fileSystems, space] = await Promise.all([
-    attempt(readBackups(context), timeoutMs),
-    attempt(readBuckets(context), timeoutMs),
-    attempt(readFileSystems(context), timeoutMs),
-    attempt(readSpace(context), timeoutMs),
+    attempt(context.clock, readBackups(context), timeoutMs),
+    attempt(context.clock, readBuckets(context), timeoutMs),
+    attempt(context.clock, readFileSystems(context), timeoutMs),
+    attempt(context.clock, readSpace(context), timeoutMs),
   ]);
   const { schedule, running, risks, problems = [] } = status ?? {};
   const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
@@ -98,7 +98,11 @@ async function readRestoreSpace(context: OperationContext): Promise<ProtectionVi
   const { client } = context.session;
   const bytes = sumRestoreBytes((await readResults(client, await readPlan(client))).values());
   if (bytes === undefined) return undefined;
-  const { value: capacityBytes } = await attempt(readCapacity(context), CAPACITY_TIMEOUT_MS);
+  const { value: capacityBytes } = await attempt(
+    context.clock,
+    readCapacity(context),
+    CAPACITY_TIMEOUT_MS,
+  );
   return { bytes, capacityBytes };
 }
 

@@ -37,6 +37,7 @@ import { type Command, FORCE_ADVICE, type Impact } from "../../cluster/message/c
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { formatAddress, isLoopbackHost } from "../../cluster/net/address.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../controller/commands/format.ts";
@@ -287,7 +288,7 @@ export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> 
   const agents = await readAgents(client);
   const { monitors } = await withRetries(client, () => readMonitors(session));
   const drafts = collectHosts(agents, map);
-  const findOwner = await createOwnerLookup(drafts);
+  const findOwner = await createOwnerLookup(drafts, session.machine);
   const monitorHosts = await Promise.all(monitors.map(({ address }) => findOwner(address)));
   const servers: { role: ServiceRole; owner: string | undefined }[] = [];
   for (const role of SERVICE_ROLES) {
@@ -339,17 +340,20 @@ export function requireHost(hosts: readonly Host[], name: string): Host {
  */
 async function createOwnerLookup(
   hosts: ReadonlyMap<string, { readonly addresses: ReadonlySet<string> }>,
+  { system }: Machine,
 ): Promise<(address: string) => Promise<string | undefined>> {
+  // A machine without an operating system has no resolver and no network interfaces.
+  const resolve = system ? listAliases : async (host: string) => [host];
   const resolved = await Promise.all(
     [...hosts].map(async ([name, { addresses }]) => {
-      const aliases = await Promise.all([...addresses].map(listAliases));
+      const aliases = await Promise.all([...addresses].map(resolve));
       return { name, aliases: [name, ...aliases.flat()] };
     }),
   );
   return async (address) => {
     const host = hostPartOf(address);
-    const wanted = await listAliases(host);
-    if (isLoopbackHost(host)) wanted.push(...listLocalIps());
+    const wanted = await resolve(host);
+    if (system && isLoopbackHost(host)) wanted.push(...listLocalIps());
     const owners = resolved.filter(({ aliases }) => aliases.some((each) => wanted.includes(each)));
     return owners.length === 1 ? owners[0]?.name : undefined;
   };

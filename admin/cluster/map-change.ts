@@ -1,6 +1,5 @@
 /** Runs an operator's map command, and announces any loss of protection (invariant A15). */
 
-import { randomUUID } from "node:crypto";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
@@ -8,6 +7,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
 import type { Command } from "../../cluster/message/command.ts";
+import { randomUuid } from "../../cluster/runtime/machine.ts";
 import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { samplePgs } from "../../controller/commands/pool-hazards.ts";
 import type { OperationContext, Session } from "../core/context.ts";
@@ -17,15 +17,15 @@ export async function applyMapChange(context: OperationContext, command: Command
   const apply = () => checkAndApply(context, command, force);
   if (context.caller.role !== "apiAdmin") return await apply();
   // Two changes that are each allowed could together lower the redundancy (invariant A5).
-  return await withReplaceLock(context.session.client, apply);
+  return await withReplaceLock(context.session, apply);
 }
 
 /** Serializes the changes that rely on which OSDs exist and run. Throws BUSY instead of waiting. */
 export async function withReplaceLock<T extends object | string>(
-  client: Session["client"],
+  { client, machine }: Pick<Session, "client" | "machine">,
   work: () => Promise<T>,
 ) {
-  const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
+  const lock = { directory: REPLACE_LOCK_PATH, id: randomUuid(machine) };
   const result = await tryWithLock(client, lock, work);
   if (result !== undefined) return result;
   throw new OperationError("BUSY", "another change of the cluster is in progress; try again");

@@ -3,7 +3,7 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { connect as connectTls, rootCertificates } from "node:tls";
-import { withDeadline } from "../../cluster/base/clock.ts";
+import { type Clock, withDeadline } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
@@ -22,13 +22,17 @@ export type Attempt<T> =
   | { readonly value?: undefined; readonly error: string };
 
 /** Waits for `work` until the timeout. The work itself is not cancelled. */
-export function attempt<T>(work: Promise<T>, timeoutMs = STEP_TIMEOUT_MS): Promise<Attempt<T>> {
+export function attempt<T>(
+  clock: Clock,
+  work: Promise<T>,
+  timeoutMs = STEP_TIMEOUT_MS,
+): Promise<Attempt<T>> {
   const outcome = work.then(
     (value) => ({ value }),
     (cause: NodeJS.ErrnoException) => ({ error: messageOf(cause) || `${cause.code}` }),
   );
   const error = `no response within ${formatDuration(timeoutMs)}`;
-  return withDeadline(outcome, timeoutMs, realClock).then((result) => result ?? { error });
+  return withDeadline(outcome, timeoutMs, clock).then((result) => result ?? { error });
 }
 
 /**
@@ -59,8 +63,8 @@ export async function probeEndpoint(endpoint: Endpoint, clusterCa: string) {
   const resolve = async (host: string) =>
     (await lookup(host, { all: true })).map(({ address }) => address);
   const [addresses, subdomain] = await Promise.all([
-    attempt(resolve(name)),
-    attempt(resolve(`kelp-doctor.${name}`)),
+    attempt(realClock, resolve(name)),
+    attempt(realClock, resolve(`kelp-doctor.${name}`)),
   ]);
   const verification =
     addresses.error === undefined ? await verifyCertificate(name, port, clusterCa) : addresses;
@@ -75,5 +79,7 @@ function verifyCertificate(host: string, port: number, clusterCa: string) {
   const socket = connectTls({ host, servername: host, port, ca, rejectUnauthorized: false });
   socket.on("error", () => {});
   const verdict = () => (socket.authorized ? "valid" : `${socket.authorizationError}`);
-  return attempt(once(socket, "secureConnect").then(verdict)).finally(() => socket.destroy());
+  return attempt(realClock, once(socket, "secureConnect").then(verdict)).finally(() =>
+    socket.destroy(),
+  );
 }

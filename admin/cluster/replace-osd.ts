@@ -9,7 +9,7 @@
  * No progress is stored. Each call derives the next step from the map and the agent, so it can be
  * repeated after any interruption. The old data disk of a joined host is never written to.
  */
-import { createHash, randomUUID } from "node:crypto";
+import { createHash } from "node:crypto";
 import { resolve } from "node:path";
 import { assert } from "../../cluster/base/assert.ts";
 import { formatBytes, formatPercent, shellQuote } from "../../cluster/base/format.ts";
@@ -41,6 +41,7 @@ import {
   isManagedPath,
   isWorking,
 } from "../../cluster/message/disk.ts";
+import { randomUuid } from "../../cluster/runtime/machine.ts";
 import { itemNameOf, parentsOf } from "../../controller/edit/crush-ancestry.ts";
 import { crushWeightForSize } from "../../controller/edit/crush-location.ts";
 import { findOsdByUuid } from "../../controller/membership/boot.ts";
@@ -112,7 +113,7 @@ export const replaceOsd = defineOperation({
   async run(context, input): Promise<ReplacementView> {
     if (input.force) requireCli(context, "force a replacement");
     // Concurrent steps could each rely on the OSD that the other one is about to stop.
-    return await withReplaceLock(context.session.client, () => runStep(context, input));
+    return await withReplaceLock(context.session, () => runStep(context, input));
   },
   async dryRun(context, input) {
     const target = await inspectOsd(context, input);
@@ -185,7 +186,7 @@ async function findInstalledSuccessor({ map, info, agent }: Target): Promise<Osd
 async function resetDirectory(target: Target, agent: AgentEndpoint): Promise<ReplacementView> {
   const { context, osd } = target;
   assert(!target.isJoined, "the data disk of a joined host must not be reset");
-  const uuid = randomUUID();
+  const uuid = randomUuid(context.session.machine);
   await context.execute({ type: "osdReplace", osd, store: { uuid } });
   await runAgentCommand(agent, { type: "resetOsd", osd, uuid });
   return rebuilding(osd, "a new directory");
@@ -218,7 +219,7 @@ async function checkNewDisk(target: Target): Promise<NewDisk | undefined> {
   const { bytes, deviceClass } = response;
   // A rebuilt OSD reuses a UUID only if the disk already has it, so that no two stores share one.
   let { uuid } = response;
-  if (uuid === undefined) uuid = keepsOld ? allowedUuid : randomUUID();
+  if (uuid === undefined) uuid = keepsOld ? allowedUuid : randomUuid(context.session.machine);
   const impact = await previewDisk(context, map, { osd, disk, bytes, force });
   return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
 }
@@ -298,7 +299,11 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
   if (!confirm && !isEmpty)
     throw new OperationError("UNCONFIRMED", `osd.${osd} would be purged, even if its disk works`);
   // Unlike the purge, this gives up the store atomically with the check.
-  await context.execute({ type: "osdReplace", osd, store: { uuid: randomUUID() } });
+  await context.execute({
+    type: "osdReplace",
+    osd,
+    store: { uuid: randomUuid(context.session.machine) },
+  });
   await destroyOsd(context, osd, info, undefined);
   return {
     osd,

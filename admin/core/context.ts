@@ -1,6 +1,7 @@
 /** What an operation runs with: the connections of its process, and its caller. */
 
-import type { S3ClientOptions } from "../../client/s3/s3-client.ts";
+import type { ZlibOptions } from "node:zlib";
+import type { S3Transport } from "../../client/s3/transport.ts";
 import type { ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
@@ -44,6 +45,14 @@ const TIMEOUT_ADVICE = "Check that a controller is running and reachable from th
 const UNKNOWN_OUTCOME_ADVICE =
   "The command may have been applied; check kelp map history before you repeat it.";
 
+type Compressor = (data: Uint8Array, options: ZlibOptions) => Promise<Buffer>;
+
+/** Replaces the work with remotes that completes outside the machine: HTTP, and zlib's threads. */
+export interface RemoteIo {
+  readonly transport: S3Transport;
+  readonly zlib: { readonly deflate: Compressor; readonly inflate: Compressor };
+}
+
 /** The coordinator session of one command, or of the admin API's process. */
 export interface Session {
   readonly coordinator: string;
@@ -51,8 +60,7 @@ export interface Session {
   readonly keyring: Keyring;
   /** The clock and network of `client`, and of all other connections to the cluster. */
   readonly machine: Machine;
-  /** Replaces the HTTP transport and the retry timing of connections to remotes. */
-  readonly remoteIo?: Pick<S3ClientOptions, "transport" | "clock" | "random">;
+  readonly remoteIo?: RemoteIo | undefined;
   /** Describes this process to operators, for example as the holder of a lock. */
   readonly label: string;
   readonly log: Log;

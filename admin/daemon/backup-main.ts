@@ -1,4 +1,4 @@
-/** The process of one scheduled run of the off-site backups. backup-scheduler.ts starts it. */
+/** The process of one scheduled run of the off-site backups. backup-process.ts starts it. */
 import { once } from "node:events";
 import { hostname } from "node:os";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -11,10 +11,10 @@ import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { runBackups } from "../backup/run.ts";
-import type { RunnerSettings } from "../backup/scheduler.ts";
 import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
 import { CHILD_DRAIN_MS } from "./admin-port.ts";
+import type { RunnerSettings } from "./backup-process.ts";
 
 const SESSION_TIMEOUT_MS = 10_000;
 

@@ -76,7 +76,7 @@ export const listOldAddresses = defineOperation({
       if (addresses.length > 0) outdated.push({ subject, addresses, fix });
     };
     const searches = Object.entries(SOURCES).map(async ([name, search]) => {
-      const { error } = await attempt(search(context, check), SEARCH_TIMEOUT_MS);
+      const { error } = await attempt(context.clock, search(context, check), SEARCH_TIMEOUT_MS);
       return error === undefined ? [] : [`${name}: ${error}`];
     });
     return { unchecked: (await Promise.all(searches)).flat(), outdated };

@@ -26,17 +26,17 @@ export const surveyCluster = defineOperation({
   input: {},
   output: "internal",
   async run(context): Promise<Survey> {
-    const { value: agents, error } = await attempt(listHosts(context));
+    const { value: agents, error } = await attempt(context.clock, listHosts(context));
     if (agents === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
     const [hosts, health, snapshots, endpoint, protection, reminders, exposures] =
       await Promise.all([
         surveyHosts(context.session, agents),
-        attempt(readHealth(context)),
-        attempt(readSnapshotState(context)),
-        attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
+        attempt(context.clock, readHealth(context)),
+        attempt(context.clock, readSnapshotState(context)),
+        attempt(context.clock, sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
         readProtection(context, STEP_TIMEOUT_MS),
-        attempt(listReminders.run(context, {})),
-        attempt(surveyExposures(context, agents), 2 * STEP_TIMEOUT_MS),
+        attempt(context.clock, listReminders.run(context, {})),
+        attempt(context.clock, surveyExposures(context, agents), 2 * STEP_TIMEOUT_MS),
       ]);
     return {
       hosts,
@@ -72,7 +72,7 @@ export const readBundleState = defineOperation({
       "cluster-log": readClusterLog(client, MAX_BUNDLED_EVENTS),
     };
     const entries = Object.entries(sources).map(async ([name, source]) => {
-      const result = await attempt(source);
+      const result = await attempt(context.clock, source);
       return [name, result.value ?? result] as const;
     });
     return Object.fromEntries(await Promise.all(entries));

@@ -1,8 +1,8 @@
 /** Operations on the NFSv4 clients of file systems. Each group's active server executes them. */
-import { randomUUID } from "node:crypto";
 import { formatQuantity, truncate } from "../../cluster/base/format.ts";
 import { errorWithHint, isOperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { randomUuid } from "../../cluster/runtime/machine.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import {
   type AdminRequest,
@@ -68,7 +68,7 @@ export const evictNfsClient = defineOperation({
 
 /** Sends the request to the groups that export `records`, and merges the responses. */
 async function askServers(
-  { session: { client, timeoutMs = RESPONSE_TIMEOUT_MS } }: OperationContext,
+  { session: { client, machine, timeoutMs = RESPONSE_TIMEOUT_MS } }: OperationContext,
   records: readonly FileSystemRecord[],
   request: AdminRequest,
 ): Promise<NfsClientList> {
@@ -83,7 +83,7 @@ async function askServers(
     const active = servers.filter(([, each]) => each.group?.isActive && each.group.name === group);
     if (active.length === 0) return failed(`no NFS server of group ${group} is active`);
     try {
-      const options = { servers: active.map(([name]) => name), id: randomUUID(), timeoutMs };
+      const options = { servers: active.map(([name]) => name), id: randomUuid(machine), timeoutMs };
       const { clients, total } = await sendAdminRequest(client, request, options);
       return {
         clients: clients.map((each) => describeClient(each, group, names)),

@@ -1,8 +1,8 @@
 /** The snapshots in a file system's history. Their names are `_KIND-TIME`, by the OSDs' clock. */
-import { randomUUID } from "node:crypto";
 import type { ConnectionOptions } from "../../client/service-connection.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
+import { type RandomSource, randomUuid } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
@@ -29,8 +29,13 @@ export function dateSnapshot({ name, createdMs }: Snapshot): number {
   return name.startsWith("_last") ? namedMs : Math.max(namedMs, createdMs);
 }
 
+interface TimelineSession {
+  readonly client: ZooKeeperClient;
+  readonly machine: RandomSource;
+}
+
 export async function openTimeline(
-  client: ZooKeeperClient,
+  { client, machine }: TimelineSession,
   fileSystems: FileSystems,
   record: FileSystemRecord,
 ) {
@@ -48,7 +53,7 @@ export async function openTimeline(
   if (removedAtMs && snapshots.at(-1)?.name !== nameSnapshot("last", removedAtMs))
     points.push({ atMs: removedAtMs, isScheduled: false, snapshot: undefined });
   const send = async (request: SnapshotRequest) => {
-    const options = { client, group: settings.group, newId: randomUUID };
+    const options = { client, group: settings.group, newId: () => randomUuid(machine) };
     const result = await sendSnapshotRequest(request, options);
     if (typeof result !== "string") return result;
     throw new OperationError("TIMEOUT", `the NFS server did not confirm the request: ${result}`);
@@ -94,7 +99,12 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
   const connection = new FileSystemConnection(options);
   const { fileSystems } = connection;
   const maintain: HistoryAdapter["maintain"] = (subject, input) =>
-    maintainFileSystem(options.zookeeper, fileSystems, subject, input);
+    maintainFileSystem(
+      { client: options.zookeeper, machine: options.io },
+      fileSystems,
+      subject,
+      input,
+    );
   const measure: HistoryAdapter["measure"] = async (subject, signal) => {
     const record = await fileSystems.catalog.find(subject);
     if (record === undefined || record.isRemoving) return undefined;
@@ -104,7 +114,7 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
 }
 
 async function maintainFileSystem(
-  client: ZooKeeperClient,
+  session: TimelineSession,
   fileSystems: FileSystems,
   subject: ScheduledSubject,
   { signal, ...input }: RunInput,
@@ -113,10 +123,10 @@ async function maintainFileSystem(
   if (!record?.isInitialized || record.isCloning || record.isRemoving) return undefined;
   // The timeline must show every change up to this time.
   const time = await fileSystems.catalog.readTime();
-  const timeline = await openTimeline(client, fileSystems, record);
+  const timeline = await openTimeline(session, fileSystems, record);
   const { isDue, dropped: expired } = planHistory(timeline, { time, ...input });
   // The source of an unfinished restore is neither thinned nor expired (invariant H16).
-  const restores = await listOwnRestores(client, record);
+  const restores = await listOwnRestores(session.client, record);
   const dropped = expired.filter(({ atMs }) => !restores.some(({ usedMs }) => usedMs === atMs));
 
   if (record.removedAtMs && dropped.length === timeline.points.length) {

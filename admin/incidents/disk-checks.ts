@@ -16,7 +16,7 @@ import type { LeaderJobContext } from "../../controller/daemon/start-controller.
 import type { DiskCode } from "../../controller/health/health-disk.ts";
 import { readDiskReports, selectOwnDisks, whyWrongDisk } from "../cluster/disks.ts";
 import { finishReplacements } from "../cluster/replace-osd.ts";
-import { OperationContext } from "../core/context.ts";
+import { OperationContext, type Session } from "../core/context.ts";
 import type { Fault } from "./outages.ts";
 
 /** A report outlasts a restart of its agent, but must not hide for long that the host is down. */
@@ -33,7 +33,7 @@ const PROBLEMS: Readonly<Partial<Record<DiskState, { code: DiskCode; text: strin
   failing: { code: "DISK_FAILING", text: "is failing" },
 };
 
-type Context = Omit<LeaderJobContext, "settings" | "controller">;
+type Context = Omit<LeaderJobContext, "settings" | "controller"> & Pick<Session, "remoteIo">;
 
 export class DiskChecks {
   readonly operations: OperationContext;

@@ -1,6 +1,4 @@
 /** Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep. */
-import { randomBytes } from "node:crypto";
-import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, peerName } from "../../cluster/base/ids.ts";
 import { readCheckpoint } from "../../cluster/coordination/checkpoint.ts";
@@ -20,6 +18,7 @@ import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/ep
 import { EMPTY_MAP, sectionOf, withEntries } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
+import { type RandomSource, randomHex } from "../../cluster/runtime/machine.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -45,8 +44,9 @@ export async function readStoredIncrementals(client: ZooKeeperClient): Promise<I
 export async function writeIncremental(
   client: ZooKeeperClient,
   record: EpochRecord,
+  random: RandomSource,
 ): Promise<void> {
-  const options = { mapEpoch: record.epoch, token: toHex(randomBytes(8)) };
+  const options = { mapEpoch: record.epoch, token: randomHex(random, 8) };
   const { node, chunks } = prepareBody(encode(epochRecord, record), options);
   for (const { name, data } of chunks) await client.create(chunkPath(name), data);
   const path = incPath(record.epoch);
@@ -115,7 +115,7 @@ export async function repairIncrementals(
       unavailable.push(epoch(Math.min(map.epoch + 1, end.epoch)));
       continue;
     }
-    for (const record of replacements) await writeIncremental(client, record);
+    for (const record of replacements) await writeIncremental(client, record, access.machine);
     repaired.push(...replacements.map((record) => record.epoch));
   }
   return { repaired, unavailable };

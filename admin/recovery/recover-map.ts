@@ -17,6 +17,7 @@ import { RECOVERY_AUTHOR } from "../../cluster/coordination/recoveries.ts";
 import { requireBaselineFeatures } from "../../cluster/map/features.ts";
 import { diffMaps, nextEpoch, toIncremental } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
@@ -44,6 +45,7 @@ const CHECK = { type: "check", path: PATHS.cluster, version: ANY_VERSION } as co
 export interface TreeAccess {
   readonly client: ZooKeeperClient;
   readonly acl: readonly Acl[];
+  readonly machine: RandomSource;
 }
 
 export interface MergedMap {
@@ -54,7 +56,7 @@ export interface MergedMap {
 
 /** Throws MAP_CORRUPT if the OSDs and the tree do not share one history. */
 export async function mergeOsdMaps(
-  { client, acl }: TreeAccess,
+  { client, acl, machine }: TreeAccess,
   extracts: readonly OsdExtract[],
 ): Promise<MergedMap> {
   const osds = extracts
@@ -64,7 +66,7 @@ export async function mergeOsdMaps(
   for (const record of osds.flatMap(({ incrementals }) => incrementals)) {
     if (records.get(record.epoch)?.digest === record.digest) continue;
     records.set(record.epoch, record);
-    await writeIncremental(client, record);
+    await writeIncremental(client, record, machine);
   }
   const newest = osds.at(-1)?.map;
   if (newest !== undefined && newest.epoch > (await readEpochNode(client)).epoch) {

@@ -95,7 +95,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   await writeRestoredTree(store, restored);
   const { lastWritten, ...outcome } = await withMonitor(store, input, async (session) => {
     const { client } = session;
-    const access = { client, acl: client.aclFor(PATHS.map) };
+    const access = { client, acl: client.aclFor(PATHS.map), machine: REAL_MACHINE };
     const found = await initCluster(client, { id: cluster, wallMs: createdMs });
     if (found.cluster.id !== cluster) {
       const message = `the snapshot belongs to cluster ${found.cluster.id}, the OSDs to ${cluster}`;

@@ -6,7 +6,6 @@
  * listing a pool or knowing which pool was configured. Part 0 is written last and removed first,
  * and its label marks the snapshot as complete.
  */
-import { randomInt } from "node:crypto";
 import type { ObjectOperator } from "../../client/whole-object.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError, configError } from "../../cluster/base/error.ts";
@@ -16,6 +15,7 @@ import { epochCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
 import { type ObjectStep, OPERATION_FAILURES } from "../../cluster/message/osd-op.ts";
+import { type RandomSource, randomNonce } from "../../cluster/runtime/machine.ts";
 import {
   encode,
   optional,
@@ -35,7 +35,6 @@ export const MAX_PARTS = 256;
 export const PART_BYTES = 8 << 20;
 const LABEL_ATTRIBUTE = "label";
 const TIMEOUT_MS = 30_000;
-const MAX_ID = 2 ** 48 - 1;
 
 const manifest = record({ zxid: u53, mapEpoch: epochCodec, partCount: u32, size: u53 });
 
@@ -102,6 +101,7 @@ export class SnapshotPool {
     download: Pick<BackupDownload, "zxid" | typeof Symbol.asyncIterator>,
     details: { readonly createdMs: number; readonly mapEpoch: Epoch },
     keptCount: number,
+    random: RandomSource,
   ): Promise<StoredSnapshot> {
     const stored = await this.list();
     const existing = stored.slice(0, SLOT_COUNT - 1);
@@ -111,7 +111,7 @@ export class SnapshotPool {
     while (existing.some((snapshot) => snapshot.slot === slot)) slot += 1;
     assert(slot < SLOT_COUNT, "a new snapshot must have a free slot");
     const { createdMs, mapEpoch } = details;
-    const label = { id: randomInt(MAX_ID), createdMs };
+    const label = { id: randomNonce(random), createdMs };
     const file = new ByteReader(download);
     try {
       const first = await file.read(PART_BYTES);

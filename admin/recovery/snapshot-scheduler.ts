@@ -69,7 +69,7 @@ export class SnapshotScheduler implements Job {
   }
 
   async #snapshotIfDue(): Promise<void> {
-    const { client, log } = this.#context;
+    const { client, log, machine } = this.#context;
     const { snapshotPool, snapshotsKept } = this.#context.settings();
     const map = this.#context.map();
     if (snapshotPool === undefined || map === undefined) return;
@@ -81,7 +81,8 @@ export class SnapshotScheduler implements Job {
     if (!(await this.#isDue(this.#known.newest, map))) return;
     const details = { createdMs: Math.floor(client.clock.wallMs()), mapEpoch: map.epoch };
     const snapshots = await this.#openPool(pool);
-    const newest = await snapshots.add(new BackupDownload(this.#context), details, snapshotsKept);
+    const download = new BackupDownload(this.#context);
+    const newest = await snapshots.add(download, details, snapshotsKept, machine);
     this.#known = { pool, newest };
     log.info(`stored a snapshot of the znode tree in pool ${snapshotPool}`, { ...newest });
     this.intervalMs = Math.max(MIN_PAUSE_MS, newest.size / BYTES_PER_MS);

@@ -1,5 +1,4 @@
 /** The znodes of off-site backups: the plan with its key, and the results of the runs. */
-import { randomBytes } from "node:crypto";
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { isRemoved, SNAPSHOT_PREFIX, type VolumeRecord } from "../../block/volume/record.ts";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
@@ -11,6 +10,7 @@ import { DAY_MS } from "../../cluster/base/units.ts";
 import { BACKUP_PLAN_PATH, BACKUP_RESULTS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import {
   bool,
   bytes,
@@ -142,8 +142,12 @@ function decodePlan(data: Uint8Array | undefined): Plan | undefined {
   return plan;
 }
 
-export function sealBackupKey(keyring: Keyring, backupKey: Uint8Array): Uint8Array {
-  const [key, nonce] = [keyring.secret("backupKey"), randomBytes(NONCE_SIZE)];
+export function sealBackupKey(
+  keyring: Keyring,
+  backupKey: Uint8Array,
+  random: RandomSource,
+): Uint8Array {
+  const [key, nonce] = [keyring.secret("backupKey"), random.randomBytes(NONCE_SIZE)];
   return sealRecord({ key, nonce, additionalData: KEY_CONTEXT }, backupKey);
 }
 
@@ -156,14 +160,14 @@ export function openBackupKey(keyring: Keyring, { sealedKey }: Plan): Uint8Array
 export function resealBackupKey({
   client,
   keyring,
+  machine,
 }: {
   client: ZooKeeperClient;
   keyring: Keyring;
+  machine: RandomSource;
 }) {
-  return updatePlan(
-    client,
-    (plan) => plan && { ...plan, sealedKey: sealBackupKey(keyring, openBackupKey(keyring, plan)) },
-  );
+  const reseal = (plan: Plan) => sealBackupKey(keyring, openBackupKey(keyring, plan), machine);
+  return updatePlan(client, (plan) => plan && { ...plan, sealedKey: reseal(plan) });
 }
 
 export async function readProgress(client: ZooKeeperClient): Promise<Progress> {

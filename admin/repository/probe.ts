@@ -1,9 +1,9 @@
 /** Finds out what the cluster's own key can do to the backups, by attacking an object of its own. */
-import { randomUUID } from "node:crypto";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../client/s3/deletion.ts";
 import { encodeXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { type RandomSource, randomUuid } from "../../cluster/runtime/machine.ts";
 import { lockHeaders, REFUSALS, type S3Store } from "./s3-store.ts";
 
 const DIRECTORY = "kelp-probe/";
@@ -19,7 +19,11 @@ interface RemoteSafety {
 }
 
 /** Turns on object lock, after `confirm`, if the remote has it. Returns whether it is enforced. */
-export async function prepareLocks(store: S3Store, confirm: () => void): Promise<boolean> {
+export async function prepareLocks(
+  store: S3Store,
+  random: RandomSource,
+  confirm: () => void,
+): Promise<boolean> {
   await ignoreStatus(store.ensureBucket({ hasObjectLock: true }), ...REFUSALS);
   await store.ensureBucket();
   const setting = await readLockSetting(store);
@@ -34,7 +38,7 @@ export async function prepareLocks(store: S3Store, confirm: () => void): Promise
     await configure("versioning", ["VersioningConfiguration", [["Status", "Enabled"]]]);
     await configure("object-lock", ["ObjectLockConfiguration", [["ObjectLockEnabled", "Enabled"]]]);
   }
-  return (await probeRemote(store, true)).deletion === "locked";
+  return (await probeRemote(store, random, true)).deletion === "locked";
 }
 
 async function readLockSetting(store: S3Store): Promise<"enabled" | "disabled" | "refused"> {
@@ -47,8 +51,12 @@ async function readLockSetting(store: S3Store): Promise<"enabled" | "disabled" |
 }
 
 /** Throws if the key cannot write, read or delete objects. */
-export async function probeRemote(store: S3Store, isLocked: boolean): Promise<RemoteSafety> {
-  const key = DIRECTORY + randomUUID();
+export async function probeRemote(
+  store: S3Store,
+  random: RandomSource,
+  isLocked: boolean,
+): Promise<RemoteSafety> {
+  const key = DIRECTORY + randomUuid(random);
   const tryUpload = (name: string, headers = {}) =>
     ignoreStatus(store.putVersion(name, EMPTY_BYTES, headers), ...REFUSALS);
   await tryUpload(`${key}-dated`, { "x-minio-source-mtime": PAST });

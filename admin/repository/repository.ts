@@ -5,12 +5,12 @@
  * swapped with another fails authentication (invariant P11). The directory's name is derived from
  * the backup key. Every cluster generates its own key, and so never writes to another's backups.
  */
-import { createHmac, randomBytes } from "node:crypto";
-import { promisify } from "node:util";
-import { constants, deflateRaw, deflateRawSync, inflateRaw } from "node:zlib";
+import { createHmac } from "node:crypto";
+import { constants, deflateRawSync, type ZlibOptions } from "node:zlib";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import { fromHex, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { isOperationError, usageError } from "../../cluster/base/operation-error.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import { type Codec, decode, map, str, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
@@ -31,8 +31,13 @@ const SAMPLE_STRIDE = 251;
  */
 export const backupInventory = versioned(1, map(str, u53, { max: 1 << 20 }));
 
-/** The simulator replaces these functions, because they complete on other threads. */
-const THREADED_ZLIB = { deflate: promisify(deflateRaw), inflate: promisify(inflateRaw) };
+export interface RepositoryIo extends RandomSource {
+  /** Raw DEFLATE, which in production completes on other threads. */
+  readonly zlib: Record<
+    "deflate" | "inflate",
+    (data: Uint8Array, options: ZlibOptions) => Promise<Buffer>
+  >;
+}
 
 export interface StoredObject {
   readonly name: string;
@@ -66,11 +71,13 @@ export class Repository {
   readonly directory: string;
   readonly inventoryPath: string;
   readonly store: ObjectStore;
+  readonly random: RandomSource;
   readonly #key: Uint8Array;
-  readonly #zlib: typeof THREADED_ZLIB;
+  readonly #zlib: RepositoryIo["zlib"];
 
-  constructor(store: ObjectStore, key: Uint8Array, zlib = THREADED_ZLIB) {
-    this.#zlib = zlib;
+  constructor(store: ObjectStore, key: Uint8Array, io: RepositoryIo) {
+    this.#zlib = io.zlib;
+    this.random = io;
     this.store = store;
     this.#key = key;
     this.directory = `kelp-${toHex(this.#derive("directory", "").subarray(0, 8))}/`;
@@ -86,7 +93,7 @@ export class Repository {
   async write(name: string, data: Uint8Array): Promise<string> {
     const level = isCompressible(data) ? constants.Z_BEST_SPEED : constants.Z_NO_COMPRESSION;
     const packed = await this.#zlib.deflate(data, { level, chunkSize: data.byteLength + SLACK });
-    const [key, nonce] = [this.#derive("object", name), randomBytes(NONCE_SIZE)];
+    const [key, nonce] = [this.#derive("object", name), this.random.randomBytes(NONCE_SIZE)];
     return await this.store.put(name, sealRecord({ key, nonce, additionalData: FORMAT }, packed));
   }
 

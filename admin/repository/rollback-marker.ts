@@ -8,7 +8,6 @@
  * A delayed upload can replace the remote's marker with an older one. Each marker therefore also has
  * a sequence number, which the remote stores as the name of an empty object. The highest never decreases.
  */
-import { randomBytes } from "node:crypto";
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { checkResult } from "../../block/volume/environment.ts";
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
@@ -47,8 +46,8 @@ export async function advanceTimeline(
   const knowsMarker = remote !== undefined && readValue(KEY).includes(Buffer.from(remote));
   const previous = knowsMarker && highest === known ? remote : undefined;
   const sequence = highest + 1;
-  const id = previous?.subarray(0, ID_SIZE) ?? randomBytes(ID_SIZE);
-  const marker = concatBytes(id, randomBytes(ID_SIZE));
+  const id = previous?.subarray(0, ID_SIZE) ?? repository.random.randomBytes(ID_SIZE);
+  const marker = concatBytes(id, repository.random.randomBytes(ID_SIZE));
   // The object also keeps the previous marker, in case the upload fails.
   const entries = [
     { key: KEY, value: concatBytes(marker, previous ?? EMPTY_BYTES) },

@@ -19,7 +19,6 @@ import {
 } from "../../client/s3/s3-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { connectRemote, parseRemotePath, type Remote } from "../../gateway/remotes/remote.ts";
 import type { ObjectStore, StoredObject } from "./repository.ts";
 
@@ -55,12 +54,12 @@ export class S3Store implements ObjectStore {
   #isVersioned: boolean | undefined;
 
   /** `target` is REMOTE/BUCKET[/PREFIX]. The caller must close `client`. */
-  constructor(remote: Remote, target: string, options?: S3ClientOptions) {
+  constructor(remote: Remote, target: string, options: S3ClientOptions & { clock: Clock }) {
     const { bucket, prefix } = parseRemotePath(target);
     this.client = connectRemote(remote, options);
     this.#bucket = bucket;
     this.#prefix = prefix && `${prefix}/`;
-    this.#clock = options?.clock ?? realClock;
+    this.#clock = options.clock;
   }
 
   async ensureBucket(options?: { hasObjectLock: boolean }): Promise<void> {

@@ -1,5 +1,5 @@
 /** Sets up a bucket and a key for one application. Each step is idempotent, and the key comes last. */
-import { hash, randomBytes } from "node:crypto";
+import { hash } from "node:crypto";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { formatAccessPolicy } from "../../gateway/s3/access/grants.ts";
 import { openOrCreateBucket } from "../../gateway/s3/handlers/stored-settings.ts";
@@ -34,6 +34,7 @@ export const putBucketKey = defineOperation({
     // A derived ID lets a repeated call find its own key, and not another with the same policy.
     const digest = hash("sha256", `${owner.id} ${owner.createdMs} ${name} ${access}`);
     const accessKey = chosenKey ?? digest.slice(0, 20).toUpperCase();
+    const { randomBytes } = context.session.machine;
     const wanted = {
       ...createKeyPair({ accessKey, secretKey, createdMs: context.clock.wallMs(), randomBytes }),
       policy: formatAccessPolicy({ tenant: owner.tenant, name }, { access, prefix: "" }),

@@ -17,6 +17,7 @@ import { S3Source } from "../../gateway/replication/s3-source.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { optionalFlag, optionalText, text } from "../view/json-schema.ts";
 import { openObjects } from "./objects.ts";
 import { requireRemote } from "./remotes.ts";
@@ -78,7 +79,7 @@ export const importBuckets = defineOperation({
     if (options.deletesStale)
       confirm?.(`imported versions that ${source} no longer has will be deleted`);
     const services = await openObjects(context);
-    const client = connectRemote(remote, context.session.remoteIo);
+    const client = connectRemote(remote, remoteIoOf(context.session));
     client.onRetry = ({ message }) => progress?.printLine(`Retrying after an error: ${message}`);
     const interrupt = () => client.interrupt();
     signal?.addEventListener("abort", interrupt);

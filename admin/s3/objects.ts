@@ -1,5 +1,6 @@
 /** Opens the object service in a command, which then reads and writes S3 data without a gateway. */
-import { randomUUID } from "node:crypto";
+
+import { randomUuid } from "../../cluster/runtime/machine.ts";
 import { findClassPool } from "../../gateway/daemon/watch-config.ts";
 import { ObjectService } from "../../gateway/service/object-service.ts";
 import { withRequestTimeout } from "../../gateway/store/operation.ts";
@@ -7,7 +8,7 @@ import { Quotas } from "../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../gateway/store/read-tracker.ts";
 import { Reservations } from "../../gateway/store/reservations.ts";
 import { perSession } from "../core/context.ts";
-import { newId, openIndex, openMasterKeys, readGatewayConfig } from "./gateway.ts";
+import { newGatewayId, openIndex, openMasterKeys, readGatewayConfig } from "./gateway.ts";
 import { openUsers } from "./users.ts";
 
 /** Users' quotas and storage classes are read once. */
@@ -16,10 +17,10 @@ export const openObjects = perSession(async (session) => {
   await client.ready();
   const keys = await openMasterKeys({ session });
   const config = await readGatewayConfig({ session });
-  const { log } = session;
+  const { log, machine } = session;
   const users = await openUsers({ session }).list(({ message }) => log.warn(message));
   const usersById = new Map(users.map((user) => [user.id, user]));
-  const shared = { ...index, log, newId };
+  const shared = { ...index, log, newId: () => newGatewayId(machine) };
   const reservations = new Reservations(shared);
   session.onClose(async () => reservations.stop());
   const storage = {
@@ -30,7 +31,7 @@ export const openObjects = perSession(async (session) => {
     stripes: { client: withRequestTimeout(client), pool: pools.data },
     quotas: new Quotas(buckets, index.clock),
     users: { byId: (id: string) => usersById.get(id) },
-    readers: new ReadTracker({ ...shared, name: `command.${randomUUID()}` }),
+    readers: new ReadTracker({ ...shared, name: `command.${randomUuid(machine)}` }),
     // The command shows the error to the operator.
     reportDamage: () => {},
     maxRetentionMs: () => config.values.retentionMax,

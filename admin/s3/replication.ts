@@ -1,5 +1,4 @@
 /** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
-import { randomBytes } from "node:crypto";
 import {
   type IndexPosition,
   positionOfPrefix,
@@ -51,6 +50,7 @@ import { listPending, readBacklog } from "../../gateway/store/pending-versions.t
 import { ReplicationBoard, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { json } from "../view/json-schema.ts";
 import { type ReplicationView, replicationView } from "../view/replication-schemas.ts";
@@ -126,7 +126,7 @@ export const verifyReplication = defineOperation({
     const { openObjects } = await import("./objects.ts");
     const { index, buckets, bucket } = await openManagedBucket(context, name);
     const { objects } = await openObjects(context);
-    const connect = (remote: Remote) => connectRemote(remote, context.session.remoteIo);
+    const connect = (remote: Remote) => connectRemote(remote, remoteIoOf(context.session));
     const remotes = await openRemotes(context);
     const options = { index, objects, remotes, clock: index.clock, connect };
     const { objects: total } = await buckets.usage(bucket);
@@ -320,7 +320,7 @@ async function withTarget(
   const { remote: name, bucket, prefix } = parseRemotePath(path);
   if (bucket === "" || prefix !== "") throw usageError(`the target ${path} must be REMOTE/BUCKET`);
   const remote = await requireRemote(context, name);
-  const client = connectRemote(remote, context.session.remoteIo);
+  const client = connectRemote(remote, remoteIoOf(context.session));
   await use({ remote, client, bucket }).finally(() => client.close());
 }
 
@@ -440,6 +440,7 @@ async function editSite(
   name: string,
   edit: (options: SiteOptions, bucket: Bucket) => Promise<void>,
 ): Promise<void> {
+  const { randomBytes } = context.session.machine;
   await editBucket(context, name, (buckets, bucket) => edit({ buckets, randomBytes }, bucket));
   const { index, bucket } = await openManagedBucket(context, name);
   await new ReplicationBoard(index).wake(bucket);

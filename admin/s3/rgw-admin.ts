@@ -3,7 +3,6 @@
  * calls. It reaches only the users that it has created, and their buckets (invariant A17).
  */
 
-import { randomBytes } from "node:crypto";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import { BUCKET_ID_HEADER, emptyBucket } from "../../client/s3/deletion.ts";
 import { S3Client } from "../../client/s3/s3-client.ts";
@@ -87,6 +86,7 @@ export const createManagedUser = defineOperation({
         `${MAX_MANAGED_USERS} users exist already`,
         "Remove some with kelp user rm.",
       );
+    const { randomBytes } = context.session.machine;
     const key = createKeyPair({ createdMs: context.clock.wallMs(), randomBytes });
     const draft = newUser({ name: uid, createdMs: key.createdMs, keys: [key] });
     return toRgwUser(await openUsers(context).create({ ...draft, managedBy: managerOf(context) }));

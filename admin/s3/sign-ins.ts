@@ -5,12 +5,13 @@
  * A znode is named by an HMAC of its token, so reading the tree reveals no token. A token stops
  * working when its user or key is removed, even if that is created again.
  */
-import { createHmac, randomBytes } from "node:crypto";
+import { createHmac } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { UserRole } from "../../cluster/base/principal.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
 import { SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
 import { readExistingNodes } from "../../cluster/coordination/read-many.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import {
   bool,
   encode,
@@ -97,7 +98,7 @@ export function findRevocation(signIn: SignIn, user: User | undefined): string |
   return findRefusal(current);
 }
 
-export function randomToken(): string {
+export function randomToken({ randomBytes }: RandomSource): string {
   return randomBytes(TOKEN_SIZE).toString("base64url");
 }
 
@@ -109,14 +110,16 @@ export function formatSignInLink(dashboardUrl: string, token: string): string {
 export class SignIns {
   readonly #client: ZooKeeperClient;
   readonly #secret: Uint8Array;
+  readonly #random: RandomSource;
 
-  constructor(client: ZooKeeperClient, keyring: Keyring) {
+  constructor(client: ZooKeeperClient, keyring: Keyring, random: RandomSource) {
     this.#client = client;
+    this.#random = random;
     this.#secret = keyring.secret("signIns");
   }
 
   /** Returns the token. */
-  async create(kind: Kind, signIn: SignIn, token = randomToken()): Promise<string> {
+  async create(kind: Kind, signIn: SignIn, token = randomToken(this.#random)): Promise<string> {
     const client = this.#client;
     const { user, method, source } = signIn;
     const lifetimeMs = method === "oidc" ? OIDC_LIFETIME_MS : LIFETIME_MS[kind];

@@ -2,7 +2,6 @@
  * Operations on credentials and join tokens. None is open to API admins, because a credential or a
  * token can yield the cluster key.
  */
-import { randomBytes } from "node:crypto";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
@@ -44,6 +43,7 @@ import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { checkRack } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import type { Session } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { json, optionalFlag, text } from "../view/json-schema.ts";
@@ -262,7 +262,7 @@ export const removeJoinToken = defineOperation({
  * `hostName`, it lets that host rejoin once, with the roles in its record.
  */
 export async function createToken(
-  { client, keyring }: CoordinatorAccess,
+  { client, keyring, machine }: CoordinatorAccess & { readonly machine: RandomSource },
   wanted: readonly HostRole[] | undefined,
   lifetimeMs: number,
   uses?: number,
@@ -291,7 +291,7 @@ export async function createToken(
     const problem = checkRack(await readLatestMap(client), rack, roles.includes("osd"));
     if (problem) throw refusalError(problem, "List the racks with kelp osd tree.");
   }
-  const secret = randomBytes(SECRET_SIZE);
+  const secret = machine.randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
   const grant = { roles, expiresAtMs, usesLeft, hostId: host?.id, rack };
   await storeToken({ client, keyring }, secret, grant);

@@ -1,5 +1,4 @@
 /** Operations that give iSCSI initiators access to volumes, and fence them. */
-import { randomBytes } from "node:crypto";
 import { describeAccess, parseInitiatorName } from "../../block/volume/initiators.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { listPortals, readRegistrations } from "../../cluster/coordination/registration.ts";
@@ -41,7 +40,7 @@ export const grantInitiator = defineOperation({
       );
     const request = {
       access,
-      newSecret: seal.seal(randomBytes(SECRET_BYTES).toString("base64")),
+      newSecret: seal.seal(context.session.machine.randomBytes(SECRET_BYTES).toString("base64")),
       isExclusive,
     };
     const record = await volumes.grantInitiator(volume, initiator, request, context.caller.signal);

@@ -9,12 +9,12 @@
  *
  * Each pass writes only what differs on the server, so a batch or a whole import can be repeated.
  */
-import { randomUUID } from "node:crypto";
 import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
+import { type RandomSource, randomUuid } from "../../cluster/runtime/machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Chroot } from "../../cluster/zookeeper/client/connect-string.ts";
@@ -144,7 +144,7 @@ async function checkTarget(
     await retry(client, () =>
       settleAll([
         ...batch.map((znode) => checkConflict(options, znode)),
-        ...newAcls.map((znode) => checkAcl(client, znode)),
+        ...newAcls.map((znode) => checkAcl(options, znode)),
       ]),
     );
   }
@@ -209,15 +209,20 @@ function existsRefusal(path: string): OperationError {
 }
 
 /** Servers validate the ACL of a setACL request before they look for its znode. */
-async function checkAcl(client: ZooKeeperClient, { path, acl }: ExportedZnode): Promise<void> {
-  await ignoreError("NONODE", client.setAcl(`/${randomUUID()}`, acl)).catch((error: unknown) => {
-    if (!isZooKeeperError(error, "INVALIDACL")) throw error;
-    throw refusal(
-      path,
-      `the server rejects its ACL, ${sanitize(acl.map(formatAcl).join(","))}`,
-      "Enable the ACL's scheme on the server, or change the ACL and export again.",
-    );
-  });
+async function checkAcl(
+  { client, random }: ImportOptions,
+  { path, acl }: ExportedZnode,
+): Promise<void> {
+  await ignoreError("NONODE", client.setAcl(`/${randomUuid(random)}`, acl)).catch(
+    (error: unknown) => {
+      if (!isZooKeeperError(error, "INVALIDACL")) throw error;
+      throw refusal(
+        path,
+        `the server rejects its ACL, ${sanitize(acl.map(formatAcl).join(","))}`,
+        "Enable the ACL's scheme on the server, or change the ACL and export again.",
+      );
+    },
+  );
 }
 
 function refusal(path: string, reason: string, advice: string): OperationError {
@@ -311,7 +316,7 @@ async function advanceCounters(options: ImportOptions, total: number): Promise<v
     await retry(client, async () => {
       const gaps = await settleAll(parents.map((znode) => measureGap(options, znode)));
       let remaining = gaps.reduce((sum, { size }) => sum + size, 0);
-      for (const ops of buildCounterMultis(gaps)) {
+      for (const ops of buildCounterMultis(gaps, options.random)) {
         await client.multi(ops);
         remaining -= ops.length / 2;
         onProgress("advancing sequence counters", done - remaining, total);
@@ -331,8 +336,11 @@ async function measureGap(options: ImportOptions, znode: ExportedZnode): Promise
   return { path, size: Math.max(0, requiredCounter(options, znode) - sequenceCounter(stat)) };
 }
 
-function* buildCounterMultis(gaps: readonly CounterGap[]): Generator<MultiOp[]> {
-  const name = `kelp-import-${randomUUID().slice(0, 8)}`;
+function* buildCounterMultis(
+  gaps: readonly CounterGap[],
+  random: RandomSource,
+): Generator<MultiOp[]> {
+  const name = `kelp-import-${randomUuid(random).slice(0, 8)}`;
   let ops: MultiOp[] = [];
   let bytes = 0;
   for (const gap of gaps) {

@@ -4,9 +4,9 @@
  * The subtree is written like a znode import, with ordinary requests. Zxids and versions therefore
  * keep increasing, watches fire, and the monitors enforce their ACLs and quotas.
  */
-import { randomBytes } from "node:crypto";
 import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { randomHex } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Chroot } from "../../cluster/zookeeper/client/connect-string.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
@@ -57,7 +57,7 @@ export async function restoreSubtree(
   const overlaps = (other: string) => isInSubtree(path, other) || isInSubtree(other, path);
   const cluster = findClusterRoots(tree).find(overlaps);
   if (cluster !== undefined) throw clusterRefusal(path, cluster);
-  const header = { root: path, password: randomBytes(16).toString("hex") };
+  const header = { root: path, password: randomHex(options.random, 16) };
   const read = () => encodeExport(header, exportSubtree(tree, root));
   const file = await verifyExport({ name: "the snapshot", read });
 

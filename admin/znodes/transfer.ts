@@ -1,4 +1,6 @@
 /** Helpers that `kelp znode export` and `kelp znode import` share. */
+
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ROOT_PATH } from "../../cluster/zookeeper/protocol/path.ts";
 import { delayRetry, isTransient } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -13,6 +15,7 @@ export const SYSTEM_PATH = "/zookeeper";
 
 export interface TransferOptions {
   readonly client: ZooKeeperClient;
+  readonly random: RandomSource;
   /** Whether a path, as the client sees it through its chroot, is in the server's own subtree. */
   readonly isSystemPath: (path: string) => boolean;
   readonly onProgress: (step: string, done: number, total: number) => void;

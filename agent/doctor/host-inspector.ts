@@ -20,6 +20,7 @@ import {
   MAX_HOST_ITEMS,
 } from "../../cluster/message/doctor.ts";
 import { readMaxOpenFiles } from "../../cluster/runtime/open-files.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { definitionOf, ipOf, listListeners, portOf } from "../layout/daemons.ts";
 import { DETACHED_LOG } from "../layout/data-directory.ts";
@@ -69,7 +70,10 @@ export class HostInspector {
 async function describeSystem(directory: string, layout: Layout) {
   const { bavail, bsize } = await statfs(directory);
   const args = ["show", "--property=NTPSynchronized", "--value"];
-  const ntp = await attempt(promisify(execFile)("timedatectl", args, { timeout: STEP_TIMEOUT_MS }));
+  const ntp = await attempt(
+    realClock,
+    promisify(execFile)("timedatectl", args, { timeout: STEP_TIMEOUT_MS }),
+  );
   const { version, platform, arch } = process;
   return {
     software: `Kelp ${RELEASE}, Node ${version}, ${platform} ${release()} ${arch}`,
@@ -123,7 +127,7 @@ export function readCredentials(
   if (member?.hasClusterKey === false) names.push(`agent.${member.name}`);
   const samples = names.slice(0, MAX_HOST_ITEMS).map(async (name) => {
     const path = credentialPath(directory, name);
-    const credential = (await attempt(readKeyring(path))).value?.credential;
+    const credential = (await attempt(realClock, readKeyring(path))).value?.credential;
     if (credential === undefined) return { name, error: `cannot load a credential from ${path}` };
     const error = checkRevocation(revocations, credential.principal, Date.now());
     return error ? { name, error } : { name, expiresMs: expiryOf(credential.certificate) };

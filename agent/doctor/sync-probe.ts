@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { attempt } from "../../admin/cluster/probes.ts";
 import type { SyncSample } from "../../cluster/message/doctor.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 
 type Outcome = Pick<SyncSample, "medianMs" | "error">;
 
@@ -38,7 +39,7 @@ export class SyncProbe {
     const idle = targets.map(({ path }) => path).filter((path) => !this.#inFlight.has(path));
     if (idle.length > 0) this.#start(idle);
     const samples = targets.map(async (target) => {
-      const { value } = await attempt(Promise.resolve(this.#inFlight.get(target.path)));
+      const { value } = await attempt(realClock, Promise.resolve(this.#inFlight.get(target.path)));
       return { ...target, ...value };
     });
     return Promise.all(samples);

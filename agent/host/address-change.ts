@@ -10,6 +10,7 @@ import { isAgentAt } from "../../cluster/coordination/agent-requests.ts";
 import { type HostMove, requireDistinctAddresses } from "../../cluster/coordination/host-moves.ts";
 import { AGENT_PORT, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/address.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { readPeerCache } from "../doctor/peer-cache.ts";
 import { portOf } from "../layout/daemons.ts";
@@ -32,7 +33,8 @@ export async function selectListening(addresses: readonly string[]): Promise<str
 
 /** Returns the addresses that the cluster last recorded. Without the cluster key, only this host's. */
 export async function readSavedAddresses(directory: string, layout: JoinedLayout) {
-  const { agents = [], revocations } = (await attempt(readPeerCache(directory))).value ?? {};
+  const { agents = [], revocations } =
+    (await attempt(realClock, readPeerCache(directory))).value ?? {};
   const addresses = new Map(agents.map(({ name, address }) => [name, parseAddress(address).host]));
   addresses.set(layout.member.name, layout.address);
   for (const { name, from } of layout.move?.hosts ?? []) addresses.set(name, from);

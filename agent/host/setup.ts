@@ -271,7 +271,13 @@ async function admitFirstHost(
     return await withSession({ coordinator, keyring, waitMs: MONITOR_WAIT_MS }, async (client) => {
       const settings = [HISTORY, ...(externalTls ? [] : SNAPSHOTS)];
       const erasure = profile && formatProfile(profile);
-      await bootstrapCluster(client, { id: layout.cluster, keyring, erasure, settings });
+      await bootstrapCluster(client, {
+        id: layout.cluster,
+        keyring,
+        random: REAL_MACHINE,
+        erasure,
+        settings,
+      });
       await ensurePath(client, HOSTS_PATH);
       if (externalTls !== undefined) await start();
       const { id: cluster } = assertDefined(await readCluster(client), "the new cluster");

@@ -1,6 +1,5 @@
 /** Initializes a cluster: its identity, its settings, a default S3 user and daemon credentials. */
 
-import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { isIP } from "node:net";
@@ -15,6 +14,7 @@ import type { ControllerAccess } from "../../cluster/coordination/client-messeng
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import type { RandomSource } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
@@ -51,6 +51,7 @@ export interface BootstrapOptions {
   /** Cluster ID, used only if the cluster is new. */
   readonly id: string;
   readonly keyring: Keyring;
+  readonly random: RandomSource;
   /** Applies the defaults for interactive use. */
   readonly isLocal?: boolean;
   /** The profile of the S3 data pool, such as "4+2". By default, the pool is replicated. */
@@ -64,18 +65,21 @@ export interface BootstrapOptions {
 /** Idempotent. Resolves with the default user's access key. */
 export async function bootstrapCluster(
   client: ZooKeeperClient,
-  { id, keyring, isLocal, erasure, settings = [], key }: BootstrapOptions,
+  { id, keyring, random, isLocal, erasure, settings = [], key }: BootstrapOptions,
 ): Promise<KeyHolder> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong profile.
   const defaults = isLocal ? [...LOCAL_SETTINGS] : [];
   if (erasure) defaults.push({ who: "controller", name: "gateway-data-erasure", text: erasure });
   const prepare = () => applySettings(client, [...defaults, ...settings]);
-  const { type } = await initCluster(client, { id, wallMs: Date.now(), prepare });
+  const wallMs = () => Math.floor(client.clock.wallMs());
+  const { randomBytes } = random;
+  const { type } = await initCluster(client, { id, wallMs: wallMs(), prepare });
   const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
   const user = await findDefaultUser(users);
   // A cluster that kelp cluster init created has neither the user nor the settings.
   if (type === "exists" && user === undefined) await prepare();
-  return await ensureKey(users, user, key);
+  const createKey = () => createKeyPair({ createdMs: wallMs(), randomBytes });
+  return await ensureKey(users, user, key, createKey);
 }
 
 async function applySettings(
@@ -101,14 +105,15 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
 async function ensureKey(
   users: UserStore,
   found: User | undefined,
-  preset?: UserKey,
+  preset: UserKey | undefined,
+  createKey: () => UserKey,
 ): Promise<KeyHolder> {
   const namesake = found?.keys.find(({ accessKey }) => accessKey === preset?.accessKey);
   const existing = namesake ?? findUnscopedKey(found);
   const isCurrent = preset?.secretKey.reveal() === namesake?.secretKey.reveal();
   if (found && existing && isCurrent) return { ...existing, user: found };
   // A key that only gets a new secret keeps its policy.
-  const key = { ...namesake, ...(preset ?? createKeyPair({ createdMs: Date.now(), randomBytes })) };
+  const key = { ...namesake, ...(preset ?? createKey()) };
   if (found === undefined) {
     const user = await users.create(
       // The role applies to the sign-in link, and not to this key (invariant A3).
@@ -152,7 +157,8 @@ export async function reconcileCredentials(
     // A gateway on a wildcard address is registered under the short host name.
     if (layout.listen) hosts.push(...hostname().split(".", 1));
     const required = role === "gateway" ? hosts : [];
-    const keyId = await readCurrentKeyId(credentialPath(directory, name), required);
+    const wallMs = access.client.clock.wallMs();
+    const keyId = await readCurrentKeyId(credentialPath(directory, name), required, wallMs);
     if (keyId) {
       const stored = await readCredential(access.client, name);
       if (stored?.record.keyId === keyId) continue;
@@ -166,12 +172,13 @@ export async function reconcileCredentials(
 async function readCurrentKeyId(
   path: string,
   hosts: readonly string[],
+  wallMs: number,
 ): Promise<string | undefined> {
   try {
     const { credential } = await readKeyring(path);
     if (credential === undefined) return undefined;
     const { certificate } = credential;
-    const isCurrent = Date.now() < renewalTimeOf(certificate);
+    const isCurrent = wallMs < renewalTimeOf(certificate);
     const isNamed = (host: string) =>
       isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host);
     return isCurrent && hosts.every(isNamed) ? credential.principal.keyId : undefined;

@@ -1,6 +1,6 @@
 /** Creates the initial buckets directly in the index pool, before any gateway listens. */
 import { openOsds, type Session } from "../../admin/core/context.ts";
-import { newId, openIndex } from "../../admin/s3/gateway.ts";
+import { newGatewayId, openIndex } from "../../admin/s3/gateway.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
@@ -28,6 +28,7 @@ export async function withBuckets(
   try {
     await withRetries(access.client, () => loadRevocations(access));
     const client = await openOsds({ session });
+    const newId = () => newGatewayId(session.machine);
     await withControllerClient(session, (controller) =>
       openPools({ zookeeper: access.client, client, controller, newId, isDataPoolOptional: true }),
     );

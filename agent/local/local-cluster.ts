@@ -107,7 +107,7 @@ export async function createConnectionInfo(
     `${daemonsOf(layout, "controller")[0]?.name ?? "mon.1"} dashboard`,
   );
   const signIn = { user, method: "link", source: "" } as const;
-  const token = await new SignIns(client, keyring).create("link", signIn);
+  const token = await new SignIns(client, keyring, REAL_MACHINE).create("link", signIn);
   return {
     dashboard: formatSignInLink(named?.dashboardUrl ?? dashboard, token),
     s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
@@ -170,6 +170,7 @@ export class LocalCluster {
     const { erasure } = layout;
     const options = { keyring, isLocal: true, erasure, settings: SNAPSHOTS };
     const key = await bootstrapCluster(access.client, {
+      random: access.machine,
       id: layout.cluster,
       key: presets?.key,
       ...options,

@@ -117,6 +117,7 @@ export class LocalDaemons {
     const user = await bootstrapCluster(this.#zookeeper, {
       id: layout.cluster,
       keyring,
+      random: REAL_MACHINE,
       isLocal: true,
       settings: SETTINGS,
       key: presets?.key,

@@ -23,6 +23,7 @@ import { objectMetadata } from "../../gateway/service/object-metadata.ts";
 import type { ObjectServiceOptions } from "../../gateway/service/object-service.ts";
 import type { PageQuery } from "../../gateway/store/bucket-index.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
+import { REAL_IO } from "../../test/admin/backup/real-io.ts";
 
 const PREFIX = "photos/item-";
 const [port, count = 0, round = 0] = process.argv.slice(2).map(Number);
@@ -84,9 +85,13 @@ const remote = {
   region: "us-east-1",
   grants: [],
 };
-const store = new S3Store({ ...remote, accessKey, secretKey: new Secret(secret) }, "vault/kelp");
+const store = new S3Store(
+  { ...remote, accessKey, secretKey: new Secret(secret) },
+  "vault/kelp",
+  REAL_IO,
+);
 await store.ensureBucket();
-const series = Series.named(new Repository(store, new Uint8Array(32)), "s3://bench");
+const series = Series.named(new Repository(store, new Uint8Array(32), REAL_IO), "s3://bench");
 const { newest: base } = await series.readNewest();
 if (round < 2) {
   const retention = { intervalMs: 1, keepMs: 10 };

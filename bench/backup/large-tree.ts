@@ -14,6 +14,7 @@ import type { KeyRange } from "../../admin/repository/tree.ts";
 import { BackupWriter } from "../../admin/repository/writer.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
+import { REAL_IO } from "../../test/admin/backup/real-io.ts";
 
 const LATENCY_MS = 30;
 const SHARD_ITEMS = 5_000;
@@ -99,7 +100,7 @@ async function readVersion({ from = "", until = keyOf(count) }: KeyRange): Promi
   return versions.join();
 }
 
-const series = Series.named(new Repository(store, new Uint8Array(32)), "s3://bench");
+const series = Series.named(new Repository(store, new Uint8Array(32), REAL_IO), "s3://bench");
 let id = 0;
 
 async function backUp(day: number): Promise<RunReport> {

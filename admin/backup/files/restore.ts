@@ -163,7 +163,7 @@ async function stageAndCopy(
   try {
     const stagedPath = splitPath(parsePath(input.path));
     await restore.fill(staging, { stagedPath, isDryRun, readLocal });
-    const timeline = await openTimeline(context.session.client, fileSystems, staging);
+    const timeline = await openTimeline(context.session, fileSystems, staging);
     const record = { ...timeline.record, provisioner: saved.provisioner };
     const source = { ...timeline, record, periodMs: saved.historyMs ?? 0 };
     const history = new FileHistory(context, fileSystems);

@@ -3,7 +3,9 @@
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { followJournal } from "../../../admin/alerts/journal.ts";
+import { sendMessage } from "../../../admin/alerts/send.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { forkBackup } from "../../../admin/daemon/backup-process.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { openKeyringAt } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
@@ -87,7 +89,8 @@ async function run(flags: Flags): Promise<void> {
       listen,
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
-      startLeaderJob: (context) => new LeaderJobs(context),
+      startLeaderJob: (context) =>
+        new LeaderJobs(context, { startBackup: forkBackup, sendMessage }),
     });
     const { address, client } = running;
     followJournal(client, foreground.log);

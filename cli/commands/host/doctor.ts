@@ -18,6 +18,7 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { asUser } from "../../../cluster/kv/path-owner.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
@@ -142,7 +143,7 @@ async function surveyOffline(keyring: Keyring, local: LocalHost): Promise<Omit<S
   };
   const access = { keyring, machine: REAL_MACHINE };
   if (layout.member === undefined) return { hosts: await surveyHosts(access, [own]) };
-  const { value, error } = await attempt(readPeerCache(directory));
+  const { value, error } = await attempt(realClock, readPeerCache(directory));
   keyring.revocations = () => value?.revocations;
   const hostListError = error && `cannot read the saved host list: ${error}`;
   return { hosts: await surveyHosts(access, value?.agents ?? [own]), hostListError };

@@ -56,6 +56,7 @@ import { isRoot } from "../../../cluster/kv/path-owner.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { isManagedPath } from "../../../cluster/message/disk.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { integerParser, parseErasure } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
@@ -263,7 +264,11 @@ async function printSummary(
     const { session } = context;
     const { client, keyring } = session;
     if (flags.erasure) requireProfile(await context.map(), flags.erasure);
-    const key = await bootstrapCluster(client, { id: layout.cluster, keyring });
+    const key = await bootstrapCluster(client, {
+      id: layout.cluster,
+      keyring,
+      random: REAL_MACHINE,
+    });
     // An interrupted bootstrap may be repeated without --encrypt.
     if (listDisks(layout).some((path) => findManagedDisk(path)?.sealedTo))
       await recordDiskEncryption(client);

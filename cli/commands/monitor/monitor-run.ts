@@ -5,6 +5,7 @@ import { followJournal } from "../../../admin/alerts/journal.ts";
 import { startQuorumAlerts } from "../../../admin/alerts/quorum-alerts.ts";
 import { sendMessage } from "../../../admin/alerts/send.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { forkBackup } from "../../../admin/daemon/backup-process.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import type { LogLevel } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
@@ -172,7 +173,8 @@ function runController(
       keyring: await openMonitorKeyring(cfg, clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
       ...(advertised && { advertise: formatAddress(advertised.host, advertised.port) }),
-      startLeaderJob: (context) => new LeaderJobs(context),
+      startLeaderJob: (context) =>
+        new LeaderJobs(context, { startBackup: forkBackup, sendMessage }),
     });
     const { address, client } = current;
     options.log.info(`controller listening on ${address}`);

@@ -9,6 +9,7 @@ import { type ImportOptions, importTree } from "../../../admin/znodes/import.ts"
 import { isInSubtree, SYSTEM_PATH, type TransferOptions } from "../../../admin/znodes/transfer.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Chroot, parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { JUTE_MAXBUFFER } from "../../../cluster/zookeeper/protocol/packets.ts";
 import { toFileError } from "../../args/map-file.ts";
@@ -147,7 +148,7 @@ export function withTransfer<T>(
     };
     const isSystemPath = (path: string) => isInSubtree(chroot.toServer(path), SYSTEM_PATH);
     try {
-      return await body({ client, isSystemPath, onProgress });
+      return await body({ client, random: REAL_MACHINE, isSystemPath, onProgress });
     } finally {
       current?.bar.clear();
     }

@@ -17,6 +17,7 @@ import { SECRET_REGISTRY } from "../../../admin/security/secret-registry.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ALERT_DESTINATIONS_PATH } from "../../../cluster/coordination/paths.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
 import { PASSWORD, startHttp, startSmtp } from "./receivers.ts";
@@ -111,8 +112,11 @@ test("destinations survive a rotation of the cluster key", async () => {
   const { before, switched, retire } = rotationStages();
   const { client } = kelp;
   const reseal = SECRET_REGISTRY.alertDestinations;
-  await updateDestinations({ client, keyring: before }, () => [parse("https://example.com")]);
-  if (typeof reseal === "function") await reseal({ client, keyring: switched } as Session);
+  await updateDestinations({ client, keyring: before, machine: REAL_MACHINE }, () => [
+    parse("https://example.com"),
+  ]);
+  if (typeof reseal === "function")
+    await reseal({ client, keyring: switched, machine: REAL_MACHINE } as Session);
   expect(await readDestinations({ client, keyring: retire })).toHaveLength(1);
 });
 

@@ -18,6 +18,7 @@ import {
   ANNOUNCEMENTS_PATH,
 } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 
 function incident(id: string, fields: Partial<Incident> = {}): Incident {
@@ -29,7 +30,7 @@ const DISK = incident("osd:1", { codes: ["DISK_FAILING"] });
 /** Starts a controller with the destinations a and b. */
 async function setUp(url = "https://example.com") {
   const fixture = await MapFixture.start();
-  const session = { client: fixture.connect(), keyring: KEYRING };
+  const session = { client: fixture.connect(), keyring: KEYRING, machine: REAL_MACHINE };
   const setDestinations = (...ids: string[]) =>
     fixture.until(
       updateDestinations(session, () => ids.map((id) => parseDestination({ id, name: id, url }))),

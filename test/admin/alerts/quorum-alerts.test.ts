@@ -55,7 +55,7 @@ test("one of two restarted survivors reports the loss of quorum", {
   const client = openCoordinator({ coordinator, keyring, ...REAL_MACHINE });
   await initCluster(client, { id: "1", wallMs: 1 });
   const destination = parseDestination({ id: "a", name: "a", url: "https://example.com" });
-  await updateDestinations({ client, keyring }, () => [destination]);
+  await updateDestinations({ client, keyring, machine: REAL_MACHINE }, () => [destination]);
   await client.close();
   const slot = all[0]?.state.replica.applied ?? 0;
   const isStored = () => all.every(({ state }) => state.replica.consensus.snapshotSlot >= slot);

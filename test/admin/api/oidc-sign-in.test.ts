@@ -131,7 +131,7 @@ test("a provider without a role mapping admits only bound users", async () => {
 
 test("removing a provider ends its sessions", async () => {
   const signIn = await (await start()).signIn();
-  const signIns = new SignIns(cluster.client, cluster.keyring);
+  const signIns = new SignIns(cluster.client, cluster.keyring, REAL_MACHINE);
   const token = await signIns.create("session", signIn);
   const verify = () => signIns.verify("session", token, { byId: () => signIn.user });
   expect(await verify()).toBeDefined();
@@ -157,7 +157,7 @@ test.each(["removed", "replaced"])(
 test("no session is created after its provider's sessions have been ended", async () => {
   const signIn = await (await start()).signIn();
   await cluster.out("user", "oidc", "rm", "corp", "--yes");
-  const signIns = new SignIns(cluster.client, cluster.keyring);
+  const signIns = new SignIns(cluster.client, cluster.keyring, REAL_MACHINE);
   await expect(signIns.create("session", signIn)).rejects.toMatchObject(DENIED);
 });
 

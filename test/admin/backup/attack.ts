@@ -13,6 +13,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
+import { REAL_IO } from "./real-io.ts";
 
 type Access = Readonly<Record<"url" | "accessKey" | "secretKey", string>>;
 
@@ -23,7 +24,7 @@ export function openStore(access: Access, target: string, options?: S3ClientOpti
   return new S3Store(
     { id: "", name: "", region: "us-east-1", grants: [], ...access, secretKey },
     target,
-    options,
+    { ...REAL_IO, ...options },
   );
 }
 
@@ -48,7 +49,7 @@ export function openBackdated(store: S3Store, backupKey: Uint8Array, timeMs: num
     list: (directory) => store.list(directory),
     remove: (names) => store.remove(names),
   };
-  return new Repository(backdating, backupKey);
+  return new Repository(backdating, backupKey, REAL_IO);
 }
 
 /**
@@ -63,7 +64,7 @@ export async function attackRepository(
   options?: S3ClientOptions,
 ): Promise<void> {
   const store = openStore(access, target, options);
-  const repository = new Repository(store, backupKey);
+  const repository = new Repository(store, backupKey, REAL_IO);
   const attempt = (request: Promise<unknown>) => ignoreStatus(request, 404, ...REFUSALS);
   try {
     const versions = await listAllVersions(store, repository.directory);

@@ -20,6 +20,7 @@ import { waitFor } from "../../harness/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { apiClient, apiKeyOf, basicHeader, createUser } from "../api/api-client.ts";
+import { REAL_IO } from "./real-io.ts";
 
 const MIB = 1 << 20;
 const { KELP_LONG } = process.env;
@@ -225,6 +226,7 @@ test("reports backups that the remote has dropped", async () => {
   const repository = new Repository(
     {} as ObjectStore,
     parseBackupKey(readFileSync(keyFile, "utf8")),
+    REAL_IO,
   );
   const series = Series.named(repository, "disk");
   const { id } = (await json(home, "backup ls disk")).backups.at(-1);

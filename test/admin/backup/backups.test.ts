@@ -30,13 +30,14 @@ import { encode } from "../../../cluster/wire/codec.ts";
 import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
 import { createHistory } from "../../block/transfer/history.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { REAL_IO } from "./real-io.ts";
 
 const DAY = 86_400_000;
 const { KELP_LONG } = process.env;
 
 class Backups {
   readonly store = new MemoryStore();
-  readonly series = Series.named(new Repository(this.store, randomBytes(32)), "a");
+  readonly series = Series.named(new Repository(this.store, randomBytes(32), REAL_IO), "a");
   readonly reads: string[] = [];
   lastId = 0;
 

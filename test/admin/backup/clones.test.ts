@@ -23,13 +23,14 @@ import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { REAL_IO } from "./real-io.ts";
 
 const SIZE = 3 * CHUNK_SIZE;
 
 /** A cluster with a template, and daily backups that are kept for two days. */
 class Site extends TransferFixture {
   readonly store = new MemoryStore();
-  readonly repository = new Repository(this.store, new Uint8Array(32));
+  readonly repository = new Repository(this.store, new Uint8Array(32), REAL_IO);
   writeOptions: Partial<WriteOptions> = {};
   editSource = (source: Source) => source;
   day = 0;

@@ -18,13 +18,14 @@ import { parseTarget } from "../../../admin/view/history.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { isBucketName } from "../../../gateway/s3/protocol/names.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { REAL_IO } from "./real-io.ts";
 
 const NAME = "s3://photos";
 
 /** Stores backups with the IDs 1 to N. The remote dates each manifest at 1,000 times its ID. */
 async function createRemote(kinds: BackupSummary["kind"][], fields: Partial<Manifest> = {}) {
   const store = new MemoryStore();
-  const repository = new Repository(store, new Uint8Array(32));
+  const repository = new Repository(store, new Uint8Array(32), REAL_IO);
   const series = Series.named(repository, NAME);
   const all = kinds.map((kind, index) => ({ id: index + 1, createdMs: index + 1, size: 7, kind }));
   const notes = new Map(all.map(({ id }) => [id, { keepMs: 1, doubt: undefined }]));
@@ -96,7 +97,7 @@ test("refuses a series with too many manifests", async () => {
 });
 
 test("the name of a copy is not predictable", () => {
-  expect(composeCommand(NAME, 1)).not.toBe(composeCommand(NAME, 1));
+  expect(composeCommand(NAME, 1, REAL_IO)).not.toBe(composeCommand(NAME, 1, REAL_IO));
 });
 
 test.each([
@@ -106,7 +107,7 @@ test.each([
   ["s3://:a:b", ""],
   ["s3://写真", ""],
 ])("a shell passes %s on unchanged, with a valid name for its copy", (target, tenant) => {
-  const script = `kelp() { printf '%s\\n' "$@"; }; ${composeCommand(target, 1)}`;
+  const script = `kelp() { printf '%s\\n' "$@"; }; ${composeCommand(target, 1, REAL_IO)}`;
   const words = execFileSync("sh", ["-c", script], { encoding: "utf8" }).trimEnd().split("\n");
   const copy = parseBucketName(parseTarget(words.pop() ?? "").name);
   expect(words).toEqual(["restore", target, "--from-backup", "--at", new Date(1).toJSON(), "--to"]);

@@ -17,12 +17,14 @@ import { transportTo } from "../../gateway/replication/transport.ts";
 import { GatewayFixture } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { attackRepository, openStore } from "./attack.ts";
+import { REAL_IO } from "./real-io.ts";
 
 export const KEY = new Uint8Array(32);
 export const TARGET = "far/bucket/home";
 const ACCESS = { url: "http://s3.test", accessKey: "alice", secretKey: "alice" };
 
-export const seriesIn = (store: ObjectStore) => Series.named(new Repository(store, KEY), "disk");
+export const seriesIn = (store: ObjectStore) =>
+  Series.named(new Repository(store, KEY, REAL_IO), "disk");
 
 /** Backup `id` is of day `id`. Its first chunk is the same in all backups. */
 export async function backUp(

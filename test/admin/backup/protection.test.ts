@@ -72,7 +72,10 @@ test("a restore needs each shared series once, and an unknown size is not zero",
 test("a status that times out is an error, and not a cluster without backups", async () => {
   const hang = () => new Promise(() => {});
   const client = { clock: realClock, sync: hang, getData: hang };
-  const view = await readProtection({ session: { client } } as unknown as OperationContext, 1);
+  const view = await readProtection(
+    { session: { client }, clock: realClock } as unknown as OperationContext,
+    1,
+  );
   expect(view.error).toBeDefined();
   expect(view.groups.map(({ items }) => items[0]?.state)).toEqual(Array(4).fill("unknown"));
 });

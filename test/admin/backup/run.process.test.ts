@@ -28,6 +28,7 @@ import { readNode, updateNode } from "../../../cluster/zookeeper/recipe/update-n
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { readHistory } from "../../../gateway/store/bucket-history.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { REAL_IO } from "./real-io.ts";
 import { useSite } from "./site.ts";
 
 const POLL = { timeout: 60_000, interval: 500 };
@@ -268,7 +269,7 @@ test("a check reports once that it cannot read the schedule", () =>
 test("a volume that is replaced during a run is not saved with the old one's owner", async () => {
   await json("volume create twin --size 1M");
   await on(async (context) => {
-    const repository = new Repository(new MemoryStore(), new Uint8Array(32));
+    const repository = new Repository(new MemoryStore(), new Uint8Array(32), REAL_IO);
     const [listed] = await listSubjects(context, "volume", undefined, repository);
     await json("volume rm twin --yes");
     await json("volume create twin --size 1M");

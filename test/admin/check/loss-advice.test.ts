@@ -14,12 +14,7 @@ import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { BucketIndex } from "../../../gateway/store/bucket-index.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import {
-  ANY_PORT,
-  disableBackupSchedule,
-  FaultyCluster,
-  skipTime,
-} from "../../controller/health/faulty-cluster.ts";
+import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -31,7 +26,6 @@ const attempt = (line: string) => runInProcess(line.split(" "));
 const exitCodeOf = async (line: string) => (await attempt(line)).exitCode;
 
 async function start() {
-  disableBackupSchedule();
   // Node ignores the skipped time in Date headers.
   vi.spyOn(S3Store.prototype, "readClock").mockImplementation(async () => Date.now());
   const cluster = await FaultyCluster.start(1);

@@ -29,6 +29,7 @@ import {
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
@@ -51,7 +52,8 @@ const pem = await issue();
 const both = (text: string) => ({ cert: text, key: text });
 const serialOf = (text = "") => new X509Certificate(text).serialNumber;
 const read = async () => assertDefined(await readEndpoint(cluster.client), "the endpoint");
-const sessionOf = (keyring = cluster.keyring) => ({ client: cluster.client, keyring }) as Session;
+const sessionOf = (keyring = cluster.keyring) =>
+  ({ client: cluster.client, keyring, machine: REAL_MACHINE }) as Session;
 
 function set(input: object, host?: string) {
   const context = new OperationContext(sessionOf(), { role: "admin", author: "ann" });

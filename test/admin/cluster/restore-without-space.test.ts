@@ -9,12 +9,7 @@ import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import {
-  ANY_PORT,
-  disableBackupSchedule,
-  FaultyCluster,
-  skipTime,
-} from "../../controller/health/faulty-cluster.ts";
+import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -49,7 +44,6 @@ async function markTime(): Promise<string> {
 
 /** The cluster is its own remote. */
 async function start() {
-  disableBackupSchedule();
   const cluster = await FaultyCluster.start(1);
   for (const pool of Object.values(GATEWAY_POOL_NAMES))
     await json(`pool create ${pool} 1 --size 1 --yes --application s3`);

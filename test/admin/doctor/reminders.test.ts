@@ -13,13 +13,14 @@ import { generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { unlockKeyring } from "../../../cluster/coordination/credential-renewal.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { encodeRegistration } from "../../../cluster/coordination/registration.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const kelp = KelpCluster.use(beforeEach);
 
 async function listCodes(keyring = kelp.keyring): Promise<string[]> {
-  const session = { client: kelp.client, keyring } as Session;
+  const session = { client: kelp.client, keyring, machine: REAL_MACHINE } as Session;
   await unlockKeyring(session);
   const context = new OperationContext(session, { role: "admin", author: "ann" });
   return (await listReminders.run(context, {})).map(({ code }) => code);

@@ -9,6 +9,7 @@ import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election
 import { runController } from "../../../controller/daemon/controller-process.ts";
 import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
+import { NO_SCHEDULED_BACKUPS } from "../daemon/leader-job-options.ts";
 
 const GIB = 2 ** 30;
 
@@ -44,7 +45,7 @@ test("the rebuild limit is shown, and announced once", async () => {
     ...cluster.daemonOptions(),
     name: "b",
     listen: ANY_PORT,
-    startLeaderJob: (context) => new LeaderJobs(context),
+    startLeaderJob: (context) => new LeaderJobs(context, NO_SCHEDULED_BACKUPS),
   });
   await waitFor(
     "both are candidates",

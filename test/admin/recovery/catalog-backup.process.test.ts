@@ -65,7 +65,12 @@ test("volumes survive the loss of their catalog together with the monitors", asy
   await withCluster({ dir }, (session) =>
     withClusterClient(session, async (client) => {
       const details = { createdMs: Date.now(), mapEpoch: (await client.ready()).epoch };
-      await new SnapshotPool(client, poolId(1)).add(new BackupDownload(session), details, 2);
+      await new SnapshotPool(client, poolId(1)).add(
+        new BackupDownload(session),
+        details,
+        2,
+        session.machine,
+      );
     }),
   );
   await up.kill("SIGINT");

@@ -26,7 +26,7 @@ const coordinator = FakeCoordinator.forEachTest();
 let access: TreeAccess;
 beforeEach(async () => {
   const client = openCoordinator({ coordinator: coordinator.address, keyring, ...REAL_MACHINE });
-  access = { client, acl: client.aclFor(PATHS.map) };
+  access = { client, acl: client.aclFor(PATHS.map), machine: REAL_MACHINE };
   await initCluster(client, { id: "c", wallMs: 0 });
 });
 afterEach(() => access.client.close());

@@ -13,6 +13,7 @@ import { withClusterClient } from "../../../client/service-connection.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { incPath, NFS_GROUPS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
@@ -47,7 +48,7 @@ function storeSnapshot(keptCount: number) {
     withClusterClient(session, async (client) => {
       const details = { createdMs: Date.now(), mapEpoch: (await client.ready()).epoch };
       const pool = new SnapshotPool(client, POOL);
-      await pool.add(new BackupDownload(session), details, keptCount);
+      await pool.add(new BackupDownload(session), details, keptCount, session.machine);
       return await pool.list();
     }),
   );
@@ -200,7 +201,8 @@ test("OSDs keep their data if an outdated recovery is restored and its map advan
   await monitor.waitForLine(/listening on/);
   await withCluster({ coordinator: second.zookeeper, keyFile }, async ({ client }) => {
     const { acl } = await client.getAcl(PATHS.map);
-    expect(await continueMap({ client, acl })).toBeGreaterThan(newest.epoch + 50);
+    const access = { client, acl, machine: REAL_MACHINE };
+    expect(await continueMap(access)).toBeGreaterThan(newest.epoch + 50);
   });
   const location = ["--coordinator", second.zookeeper, "--key-file", keyFile];
   for (const path of osds) {

@@ -12,11 +12,12 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import { sendHandshake } from "../../../gateway/service/replica-protocol.ts";
 import { listAllVersions } from "../backup/attack.ts";
 import { backUp, LockedRemote, restore, seriesIn } from "../backup/locked-remote.ts";
+import { REAL_IO } from "../backup/real-io.ts";
 
 async function start() {
   const remote = new LockedRemote();
   const store = remote.open();
-  expect(await prepareLocks(store, () => {})).toBe(true);
+  expect(await prepareLocks(store, REAL_IO, () => {})).toBe(true);
   const series = seriesIn(store);
   return { remote, store, series, repository: series.repository };
 }
@@ -121,11 +122,11 @@ test("locks an existing repository, and accepts locks from a longer retention", 
   const remote = new LockedRemote();
   await remote.open().ensureBucket();
   await remote.runDay(1, { isLocked: false });
-  await expect(prepareLocks(remote.open(), () => expect.fail("declined"))).rejects.toThrow(
+  await expect(prepareLocks(remote.open(), REAL_IO, () => expect.fail("declined"))).rejects.toThrow(
     "declined",
   );
   expect(await remote.open().isVersioned()).toBe(false);
-  expect(await prepareLocks(remote.open(), () => {})).toBe(true);
+  expect(await prepareLocks(remote.open(), REAL_IO, () => {})).toBe(true);
   await remote.runDay(2, { keepDays: 30 });
   const timeMs = await remote.runDay(3);
   await remote.attack();
@@ -210,12 +211,15 @@ test.each(["Fri, 01 Jan 2100 00:00:00 GMT", "soon"])(
 
 test("the probe reports what the key has managed to do", async () => {
   const { remote, store } = await start();
-  expect(await probeRemote(store, true)).toEqual({ deletion: "locked", canBackdate: false });
-  expect((await probeRemote(store, false)).deletion).toBe("allowed");
+  expect(await probeRemote(store, REAL_IO, true)).toEqual({
+    deletion: "locked",
+    canBackdate: false,
+  });
+  expect((await probeRemote(store, REAL_IO, false)).deletion).toBe("allowed");
   fakeStatus(remote, /^DELETE/, 204);
-  expect(await prepareLocks(store, () => {})).toBe(false);
+  expect(await prepareLocks(store, REAL_IO, () => {})).toBe(false);
   fakeStatus(remote, /object-lock/, 501);
-  expect(await prepareLocks(store, () => expect.fail("nothing to confirm"))).toBe(false);
+  expect(await prepareLocks(store, REAL_IO, () => expect.fail("nothing to confirm"))).toBe(false);
 });
 
 test("a key that may not delete versions prunes with delete markers", async () => {
@@ -227,7 +231,7 @@ test("a key that may not delete versions prunes with delete markers", async () =
     Resource: "arn:aws:s3:::bucket/*",
   };
   await remote.caller().put("/bucket?policy", JSON.stringify({ Statement }));
-  expect((await probeRemote(store, false)).deletion).toBe("denied");
+  expect((await probeRemote(store, REAL_IO, false)).deletion).toBe("denied");
   for (const id of [1, 2, 3, 4, 5]) await remote.runDay(id, { isLocked: false });
   for (const view of [store, new AsOfStore(store, remote.clock.wallMs())])
     expect(await view.list(series.pathOf("manifest"))).toHaveLength(3);

@@ -7,6 +7,7 @@ import type { SourceItem } from "../../../admin/repository/tree-writer.ts";
 import { BackupWriter, type WriteOptions } from "../../../admin/repository/writer.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { MemoryStore } from "../backup/memory-store.ts";
+import { REAL_IO } from "../backup/real-io.ts";
 
 export const SHARD_KEYS = 100;
 export const INTERVAL_MS = 1_000;
@@ -31,7 +32,7 @@ const numberOf = (key: string) => Number(key.slice(0, 6));
 
 export class ModelTree {
   readonly store = new MemoryStore();
-  readonly series = Series.named(new Repository(this.store, new Uint8Array(32)), "tree");
+  readonly series = Series.named(new Repository(this.store, new Uint8Array(32), REAL_IO), "tree");
   /** The work since the last call of `start`. */
   readonly work = { listed: 0, read: 0 };
   /** The versions of these shards are unknown. */

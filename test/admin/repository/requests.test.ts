@@ -7,6 +7,7 @@ import { BackupWriter } from "../../../admin/repository/writer.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { LockedRemote, seriesIn } from "../backup/locked-remote.ts";
+import { REAL_IO } from "../backup/real-io.ts";
 
 const RETENTION = { intervalMs: DAY_MS, keepMs: 30 * DAY_MS };
 /** By this day, both backups and locks expire at their steady rate. */
@@ -24,7 +25,7 @@ function createSource(day: number) {
 
 test("a month of the default schedule, for a page of which one chunk changes daily", async () => {
   const remote = new LockedRemote();
-  await prepareLocks(remote.open(), () => {});
+  await prepareLocks(remote.open(), REAL_IO, () => {});
   const counts: Record<string, number> = {};
   for (let day = 1; day < FIRST_COUNTED_DAY + 30; day++) {
     const locks = new LockingStore(remote.open(), RETENTION.keepMs);

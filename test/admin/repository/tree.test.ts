@@ -7,11 +7,12 @@ import { BackupWriter } from "../../../admin/repository/writer.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { MemoryStore } from "../backup/memory-store.ts";
+import { REAL_IO } from "../backup/real-io.ts";
 
 /** The first key has 3,000 children, which span several leaves. Each blob repeats its item's value. */
 function startTree(count: number) {
   const store = new MemoryStore();
-  const series = Series.named(new Repository(store, new Uint8Array(32)), "tree");
+  const series = Series.named(new Repository(store, new Uint8Array(32), REAL_IO), "tree");
   const versions = Array<number>(count).fill(0);
   const state = { id: 0, readCount: 0, scope: "first", isDamaged: false };
   let writer: BackupWriter;

@@ -7,6 +7,7 @@ import {
   SignIns,
 } from "../../../admin/s3/sign-ins.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { newUser, type User } from "../../../gateway/users/user.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 
@@ -23,7 +24,7 @@ const user = newUser({
 
 /** Returns a function that tells whether the session is valid after a change of the user. */
 async function startSession(method: SignIn["method"]) {
-  const signIns = new SignIns(cluster.client, cluster.keyring);
+  const signIns = new SignIns(cluster.client, cluster.keyring, REAL_MACHINE);
   const token = await signIns.create("session", { user, method, source: "k" });
   return async (changes?: Partial<User>) =>
     (await signIns.verify("session", token, { byId: () => ({ ...user, ...changes }) })) !==

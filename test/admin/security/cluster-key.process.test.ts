@@ -66,6 +66,7 @@ import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { freePorts } from "../../harness/free-ports.ts";
+import { NO_SCHEDULED_BACKUPS } from "../daemon/leader-job-options.ts";
 
 const INVALID = 2;
 const REJECTED = 3;
@@ -407,20 +408,23 @@ test("health reports a daemon that has missed the retirement", async () => {
   const publish = createAlertPublisher({ client, log: SILENT_LOG }, "controller.a");
   const runner = createJobRunner(client.clock, { publish });
   onCleanup(() => runner.stop());
-  const jobs = new LeaderJobs({
-    jobs: runner,
-    controller: {
-      state: {} as ControllerState,
-      termPath: undefined,
-      query: async () => ({ type: "notController" }),
+  const jobs = new LeaderJobs(
+    {
+      jobs: runner,
+      controller: {
+        state: {} as ControllerState,
+        termPath: undefined,
+        query: async () => ({ type: "notController" }),
+      },
+      ...admission(),
+      name: peerName("controller.a"),
+      settings: () => loadConfig(controllerConfig, {}).values,
+      map: () => undefined,
+      log: SILENT_LOG,
+      fail: (error) => cluster.failures.push(error),
     },
-    ...admission(),
-    name: peerName("controller.a"),
-    settings: () => loadConfig(controllerConfig, {}).values,
-    map: () => undefined,
-    log: SILENT_LOG,
-    fail: (error) => cluster.failures.push(error),
-  });
+    NO_SCHEDULED_BACKUPS,
+  );
   onCleanup(() => jobs.stop());
   await expect
     .poll(async () => (await cluster.kelp("key", "health", "--json")).out, {

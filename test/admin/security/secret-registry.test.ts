@@ -7,6 +7,7 @@ import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { deriveRoleSecrets, type SecretName } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
@@ -44,7 +45,8 @@ describe("resealing users", () => {
 
   test("keeps the secret of an RGW admin key readable", async () => {
     const { before, switched, retire } = rotationStages();
-    const sessionOf = (keyring: Keyring) => ({ client: cluster.client, keyring }) as Session;
+    const sessionOf = (keyring: Keyring) =>
+      ({ client: cluster.client, keyring, machine: REAL_MACHINE }) as Session;
     const rgwSecret = createRgwSeal(before).seal("secret");
     const apiKeys = [{ accessKey: "key", secretHash: "", createdMs: 0, rgwSecret }];
     await openUsers({ session: sessionOf(before) }).create(
@@ -58,7 +60,8 @@ describe("resealing users", () => {
 
   test("continues after a user that was removed since the listing", async () => {
     const { before, switched, retire } = rotationStages();
-    const sessionOf = (keyring: Keyring) => ({ client: cluster.client, keyring }) as Session;
+    const sessionOf = (keyring: Keyring) =>
+      ({ client: cluster.client, keyring, machine: REAL_MACHINE }) as Session;
     const bob = await openUsers({ session: sessionOf(before) }).create(
       newUser({ name: "bob", createdMs: 0 }),
     );

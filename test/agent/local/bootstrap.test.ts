@@ -26,10 +26,20 @@ afterEach(() => client.close());
 const INTERVAL = { who: "controller", name: "down-out-interval", text: "20s" };
 
 test("creates settings and a user once, and does not change them on restart", async () => {
-  const first = await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
+  const first = await bootstrapCluster(client, {
+    id: "one",
+    keyring,
+    random: REAL_MACHINE,
+    isLocal: true,
+  });
   expect(await listCentralConfig(client)).toEqual([INTERVAL]);
   await removeCentral(client, INTERVAL);
-  const again = await bootstrapCluster(client, { id: "two", keyring, isLocal: true });
+  const again = await bootstrapCluster(client, {
+    id: "two",
+    keyring,
+    random: REAL_MACHINE,
+    isLocal: true,
+  });
   expect([again.accessKey, again.secretKey.reveal()]).toEqual([
     first.accessKey,
     first.secretKey.reveal(),
@@ -40,12 +50,18 @@ test("creates settings and a user once, and does not change them on restart", as
 
 test("applies additional settings to a new cluster", async () => {
   const settings = [{ who: "controller", name: "markdown-count-max", text: "9" }] as const;
-  await bootstrapCluster(client, { id: "one", keyring, isLocal: true, settings });
+  await bootstrapCluster(client, {
+    id: "one",
+    keyring,
+    random: REAL_MACHINE,
+    isLocal: true,
+    settings,
+  });
   expect(await listCentralConfig(client)).toEqual([INTERVAL, ...settings]);
 });
 
 test("stores the settings before the daemons can see the cluster", async () => {
-  await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
+  await bootstrapCluster(client, { id: "one", keyring, random: REAL_MACHINE, isLocal: true });
   const setting = await client.getData(`${configPath("controller")}/${INTERVAL.name}`);
   const cluster = await client.getData(PATHS.cluster);
   expect(setting.stat.czxid).toBeLessThan(cluster.stat.czxid);
@@ -56,12 +72,12 @@ test("completes an interrupted initialization without overwriting settings", asy
   const tables = { controller: controllerConfig };
   const interval = { ...INTERVAL, text: "1m" };
   await setCentralConfig(client, tables, interval);
-  await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
+  await bootstrapCluster(client, { id: "one", keyring, random: REAL_MACHINE, isLocal: true });
   expect(await listCentralConfig(client)).toEqual([interval]);
 });
 
 test("a preset key replaces the default user's key, and stays once it is unset", async () => {
-  const options = { id: "one", keyring };
+  const options = { id: "one", keyring, random: REAL_MACHINE };
   await bootstrapCluster(client, options);
   const key = { accessKey: "app", secretKey: new Secret("password"), createdMs: 1 };
   await bootstrapCluster(client, { ...options, key });

@@ -30,6 +30,7 @@ import {
   seriesIn,
 } from "../../admin/backup/locked-remote.ts";
 import { MemoryStore } from "../../admin/backup/memory-store.ts";
+import { REAL_IO } from "../../admin/backup/real-io.ts";
 import { TransferFixture } from "../../block/transfer/fixture.ts";
 import { fuzzBucketHeader, fuzzBucketItem } from "./bucket-tree-trial.ts";
 import { fuzzFileHeader, fuzzFileTree, fuzzRestoreRequest } from "./file-tree-trial.ts";
@@ -72,7 +73,7 @@ async function restore(series: Series): Promise<void> {
 
 async function createBackup() {
   const store = new MemoryStore();
-  const repository = new UnhashedRepository(store, new Uint8Array(32));
+  const repository = new UnhashedRepository(store, new Uint8Array(32), REAL_IO);
   const series = Series.named(repository, "a");
   await backUp(series, 1);
   return { store, repository, series };
@@ -162,7 +163,7 @@ async function readTree(series: Series): Promise<void> {
 
 async function fuzzTree<T>(trial: Trial, kind: string, codec: Codec<T>): Promise<boolean> {
   const store = new MemoryStore();
-  const repository = new UnhashedRepository(store, new Uint8Array(32));
+  const repository = new UnhashedRepository(store, new Uint8Array(32), REAL_IO);
   const series = Series.named(repository, "a");
   await backUpTree(series, 1);
   const records = [];
@@ -196,7 +197,7 @@ async function fuzzLocks(trial: Trial): Promise<boolean> {
       deepStrictEqual(`${data}`, offset === 0 ? "day " : "1");
     await findTampering(store, repository);
     await backUpLocked(store, 2);
-    await probeRemote(store, true);
+    await probeRemote(store, REAL_IO, true);
   };
   const isAccepted = await succeeds(run(), OperationError);
   const maxMs = remote.clock.wallMs() + 4 * DAY_MS + 15 * 60_000;

@@ -2,8 +2,9 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { sendMessage } from "../../../admin/alerts/send.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
-import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
+import { type LeaderJobOptions, LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { type ClusterStorage, createMemoryStorage } from "../../../agent/testing/storage.ts";
 import { runBlockServer } from "../../../block/daemon/block-process.ts";
@@ -55,6 +56,7 @@ export interface SiteOptions {
   readonly hostCount: number;
   readonly diskBytes: number;
   readonly services: readonly ("gateway" | "block" | "nfs")[];
+  readonly startBackup: LeaderJobOptions["startBackup"];
   readonly fail: (error: unknown) => void;
   readonly trace: (line: string) => void;
 }
@@ -93,6 +95,7 @@ export class Site {
     const { accessKey, secretKey } = await bootstrapCluster(client, {
       id: layout.cluster,
       keyring,
+      random: REAL_MACHINE,
     });
     this.key = { accessKey, secretKey: secretKey.reveal() };
     await client.close();
@@ -163,7 +166,8 @@ export class Site {
     } else if (name === "controller") {
       await runController({
         ...{ ...common, name: "1", listen: ANY_PORT },
-        startLeaderJob: (context) => new LeaderJobs(context),
+        startLeaderJob: (context) =>
+          new LeaderJobs(context, { startBackup: this.#options.startBackup, sendMessage }),
       });
     } else if (name === "gateway") {
       const endpoint = { listen: gateway, domains: [], publicUrls: [], region: "us-east-1" };

@@ -1,11 +1,9 @@
 /** A cluster, its remote, and the users whose work the models record. */
-import childProcess, { type ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { EventEmitter } from "node:events";
 import { writeSync } from "node:fs";
-import { syncBuiltinESMExports } from "node:module";
-import { expect, onTestFinished } from "vitest";
+import { expect } from "vitest";
 import { runBackups } from "../../../admin/backup/run.ts";
+import type { BackupRun } from "../../../admin/backup/scheduler.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { S3Store } from "../../../admin/repository/s3-store.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -81,9 +79,6 @@ export class World {
     this.prng = createPrng(seed);
     // Node ignores the skipped time in Date headers.
     replace(S3Store.prototype, { readClock: async () => Date.now() });
-    onTestFinished(syncBuiltinESMExports);
-    replace(childProcess, { fork: () => this.#startBackup() });
-    syncBuiltinESMExports();
   }
 
   get day(): number {
@@ -199,6 +194,7 @@ export class World {
   get #siteOptions() {
     return {
       time: this.time,
+      startBackup: () => this.#startBackup(),
       trace: this.trace,
       fail: (error: unknown) => void this.failures.push(error),
     };
@@ -221,14 +217,10 @@ export class World {
     s3.close();
   }
 
-  /** Stands in for the process that the backup scheduler forks, which would not see the skipped time. */
-  #startBackup(): ChildProcess {
+  /** Runs a scheduled backup in this process, because a child would not see the skipped time. */
+  #startBackup(): BackupRun {
     const stop = new AbortController();
-    const child = Object.assign(new EventEmitter(), {
-      connected: true,
-      send: () => true,
-      kill: () => stop.abort(),
-    });
+    let isRunning = true;
     const run = this.site.withContext(
       (context) => runOperation(context, runBackups, { onlyIfDue: true }),
       stop.signal,
@@ -242,8 +234,8 @@ export class World {
       .then((problems) => {
         this.count(problems.length > 0 ? "failed backups" : "backups");
         for (const problem of problems) this.trace(`backup: ${problem}`);
-        child.connected = false;
+        isRunning = false;
       });
-    return child as unknown as ChildProcess;
+    return { isRunning: () => isRunning, stop: () => stop.abort() };
   }
 }

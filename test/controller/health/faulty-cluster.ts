@@ -21,7 +21,6 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { RELEASE } from "../../../cluster/map/build.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -36,6 +35,7 @@ import type { MonitorConfig } from "../../../monitor/daemon/start-monitor.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { runOsd } from "../../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
+import { NO_SCHEDULED_BACKUPS } from "../../admin/daemon/leader-job-options.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
@@ -53,19 +53,6 @@ export async function skipTime(durationMs: number): Promise<void> {
     vi.advanceTimersByTime(STEP_MS);
     await nextTurn();
   }
-}
-
-/** Scheduled backups run in a child process, which starts at any time and would not see the skipped time. */
-export function disableBackupSchedule(): void {
-  const { start } = JobRunner.prototype;
-  vi.spyOn(JobRunner.prototype, "start").mockImplementation(function (
-    this: JobRunner,
-    job,
-    ...rest
-  ) {
-    const isBackup = job.name === "backup schedule";
-    return start.call(this, isBackup ? { ...job, run: async () => {} } : job, ...rest);
-  });
 }
 
 export class FaultyOsd {
@@ -205,7 +192,7 @@ export class FaultyCluster {
       ...this.daemonOptions(),
       name: "a",
       listen: ANY_PORT,
-      startLeaderJob: (context) => new LeaderJobs(context),
+      startLeaderJob: (context) => new LeaderJobs(context, NO_SCHEDULED_BACKUPS),
     });
     await waitFor("the controller is active", () => controller.isLeading);
   }

@@ -11,6 +11,7 @@ import {
   openStore,
 } from "../../admin/backup/attack.ts";
 import { backUp, KEY, restore, seriesIn, TARGET } from "../../admin/backup/locked-remote.ts";
+import { REAL_IO } from "../../admin/backup/real-io.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { condaToolPath, interopTool } from "../../harness/interop.ts";
@@ -36,8 +37,11 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
       interval: 500,
     });
     await backUp(plain, 1, { isLocked: false });
-    expect(await prepareLocks(store, () => {})).toBe(true);
-    expect(await probeRemote(store, true)).toEqual({ deletion: "locked", canBackdate: true });
+    expect(await prepareLocks(store, REAL_IO, () => {})).toBe(true);
+    expect(await probeRemote(store, REAL_IO, true)).toEqual({
+      deletion: "locked",
+      canBackdate: true,
+    });
     for (const id of [2, 3, 4, 5]) await backUp(store, id);
     const series = seriesIn(store);
     // Backups 1 and 2 are pruned, but the second is still locked.

@@ -1,6 +1,11 @@
 /** An in-memory remote whose requests take time, time out, lose their responses and arrive late. */
-import { deflateRawSync, inflateRawSync, type ZlibOptions } from "node:zlib";
-import { type ObjectStore, Repository } from "../../../admin/repository/repository.ts";
+import { randomBytes } from "node:crypto";
+import { deflateRawSync, inflateRawSync } from "node:zlib";
+import {
+  type ObjectStore,
+  Repository,
+  type RepositoryIo,
+} from "../../../admin/repository/repository.ts";
 import { S3Store, type StoredVersion } from "../../../admin/repository/s3-store.ts";
 import { S3ClientError } from "../../../client/s3/client-error.ts";
 import type { Headers } from "../../../client/s3/s3-client.ts";
@@ -17,13 +22,13 @@ const LATENCY_MS = 10;
 const TIMEOUT_MS = 200;
 const MAX_LATENESS_MS = 10_000;
 
-type Zlib = NonNullable<ConstructorParameters<typeof Repository>[2]>;
-const INLINE_ZLIB: Zlib = {
-  deflate: async (data, options?: ZlibOptions) => deflateRawSync(data, { level: options?.level }),
+const INLINE_ZLIB: RepositoryIo["zlib"] = {
+  deflate: async (data, { level }) => deflateRawSync(data, { level }),
   inflate: async (data) => inflateRawSync(data),
 };
 
-export const openRepository = (store: ObjectStore) => new Repository(store, KEY, INLINE_ZLIB);
+export const openRepository = (store: ObjectStore) =>
+  new Repository(store, KEY, { randomBytes, zlib: INLINE_ZLIB });
 
 export class SimRemote {
   readonly bucket: ModelBucket;
@@ -99,6 +104,7 @@ export class SimStore extends S3Store {
     const send = () => Promise.reject(new Error("this request is not simulated"));
     super({ id: "", name: "", grants: [], ...access }, "remote/backups", {
       transport: { send, close() {} },
+      clock: env.clock,
     });
     this.#env = env;
     this.#remote = remote;

@@ -13,6 +13,7 @@ import { withContext } from "../../../../cli/connect/controller.ts";
 import { OperationError } from "../../../../cluster/base/operation-error.ts";
 import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";
 import { MemoryStore } from "../memory-store.ts";
+import { REAL_IO } from "../real-io.ts";
 
 const cluster = useLocalCluster("--single", "--no-nbd", "--no-nfs");
 const [Bucket, Key] = ["photos", "pets/cat"];
@@ -29,7 +30,10 @@ test("a restore creates a missing bucket, but a rebuild fills no namesake", asyn
   const remove = () => s3.deleteObject({ Bucket, Key }).then(() => s3.deleteBucket({ Bucket }));
   await s3.createBucket({ Bucket });
   await s3.putObject({ Bucket, Key, Body: "meow", ServerSideEncryption: "AES256" });
-  const series = Series.named(new Repository(new MemoryStore(), new Uint8Array(32)), Bucket);
+  const series = Series.named(
+    new Repository(new MemoryStore(), new Uint8Array(32), REAL_IO),
+    Bucket,
+  );
   await withContext({ dir: cluster.directory }, async (context) => {
     const provider = await openBucketBackups(context);
     const subject: BackupSubject = (await provider.listSubjects()[Symbol.asyncIterator]().next())

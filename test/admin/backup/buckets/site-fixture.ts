@@ -24,6 +24,7 @@ import {
 } from "../../../gateway/s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL } from "../../../gateway/store/fake-cluster.ts";
 import { MemoryStore } from "../memory-store.ts";
+import { REAL_IO } from "../real-io.ts";
 
 export const EVERYTHING = { from: "", maxItems: Infinity, maxBytes: Infinity };
 
@@ -36,7 +37,7 @@ export async function startSite(isVersioned = true, started?: GatewayFixture) {
   const alice = fixture.caller("alice", gateway);
   if (isVersioned) await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   const remote = new MemoryStore();
-  const series = Series.named(new Repository(remote, new Uint8Array(32)), "s3://bucket");
+  const series = Series.named(new Repository(remote, new Uint8Array(32), REAL_IO), "s3://bucket");
   const open = () => gateway.buckets.get({ tenant: "", name: "bucket" });
   const getSubject = async () => (await listBuckets(gateway).next()).value as BackupSubject;
 

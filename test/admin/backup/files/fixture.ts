@@ -31,6 +31,7 @@ import { openDirectly } from "../../../fs/core/snapshot-fixture.ts";
 import { DATA_POOL, FakeClient, INDEX_POOL } from "../../../gateway/store/fake-cluster.ts";
 import { createCheckContext } from "../../../harness/check-context.ts";
 import { MemoryStore } from "../memory-store.ts";
+import { REAL_IO } from "../real-io.ts";
 
 export const at = (name: string, directory = ROOT_INO) => ({ directory, name });
 
@@ -48,7 +49,10 @@ export class FileBackupFixture extends MemoryStorage {
   } as unknown as FileSystemEnvironment;
   readonly fileSystems = new FileSystems(this.environment);
   readonly store = new MemoryStore();
-  readonly series = Series.named(new Repository(this.store, new Uint8Array(32)), "fs:home");
+  readonly series = Series.named(
+    new Repository(this.store, new Uint8Array(32), REAL_IO),
+    "fs:home",
+  );
   sliceItems = Infinity;
   afterSnapshot = async (): Promise<unknown> => undefined;
   #id = 0;

@@ -95,7 +95,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     name: "disk-replacement/runs-concurrently",
     invariant: "O14: only one command at a time stops an OSD for a replacement.",
     file: "admin/cluster/replace-osd.ts",
-    find: "withReplaceLock(context.session.client, () => runStep(context, input))",
+    find: "withReplaceLock(context.session, () => runStep(context, input))",
     replace: "runStep(context, input)",
     killedBy: { test: AGENT, title: "another replacement" },
   },
