@@ -6,8 +6,9 @@ import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/p
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
-import { type OperationContext, remoteIoOf } from "../core/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { guardBackupLocks, requireCli } from "../core/safeguards.ts";
 import { AsOfStore } from "../repository/as-of.ts";
 import {
@@ -187,7 +188,7 @@ export async function withRepository<T>(
     throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
   return await withStore(context, checkTarget(from), (store) => {
     const view = atMs === undefined ? store : new AsOfStore(store, atMs, input.allowDamage);
-    return body(new Repository(view, key), store);
+    return body(new Repository(view, key, remoteIoOf(context.session)), store);
   });
 }
 

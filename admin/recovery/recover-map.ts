@@ -45,6 +45,7 @@ const CHECK = { type: "check", path: PATHS.cluster, version: ANY_VERSION } as co
 export interface TreeAccess {
   readonly client: ZooKeeperClient;
   readonly acl: readonly Acl[];
+  readonly machine: RandomSource;
 }
 
 export interface MergedMap {
@@ -55,7 +56,7 @@ export interface MergedMap {
 
 /** Throws MAP_CORRUPT if the OSDs and the tree do not share one history. */
 export async function mergeOsdMaps(
-  { client, acl }: TreeAccess,
+  { client, acl, machine }: TreeAccess,
   extracts: readonly OsdExtract[],
 ): Promise<MergedMap> {
   const osds = extracts
@@ -65,7 +66,7 @@ export async function mergeOsdMaps(
   for (const record of osds.flatMap(({ incrementals }) => incrementals)) {
     if (records.get(record.epoch)?.digest === record.digest) continue;
     records.set(record.epoch, record);
-    await writeIncremental(client, record);
+    await writeIncremental(client, record, machine);
   }
   const newest = osds.at(-1)?.map;
   if (newest !== undefined && newest.epoch > (await readEpochNode(client)).epoch) {
@@ -105,10 +106,8 @@ function canCatchUp(
 }
 
 /** Publishes the epochs that follow the recovered map, and returns the last one. */
-export async function continueMap(
-  { client, acl }: TreeAccess,
-  { randomBytes }: RandomSource,
-): Promise<Epoch> {
+export async function continueMap({ client, acl, machine }: TreeAccess): Promise<Epoch> {
+  const { randomBytes } = machine;
   const newest = await readNewestMap(client);
   const publisher = new MapPublisher({
     client,

@@ -95,14 +95,14 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   await writeRestoredTree(store, restored);
   const { lastWritten, ...outcome } = await withMonitor(store, input, async (session) => {
     const { client } = session;
-    const access = { client, acl: client.aclFor(PATHS.map) };
+    const access = { client, acl: client.aclFor(PATHS.map), machine: REAL_MACHINE };
     const found = await initCluster(client, { id: cluster, wallMs: createdMs });
     if (found.cluster.id !== cluster) {
       const message = `the snapshot belongs to cluster ${found.cluster.id}, the OSDs to ${cluster}`;
       throw configError(message);
     }
     const { map, stranded } = await mergeOsdMaps(access, extracts);
-    const epoch = await continueMap(access, session.machine);
+    const epoch = await continueMap(access);
     await appendRecovery(client, { zxid, mapEpoch: map.epoch });
     await invalidateCredentialCaches(client);
     // A credential that was issued after the snapshot is still valid, but cannot create these.

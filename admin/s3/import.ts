@@ -15,8 +15,9 @@ import { connectRemote, parseRemotePath } from "../../gateway/remotes/remote.ts"
 import { groupByKey } from "../../gateway/replication/copy.ts";
 import { S3Source } from "../../gateway/replication/s3-source.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
-import { type OperationContext, remoteIoOf } from "../core/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { optionalFlag, optionalText, text } from "../view/json-schema.ts";
 import { openObjects } from "./objects.ts";
 import { requireRemote } from "./remotes.ts";

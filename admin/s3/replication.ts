@@ -1,5 +1,4 @@
 /** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
-import { randomBytes } from "node:crypto";
 import {
   type IndexPosition,
   positionOfPrefix,
@@ -49,8 +48,9 @@ import {
 import { type Bucket, CACHE_TTL_MS } from "../../gateway/store/buckets.ts";
 import { listPending, readBacklog } from "../../gateway/store/pending-versions.ts";
 import { ReplicationBoard, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
-import { type OperationContext, remoteIoOf } from "../core/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
+import { remoteIoOf } from "../core/remote-io.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { json } from "../view/json-schema.ts";
 import { type ReplicationView, replicationView } from "../view/replication-schemas.ts";
@@ -440,6 +440,7 @@ async function editSite(
   name: string,
   edit: (options: SiteOptions, bucket: Bucket) => Promise<void>,
 ): Promise<void> {
+  const { randomBytes } = context.session.machine;
   await editBucket(context, name, (buckets, bucket) => edit({ buckets, randomBytes }, bucket));
   const { index, bucket } = await openManagedBucket(context, name);
   await new ReplicationBoard(index).wake(bucket);

@@ -13,11 +13,9 @@ import { Series } from "../../admin/repository/series.ts";
 import { TreeReader } from "../../admin/repository/tree.ts";
 import { BackupWriter } from "../../admin/repository/writer.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
-import { retryTimingOf } from "../../client/s3/s3-client.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
-import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { BUCKET_OWNER_ACL } from "../../gateway/s3/handlers/stored-settings.ts";
 import { storedTags } from "../../gateway/s3/protocol/tagging.ts";
@@ -25,6 +23,7 @@ import { objectMetadata } from "../../gateway/service/object-metadata.ts";
 import type { ObjectServiceOptions } from "../../gateway/service/object-service.ts";
 import type { PageQuery } from "../../gateway/store/bucket-index.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
+import { REAL_IO } from "../../test/admin/backup/real-io.ts";
 
 const PREFIX = "photos/item-";
 const [port, count = 0, round = 0] = process.argv.slice(2).map(Number);
@@ -89,10 +88,10 @@ const remote = {
 const store = new S3Store(
   { ...remote, accessKey, secretKey: new Secret(secret) },
   "vault/kelp",
-  retryTimingOf(REAL_MACHINE),
+  REAL_IO,
 );
 await store.ensureBucket();
-const series = Series.named(new Repository(store, new Uint8Array(32)), "s3://bench");
+const series = Series.named(new Repository(store, new Uint8Array(32), REAL_IO), "s3://bench");
 const { newest: base } = await series.readNewest();
 if (round < 2) {
   const retention = { intervalMs: 1, keepMs: 10 };

@@ -8,12 +8,12 @@ import { directoryOf, lockHeaders, REFUSALS, S3Store } from "../../../admin/repo
 import { backupManifest } from "../../../admin/repository/series.ts";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../../client/s3/deletion.ts";
-import { retryTimingOf, type S3ClientOptions } from "../../../client/s3/s3-client.ts";
+import type { S3ClientOptions } from "../../../client/s3/s3-client.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
+import { REAL_IO } from "./real-io.ts";
 
 type Access = Readonly<Record<"url" | "accessKey" | "secretKey", string>>;
 
@@ -28,7 +28,7 @@ export function openStore(
   return new S3Store(
     { id: "", name: "", region: "us-east-1", grants: [], ...access, secretKey },
     target,
-    { ...retryTimingOf(REAL_MACHINE), ...options },
+    { ...REAL_IO, ...options },
   );
 }
 
@@ -53,7 +53,7 @@ export function openBackdated(store: S3Store, backupKey: Uint8Array, timeMs: num
     list: (directory) => store.list(directory),
     remove: (names) => store.remove(names),
   };
-  return new Repository(backdating, backupKey);
+  return new Repository(backdating, backupKey, REAL_IO);
 }
 
 /**
@@ -68,7 +68,7 @@ export async function attackRepository(
   options?: Partial<S3ClientOptions>,
 ): Promise<void> {
   const store = openStore(access, target, options);
-  const repository = new Repository(store, backupKey);
+  const repository = new Repository(store, backupKey, REAL_IO);
   const attempt = (request: Promise<unknown>) => ignoreStatus(request, 404, ...REFUSALS);
   try {
     const versions = await listAllVersions(store, repository.directory);

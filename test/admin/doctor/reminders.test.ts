@@ -20,7 +20,7 @@ import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 const kelp = KelpCluster.use(beforeEach);
 
 async function listCodes(keyring = kelp.keyring): Promise<string[]> {
-  const session = { client: kelp.client, keyring } as Session;
+  const session = { client: kelp.client, keyring, machine: REAL_MACHINE } as Session;
   await unlockKeyring(session);
   const context = new OperationContext(session, { role: "admin", author: "ann" });
   return (await listReminders.run(context, {})).map(({ code }) => code);

@@ -48,7 +48,7 @@ function storeSnapshot(keptCount: number) {
     withClusterClient(session, async (client) => {
       const details = { createdMs: Date.now(), mapEpoch: (await client.ready()).epoch };
       const pool = new SnapshotPool(client, POOL);
-      await pool.add(new BackupDownload(session), details, keptCount);
+      await pool.add(new BackupDownload(session), details, keptCount, session.machine);
       return await pool.list();
     }),
   );
@@ -201,7 +201,9 @@ test("OSDs keep their data if an outdated recovery is restored and its map advan
   await monitor.waitForLine(/listening on/);
   await withCluster({ coordinator: second.zookeeper, keyFile }, async ({ client }) => {
     const { acl } = await client.getAcl(PATHS.map);
-    expect(await continueMap({ client, acl }, REAL_MACHINE)).toBeGreaterThan(newest.epoch + 50);
+    expect(await continueMap({ client, acl, machine: REAL_MACHINE })).toBeGreaterThan(
+      newest.epoch + 50,
+    );
   });
   const location = ["--coordinator", second.zookeeper, "--key-file", keyFile];
   for (const path of osds) {
