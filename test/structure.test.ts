@@ -168,19 +168,33 @@ const DAEMON_DEFINITIONS = [
   /^controller\/edit\/crush-/,
 ];
 
-/** The real clock and network, which operations must get from their session instead. */
-const REAL_IO =
-  /Date\.now|new Date\(\)|performance\.now|set(?:Timeout|Interval)|AbortSignal\.timeout|node:(?:timers|https?|dns|tls)|realClock|tcpNetwork|REAL_MACHINE/;
-
-/** The files of admin/ that may use the real clock and network. */
-const REAL_IO_USERS = [
-  // Servers and offline tools, which create the sessions.
-  /^admin\/(?:api\/|daemon\/|incidents\/disk-checks|recovery\/recover\.ts|doctor\/bundle)/,
-  // Mail, webhooks, DNS and TLS probes, and the dashboard's HTTP requests to a gateway.
-  /^admin\/(?:alerts\/send|cluster\/(?:probes|hosts)|s3\/buckets)\.ts$/,
+/** Real clocks, sockets and random numbers. Other code gets them from its `Machine`. */
+const REAL_IO = [
+  /Date\.now|new Date\(\)|performance\.now|\bset(?:Timeout|Interval|Immediate)\(|AbortSignal\.timeout/,
+  /^import (?!type)[^;]{0,200}"node:(?:timers|https?|dns|tls|dgram)[/"]/m,
+  /\b(?:connect|createServer)\b[^;]{0,200}from "node:net"/,
+  /Math\.random|\b(?:random[A-Z]|generateKeyPair)[^;]{0,200}from "node:crypto"/,
+  /realClock|tcpNetwork|REAL_MACHINE/,
 ];
 
-const REAL_MACHINE_FILE = "cluster/runtime/real-machine.ts";
+/** The shells, which may use them. */
+const SHELLS = [
+  // HTTP, mail, DNS and sockets.
+  /^admin\/(?:api\/|alerts\/send|cluster\/(?:probes|hosts)\.ts|s3\/buckets)/,
+  /^gateway\/(?:http\/(?:server|https|access-log|rgw-admin)|swift\/bulk-report|webhooks\/webhook-client)\.ts$/,
+  /^cluster\/net\/(?:tcp|local-socket|channel-server|floating-ip|bounded-fetch)\.ts$/,
+  /^(?:client\/s3\/transport|fs\/rpc\/rpcbind|monitor\/daemon\/peer-network)\.ts$/,
+  // TLS and certificates.
+  /^cluster\/auth\/(?:authority|certificate-files|https-certificate|keyring|reloading-file|tls-policy)\.ts$/,
+  /^(?:cluster\/net\/(?:tls|peer-certificate)|monitor\/daemon\/secure-port)\.ts$/,
+  // Files and LevelDB.
+  /^cluster\/(?:auth\/key-file|kv\/(?:level-repair|level-store|sync-read-gate|vfs))\.ts$/,
+  /^osd\/(?:daemon\/data-directory|store\/(?:disk-probe|store-platform))\.ts$/,
+  // Processes and offline tools.
+  /^cluster\/runtime\/(?:real-|gc-tuning|http-port|kubernetes|machine-load|pino-log|standard-error)/,
+  /^admin\/(?:daemon\/(?:admin-port|backup-main|main)|doctor\/bundle|recovery\/recover)\.ts$/,
+  /^(?:block\/initiator\/|fs\/daemon\/nfs-process)/,
+];
 
 /** The start-up code that also runs in a browser. */
 const PORTABLE_ROOTS = [
@@ -304,25 +318,28 @@ describe("the repository", () => {
     expect(violations).toEqual([]);
   });
 
-  test("gives operations the clock and the network only through their session", () => {
-    const users = [...select(/^admin\//).keys()].filter((path) =>
-      REAL_IO.test(tree.get(path) ?? ""),
-    );
-    expect(users).toContain("admin/api/context.ts");
-    expect(users.filter((path) => !REAL_IO_USERS.some((each) => each.test(path)))).toEqual([]);
+  test("keeps real clocks, sockets and random numbers in the shells", () => {
+    const paths = [
+      ...select(/^(?:admin|monitor|controller|osd|gateway|block|fs|client|cluster)\//).keys(),
+    ];
+    const users = paths.filter((path) => REAL_IO.some((each) => each.test(tree.get(path) ?? "")));
+    expect(users).toContain("cluster/runtime/real-machine.ts");
+    expect(users.filter((path) => !SHELLS.some((each) => each.test(path)))).toEqual([]);
+  });
+
+  test("keeps the simulator's seeded machine out of everything that ships", () => {
+    const unreachable = findUnreachableFiles(graph, PRODUCT_ENTRY_POINTS);
+    expect(unreachable).toContain("test/sim/engine/process.ts");
+    const createsSource = (path: string) =>
+      /\brandomBytes\([\w.]*prng\b/i.test(tree.get(path) ?? "");
+    expect(createsSource("test/sim/engine/process.ts")).toBe(true);
+    expect([...product.keys()].filter(createsSource)).toEqual(["cluster/base/prng.ts"]);
   });
 
   test("loads the monitor, the controller, the OSD and the client without files or sockets", () => {
     const packages = listLoadedPackages(tree, PORTABLE_ROOTS);
     expect([...packages].filter(([name]) => !PORTABLE_PACKAGES.includes(name))).toEqual([]);
     expect(listLoadedPackages(tree, ["osd/daemon/directory-disk.ts"]).has("level")).toBe(true);
-  });
-
-  test("keeps the real machine out of the daemons, which get theirs as an argument", () => {
-    const libraries = select(/^(?:monitor|controller|osd|gateway|block|fs|client|cluster)\//);
-    const users = [...libraries].filter(([, imports]) => imports.includes(REAL_MACHINE_FILE));
-    expect(tree.has(REAL_MACHINE_FILE)).toBe(true);
-    expect(users.map(([path]) => path)).toEqual([]);
   });
 
   test("locates installed files in one module, because bundles move the others", () => {
