@@ -6,7 +6,7 @@ import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { StoreSpace } from "../store/object-store.ts";
 import type { Osd } from "./osd.ts";
-import { addOsdMetrics } from "./osd-activity.ts";
+import { addOsdMetrics } from "./osd-metrics.ts";
 import { RecoveryProbe } from "./recovery-probe.ts";
 import { type StartedOsd, type StartOsdOptions, startOsd, waitUntilUp } from "./start-osd.ts";
 

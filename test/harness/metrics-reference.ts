@@ -16,7 +16,7 @@ import {
 } from "../../gateway/daemon/gateway-metrics.ts";
 import { DROPPED_LINES } from "../../gateway/daemon/gateway-process.ts";
 import { SERVER_METRICS } from "../../monitor/daemon/server-metrics.ts";
-import { OSD_METRICS } from "../../osd/daemon/osd-activity.ts";
+import { OSD_METRICS } from "../../osd/daemon/osd-metrics.ts";
 
 export function renderMetricsReference(): string {
   return `# Metrics reference

@@ -9,7 +9,8 @@ import {
   MAX_SLOWEST_OPERATIONS,
   MAX_TRACKED_STEPS,
 } from "../../../osd/daemon/op-tracker.ts";
-import { addOsdMetrics, OsdActivity } from "../../../osd/daemon/osd-activity.ts";
+import { OsdActivity } from "../../../osd/daemon/osd-activity.ts";
+import { addOsdMetrics } from "../../../osd/daemon/osd-metrics.ts";
 
 const SETTINGS = loadConfig(osdConfig, {}).values;
 
