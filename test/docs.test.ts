@@ -115,7 +115,7 @@ describe("invariants", () => {
   test("have prefixes that each belong to one page", () => {
     const pages = [...tree].filter(([path]) => path.startsWith("docs/"));
     const prefixes = pages.flatMap(([, text]) => [
-      ...new Set(text.match(/(?<=^#+ )[A-Z](?=\d+$)/gm)),
+      ...new Set(text.match(/(?<=^#+ )[A-Z](?=\d+\n\n\*\*)/gm)),
     ]);
     expect(prefixes).toContain("O");
     expect(prefixes.filter((prefix, index) => prefixes.indexOf(prefix) !== index)).toEqual([]);
