@@ -1,0 +1,320 @@
+/**
+ * Runs the daemons of one cluster inside this process, with the production start-up code. The owner
+ * supplies each daemon's machine and storage, which may be real or simulated.
+ */
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { sleep } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
+import { loadConfig } from "../../cluster/config/config.ts";
+import type { DaemonOptions } from "../../cluster/coordination/daemon-session.ts";
+import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import type { KvStore } from "../../cluster/kv/store.ts";
+import { RELEASE } from "../../cluster/map/build.ts";
+import { parseAddress } from "../../cluster/net/address.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
+import { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import { buildBalanceTask, work } from "../../controller/daemon/balancer-worker.ts";
+import {
+  type RunningController,
+  type StartControllerOptions,
+  startController,
+} from "../../controller/daemon/start-controller.ts";
+import { parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
+import type { ProcessInfo } from "../../monitor/daemon/server-info.ts";
+import {
+  type MonitorConfig,
+  type StartedMonitor,
+  startMonitor,
+} from "../../monitor/daemon/start-monitor.ts";
+import { osdConfig } from "../../osd/config/osd-config.ts";
+import type { OsdDisk } from "../../osd/daemon/osd-disk.ts";
+import { type StartedOsd, startOsd, waitUntilUp } from "../../osd/daemon/start-osd.ts";
+import { KillableMachine } from "./killable-machine.ts";
+
+export const UNUSED_PATH = "/nowhere";
+const POLL_INTERVAL_MS = 5;
+const MONITOR_MEMORY_BYTES = 256 << 20;
+/** A kind of daemon depends only on the kinds before it. */
+const START_ORDER = ["monitor", "controller", "osd", "service"] as const;
+type DaemonKind = (typeof START_ORDER)[number];
+
+const NO_PROCESS: ProcessInfo = {
+  runtime: "a shared process",
+  hostName: "localhost",
+  listEnvironment: () => [],
+  sample: async () => ({ dataBytes: 0, openFileCount: 0 }),
+};
+
+export interface InProcessClusterOptions {
+  readonly keyring: Keyring;
+  readonly sessionTimeoutMs: number;
+  /** The daemons listen on free ports of this address. */
+  readonly ip: string;
+  /** Called for each start of a daemon. */
+  machineOf(daemon: string): Machine;
+  /** By default, nothing is logged. */
+  logOf?(daemon: string): Log;
+  /** Receives each fatal error. The daemon has then been killed. */
+  onFailure(error: unknown): void;
+}
+
+/** What one run of a daemon is started with. */
+export interface RunContext extends DaemonOptions {
+  readonly machine: KillableMachine;
+  readonly version: string;
+  /** Registers what the operating system would release if the daemon were killed. */
+  onKill(release: () => Promise<void>): void;
+}
+
+export type Starter<Started> = (context: RunContext) => Promise<Started>;
+
+export class InProcessCluster {
+  readonly #options: InProcessClusterOptions;
+  readonly #daemons: InProcessDaemon[] = [];
+  readonly #monitorAddresses = new Map<string, string>();
+
+  constructor(options: InProcessClusterOptions) {
+    this.#options = options;
+  }
+
+  /** The connect string of the monitors that have ever started. */
+  get coordinator(): string {
+    return [...this.#monitorAddresses.values()].join(",");
+  }
+
+  get daemons(): readonly InProcessDaemon[] {
+    return this.#daemons;
+  }
+
+  /** Adds a monitor. Its start resolves when it serves clients, which needs a quorum. */
+  addMonitor(name: string, starter: Starter<StartedMonitor>): InProcessDaemon<StartedMonitor> {
+    return this.#add("monitor", name, async (context) => {
+      const started = await starter(context);
+      this.#monitorAddresses.set(name, started.clientAddress);
+      await pollUntil(context, () => started.monitor.whyNotServing === undefined);
+      return started;
+    });
+  }
+
+  /** Adds a controller. Its start resolves when it is the active one, so a cluster has only one. */
+  addController(
+    name: string,
+    options: Pick<StartControllerOptions, "startLeaderJob"> = {},
+  ): InProcessDaemon<RunningController> {
+    return this.#add("controller", `controller.${name}`, async (context) => {
+      const started = await startController({
+        ...context,
+        ...options,
+        name,
+        listen: this.#anyPort,
+        balance: async (map, request) => work(buildBalanceTask(map, request)),
+      });
+      await pollUntil(context, () => started.controller.isLeading);
+      return started;
+    });
+  }
+
+  /** Adds an OSD, whose start resolves when it is up. Each start calls `describe`. */
+  addOsd(osd: OsdId, describe: () => OsdDescription): InProcessDaemon<StartedOsd> {
+    return this.#add("osd", `osd.${osd}`, async (context) => {
+      const { disk, host, version = context.version } = describe();
+      const open: OsdDisk["open"] = async (identity, log) => {
+        const store = await disk.open(identity, log);
+        context.onKill(() => store.close());
+        return store;
+      };
+      const started = await startOsd({
+        ...context,
+        osd,
+        host,
+        version,
+        disk: { ...disk, open },
+        deviceClass: "",
+        listen: this.#anyPort,
+        heartbeatListen: this.#anyPort,
+        config: loadConfig(osdConfig, {}),
+      });
+      await waitUntilUp(started);
+      return started;
+    });
+  }
+
+  /** Adds a gateway, a block server, an NFS server or another client of the cluster. */
+  addService<Started>(name: string, starter: Starter<Started>): InProcessDaemon<Started> {
+    return this.#add("service", name, starter);
+  }
+
+  /** Starts the daemons that are not running, in dependency order. */
+  async start(daemons: readonly InProcessDaemon[] = this.#daemons): Promise<void> {
+    for (const kind of START_ORDER) {
+      const stopped = daemons.filter((daemon) => daemon.kind === kind && !daemon.isRunning);
+      await Promise.all(stopped.map((daemon) => daemon.start()));
+    }
+  }
+
+  /** Stops all daemons gracefully, in reverse dependency order. */
+  async stop(): Promise<void> {
+    for (const kind of START_ORDER.toReversed()) {
+      const daemons = this.#daemons.filter((daemon) => daemon.kind === kind);
+      await Promise.all(daemons.map((daemon) => daemon.stop()));
+    }
+  }
+
+  get #anyPort(): string {
+    return `${this.#options.ip}:0`;
+  }
+
+  #add<Started>(kind: DaemonKind, name: string, starter: Starter<Started>) {
+    const { keyring, sessionTimeoutMs, machineOf, logOf, onFailure } = this.#options;
+    const daemon = new InProcessDaemon<Started>({
+      kind,
+      name,
+      log: logOf?.(name) ?? SILENT_LOG,
+      createMachine: () => machineOf(name),
+      onFailure,
+      starter: (run) => {
+        const session = { coordinator: this.coordinator, keyring, sessionTimeoutMs };
+        return starter({ ...run, ...session, version: RELEASE });
+      },
+    });
+    this.#daemons.push(daemon);
+    return daemon;
+  }
+}
+
+interface OsdDescription {
+  readonly disk: OsdDisk;
+  readonly host: string;
+  /** The release that the OSD reports. Defaults to this one. */
+  readonly version?: string | undefined;
+}
+
+type Run = Pick<RunContext, "machine" | "log" | "shutdown" | "fail" | "onKill">;
+
+interface InProcessDaemonOptions<Started> {
+  readonly kind: DaemonKind;
+  readonly name: string;
+  readonly log: Log;
+  createMachine(): Machine;
+  starter(run: Run): Promise<Started>;
+  onFailure(error: unknown): void;
+}
+
+/** A daemon that can be started any number of times. */
+export class InProcessDaemon<Started = unknown> {
+  readonly kind: DaemonKind;
+  readonly name: string;
+  readonly #options: InProcessDaemonOptions<Started>;
+  #current: { run: Run; releases: (() => Promise<void>)[]; started?: Started } | undefined;
+
+  constructor(options: InProcessDaemonOptions<Started>) {
+    this.kind = options.kind;
+    this.name = options.name;
+    this.#options = options;
+  }
+
+  /** True from the call of `start` until the daemon has been stopped or killed. */
+  get isRunning(): boolean {
+    return this.#current !== undefined;
+  }
+
+  /** Undefined unless the daemon is running and has finished starting. */
+  get started(): Started | undefined {
+    return this.#current?.started;
+  }
+
+  /** Rejects with INTERRUPTED if the daemon is stopped or killed first. */
+  async start(): Promise<Started> {
+    const { log, createMachine, starter, onFailure } = this.#options;
+    assert(this.#current === undefined, `${this.name} is already running`);
+    const machine = new KillableMachine(createMachine());
+    const releases: (() => Promise<void>)[] = [];
+    const run: Run = {
+      machine,
+      log,
+      shutdown: new Shutdown(log),
+      fail: (error) => {
+        if (this.#current?.run !== run) return;
+        void this.kill();
+        onFailure(error);
+      },
+      onKill: (release) => {
+        if (machine.killed.aborted) release().catch(onFailure);
+        else releases.push(release);
+      },
+    };
+    this.#current = { run, releases };
+    const current = this.#current;
+    current.started = await this.#unlessKilled(machine, starter(run));
+    return current.started;
+  }
+
+  /** Shuts the daemon down, like SIGTERM. */
+  async stop(): Promise<void> {
+    const current = this.#current;
+    this.#current = undefined;
+    await current?.run.shutdown.close().catch(this.#options.onFailure);
+    await current?.run.machine.kill();
+  }
+
+  /** Ends the daemon at once, like SIGKILL. */
+  async kill(): Promise<void> {
+    const current = this.#current;
+    this.#current = undefined;
+    if (current === undefined) return;
+    await current.run.machine.kill();
+    for (const release of current.releases) await release().catch(this.#options.onFailure);
+  }
+
+  /** The promises of a killed daemon never settle. */
+  #unlessKilled<T>({ killed }: KillableMachine, starting: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      killed.addEventListener("abort", () => {
+        reject(new ClusterError("INTERRUPTED", `${this.name} was stopped during startup`));
+      });
+      starting.then(resolve, reject);
+    });
+  }
+}
+
+/** Polling the state in this process is faster than letting other daemons retry with backoff. */
+async function pollUntil({ machine }: RunContext, condition: () => boolean): Promise<void> {
+  while (!condition()) await sleep(machine.clock, POLL_INTERVAL_MS);
+}
+
+/** The configuration of a monitor without peers. Port 0 selects a free port. */
+export function standaloneMonitorConfig(host: string): MonitorConfig {
+  const cfg = parseZooCfg({ path: UNUSED_PATH, text: `dataDir=${UNUSED_PATH}\nclientPort=2181\n` });
+  return { cfg, member: { id: 1, client: { host, port: 0 } } };
+}
+
+/** Returns a starter for a monitor in memory. It keeps its store and its port across restarts. */
+export function memoryMonitor(
+  config: MonitorConfig,
+  openStore: () => KvStore = createReopener(),
+): Starter<StartedMonitor> {
+  let { member } = config;
+  return async (context) => {
+    const started = await startMonitor({
+      ...context,
+      config: { ...config, member },
+      store: openStore(),
+      memoryBudgetBytes: MONITOR_MEMORY_BYTES,
+      processInfo: NO_PROCESS,
+    });
+    const client = assertDefined(member.client, "the monitor's client port");
+    member = { ...member, client: { ...client, port: parseAddress(started.clientAddress).port } };
+    return started;
+  };
+}
+
+function createReopener(): () => KvStore {
+  let store: MemoryStore | undefined;
+  return () => {
+    store = new MemoryStore(store);
+    return store;
+  };
+}
