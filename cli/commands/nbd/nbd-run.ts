@@ -2,7 +2,8 @@
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openKeyringAt } from "../../../agent/layout/keyring.ts";
-import { BLOCK_SESSION_TIMEOUT_MS, runBlockServer } from "../../../block/daemon/block-process.ts";
+import { runBlockServer } from "../../../block/daemon/block-process.ts";
+import { BLOCK_SESSION_TIMEOUT_MS } from "../../../block/daemon/start-block-server.ts";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
 import { parseAddress } from "../../../cluster/net/address.ts";

@@ -14,7 +14,8 @@ import {
   setEndpoint,
 } from "../../../cluster/runtime/kubernetes.ts";
 import { DEFAULT_GROUP } from "../../../fs/catalog/record.ts";
-import { NFS_SESSION_TIMEOUT_MS, runNfsServer } from "../../../fs/daemon/nfs-process.ts";
+import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
+import { NFS_SESSION_TIMEOUT_MS } from "../../../fs/daemon/start-nfs-server.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";

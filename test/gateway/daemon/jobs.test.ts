@@ -3,7 +3,7 @@ import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { HOUR_MS } from "../../../cluster/base/units.ts";
 import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
-import { createJobs } from "../../../gateway/daemon/gateway-process.ts";
+import { createJobs } from "../../../gateway/daemon/job-list.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import {
   DAY_MS,
