@@ -1,5 +1,4 @@
 /** Checks and repairs buckets, volumes and file systems. */
-import { hostname } from "node:os";
 import type { Checker } from "../../client/damage.ts";
 import { formatQuantity, sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
@@ -53,10 +52,10 @@ export const repairData = defineOperation({
   async run(context, { from }, reporter: Reporter & Pick<RepairOptions, "onPlanned">) {
     const result = await repairCluster(await openCheckers(context, from), {
       ...reporter,
-      label: `${hostname()} (pid ${process.pid})`,
+      label: context.session.label,
     });
     if (result.type !== "busy") return result.summary;
-    throw new OperationError("BUSY", `another repair is running on ${sanitize(result.holder)}`);
+    throw new OperationError("BUSY", `another repair is running: ${sanitize(result.holder)}`);
   },
   audit: (_, { repaired }) => `finished a repair of ${formatQuantity(repaired.length, "item")}`,
 });

@@ -35,6 +35,7 @@ import { ensemble } from "./paxos/ensemble.ts";
 import { plainSites, sites } from "./sites/sites.ts";
 import { transport } from "./transport/transport.ts";
 import { volumeHistory, volumes, volumesInMemory } from "./volumes/volumes.ts";
+import { YEAR_SCENARIOS } from "./year/scenarios.ts";
 
 const COUNTER = replicatedCounter();
 const SCENARIOS: readonly Scenario[] = [
@@ -71,6 +72,7 @@ const SCENARIOS: readonly Scenario[] = [
   fileLocks(),
   fileLocksOnCluster(),
   backup(),
+  ...YEAR_SCENARIOS,
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {

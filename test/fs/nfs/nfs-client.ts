@@ -40,20 +40,27 @@ export class NfsError extends Error {
   }
 }
 
-export class NfsClient {
-  readonly rpc: RpcClient;
+export type RpcCaller = Pick<RpcClient, "call" | "close">;
+
+export class NfsClient<Rpc extends RpcCaller = RpcClient> {
+  readonly rpc: Rpc;
   readonly root: Handle;
 
-  constructor(rpc: RpcClient, root: Handle) {
+  constructor(rpc: Rpc, root: Handle) {
     this.rpc = rpc;
     this.root = root;
   }
 
   static async mount(address: string, path: string, options: MountOptions = {}) {
     const rpc = new RpcClient(options.mountAddress ?? address, options);
-    const result = await rpc.call(MOUNT, "mnt", { path }).finally(() => rpc.close());
+    const { root } = await NfsClient.mountOver(rpc, path).finally(() => rpc.close());
+    return new NfsClient(new RpcClient(address, options), root);
+  }
+
+  static async mountOver<Rpc extends RpcCaller>(rpc: Rpc, path: string): Promise<NfsClient<Rpc>> {
+    const result = await rpc.call(MOUNT, "mnt", { path });
     if (result.status !== "OK") throw new NfsError(`mounting ${path}`, result.status);
-    return new NfsClient(new RpcClient(address, options), result.handle);
+    return new NfsClient(rpc, result.handle);
   }
 
   close(): void {

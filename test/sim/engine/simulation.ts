@@ -43,6 +43,8 @@ export interface Scenario extends SwarmScale {
   readonly tolerates: readonly Fault[];
   /** Replaces CONVERGE_MS, for a scenario that injects its own faults after healing. */
   readonly convergeMs?: number;
+  /** Replaces MAX_EVENTS. */
+  readonly maxEvents?: number;
   build(simulation: Simulation): Workload;
 }
 
@@ -265,9 +267,10 @@ export class Simulation {
   }
 
   async #runUntil(isDone: () => boolean, limitMs: number): Promise<"done" | "limit" | "idle"> {
+    const { maxEvents = MAX_EVENTS } = this.#scenario;
     const until = (): boolean => {
-      if (this.scheduler.eventCount >= MAX_EVENTS) {
-        this.#fail("liveness", `livelock: exceeded ${MAX_EVENTS} events`);
+      if (this.scheduler.eventCount >= maxEvents) {
+        this.#fail("liveness", `livelock: exceeded ${maxEvents} events`);
       }
       return this.#failure !== undefined || isDone();
     };

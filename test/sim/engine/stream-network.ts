@@ -26,6 +26,7 @@ import type { TraceSink } from "./trace.ts";
 
 const REFUSED = "connection refused";
 const MIN_EPHEMERAL_PORT = 49_152;
+const MAX_PORT = 65_535;
 /** Connection attempts across a partition are retried like lost SYNs. */
 const MAX_CONNECT_ATTEMPTS = 6;
 const CONNECT_RETRY_MS = 1_000;
@@ -195,7 +196,9 @@ export class SimStreamNetwork {
 
   #listen(host: Host, address: string, accept: (stream: ByteStream) => void): Listener {
     const { host: name, port } = parseAddress(address);
-    const boundAddress = formatAddress(name, port === 0 ? this.#takePort() : port);
+    let boundAddress = formatAddress(name, port === 0 ? this.#takePort() : port);
+    while (port === 0 && this.#listeners.has(boundAddress))
+      boundAddress = formatAddress(name, this.#takePort());
     if (this.#listeners.has(boundAddress)) {
       throw new ClusterError("CANNOT_LISTEN", `cannot listen on ${boundAddress}: address in use`);
     }
@@ -327,7 +330,7 @@ export class SimStreamNetwork {
   }
 
   #takePort(): number {
-    this.#nextPort += 1;
+    this.#nextPort = this.#nextPort === MAX_PORT ? MIN_EPHEMERAL_PORT : this.#nextPort + 1;
     return this.#nextPort;
   }
 

@@ -19,7 +19,7 @@ import {
   type Program,
   type ResultOf,
 } from "../../../fs/rpc/message.ts";
-import { decodeCall, type Peer } from "../../../fs/rpc/service.ts";
+import { decodeCall, type Peer, type Service } from "../../../fs/rpc/service.ts";
 import { credentialOf } from "../../fs/rpc/rpc-client.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import { isExpected, type Server, type World } from "./world.ts";
@@ -52,15 +52,12 @@ export class RpcLink {
   ): Promise<ResultOf<P, N>> {
     const { simulation, servers } = this.#world;
     const { prng, scheduler, isHealed } = simulation;
-    const procedure = program.procedures[name] as Procedure;
-    const { id, version } = program;
-    const header = { xid: this.#world.tick(), program: id, version, procedure: procedure.id };
-    const record = join(encodeCall({ credential: ROOT, ...header }, procedure.args, args));
+    const record = encodeRootCall(this.#world.tick(), program, name, args);
     return new Promise((resolve) => {
       const exchange = async (server: Server): Promise<void> => {
         const reply = await this.#serve(server, record);
         if (reply === undefined) return;
-        const result = procedure.result.decode(reply) as ResultOf<P, N>;
+        const result = decodeResult(program, name, reply);
         onServed?.(result);
         if (!this.#isConnected || (!isHealed() && randomChance(prng, LOST_REPLY_CHANCE))) return;
         this.#server = server;
@@ -85,18 +82,38 @@ export class RpcLink {
   /** Returns undefined if the server does not listen, or would close the connection. */
   async #serve({ services }: Server, record: Uint8Array): Promise<Reader | undefined> {
     if (services === undefined) return undefined;
-    const call = decodeCall(services, this.#peer, record);
-    assert(call !== undefined && "procedure" in call, "the server must accept the call");
     try {
-      const result = await call.procedure.run(call.args, call);
-      const reply = new Reader(join(encodeResult(call.xid, call.procedure.result, result)));
-      decodeReplyHeader(reply);
-      return reply;
+      return await serveCall(services, this.#peer, record);
     } catch (error) {
       if (isExpected(error)) return undefined;
       throw error;
     }
   }
+}
+
+export function encodeRootCall<P extends Program, N extends NameOf<P>>(
+  xid: number,
+  program: P,
+  name: N,
+  args: ArgsOf<P, N>,
+): Uint8Array {
+  const procedure = program.procedures[name] as Procedure;
+  const header = { xid, program: program.id, version: program.version, procedure: procedure.id };
+  return join(encodeCall({ credential: ROOT, ...header }, procedure.args, args));
+}
+
+/** Returns the reply, positioned at its result. Rejects if the server would close the connection. */
+export async function serveCall(services: readonly Service[], peer: Peer, record: Uint8Array) {
+  const call = decodeCall(services, peer, record);
+  assert(call !== undefined && "procedure" in call, "the server must accept the call");
+  const result = await call.procedure.run(call.args, call);
+  const reply = new Reader(join(encodeResult(call.xid, call.procedure.result, result)));
+  decodeReplyHeader(reply);
+  return reply;
+}
+
+export function decodeResult<P extends Program, N extends NameOf<P>>(program: P, name: N, reply: Reader) {
+  return (program.procedures[name] as Procedure).result.decode(reply) as ResultOf<P, N>;
 }
 
 function join(parts: readonly Uint8Array[]): Uint8Array {

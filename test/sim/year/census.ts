@@ -58,7 +58,10 @@ export async function listOversizedTables(
 /** Returns the bytes of each table. */
 async function takeCensus({ site, remote }: World): Promise<Map<string, number>> {
   const census = new Map<string, number>();
-  const pgCount: number = (await site.json("pg ls")).length;
+  const { status } = await site.withContext((context) =>
+    context.request({ type: "queryStatus" }, "status"),
+  );
+  const { pgCount, pools } = status;
   const add = (table: string, bytes: number) => census.set(table, (census.get(table) ?? 0) + bytes);
   await site.withContext(async ({ session }) => {
     for await (const { path, bytes } of walk(session.client, "/kelp"))
@@ -73,7 +76,7 @@ async function takeCensus({ site, remote }: World): Promise<Map<string, number>>
     }
     add("OSD extents", stores.extents.bytes);
   }
-  for (const { name, storedBytes } of (await site.json("df")).pools)
+  for (const { name, storedBytes } of pools)
     add(`pool ${name}`, storedBytes);
   for (const { ownBytes } of remote.disks) add("remote", ownBytes);
   return census;

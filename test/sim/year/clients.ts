@@ -1,15 +1,17 @@
-/** Buckets, volumes and file systems as sets of named items, over S3, NBD and NFS. */
+/** Buckets, volumes and file systems as sets of named items. */
 import { parseTarget } from "../../../admin/view/history.ts";
-import { COMMAND } from "../../../block/nbd/protocol.ts";
 import { listObjects } from "../../../client/s3/listing.ts";
 import { retryTimingOf, S3Client } from "../../../client/s3/s3-client.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
-import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
-import { NbdClient, type NbdRequest } from "../../block/nbd/nbd-client.ts";
-import { NfsClient } from "../../fs/nfs/nfs-client.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { toHttpServer } from "../../../client/s3/transport.ts";
+import { REGION } from "./services.ts";
+import { decodeResult, encodeRootCall, serveCall } from "../fs/rpc-link.ts";
+import { NfsClient, type RpcCaller } from "../../fs/nfs/nfs-client.ts";
 import { type Contents, digestOf } from "./model.ts";
 import type { Site } from "./site.ts";
 
+export const S3_URL = "http://s3.test";
 export const PAGE_BYTES = 8 << 10;
 export const PAGE_COUNT = 512;
 
@@ -31,11 +33,11 @@ export async function withClient<T>(
   return await body(client).finally(() => client.close());
 }
 
-export function connectS3({ addresses, key }: Site): S3Client {
-  const url = new URL(`http://${addresses.gateway}`);
-  const server = { host: url.hostname, port: Number(url.port), isTls: false, ca: undefined };
-  const endpoint = { ...server, ...key, region: "us-east-1", sessionToken: undefined };
-  return new S3Client(url, endpoint, new Map(), { ...retryTimingOf(REAL_MACHINE), maxAttempts: 3 });
+export function connectS3({ machine, key, transport }: Site): S3Client {
+  const url = new URL(S3_URL);
+  const endpoint = { ...toHttpServer(url, undefined), ...key, region: REGION, sessionToken: undefined };
+  const options = { ...retryTimingOf(machine), transport, maxAttempts: 3 };
+  return new S3Client(url, endpoint, new Map(), options);
 }
 
 async function openBucket(site: Site, bucket: string): Promise<Client> {
@@ -55,21 +57,19 @@ async function openBucket(site: Site, bucket: string): Promise<Client> {
 }
 
 async function openVolume(site: Site, name: string): Promise<Client> {
-  const nbd = await (await NbdClient.connect(site.addresses.block)).open(name);
-  const send = async (request: NbdRequest) => {
-    const { error, data } = await nbd.request(request);
-    if (error !== 0) throw new Error(`NBD error ${error}`);
-    return data;
-  };
-  const change = async (page: string, request: NbdRequest) => {
-    await send({ ...request, offset: Number(page) * PAGE_BYTES });
-    await send({ command: COMMAND.flush });
-  };
+  const closed = new AbortController();
+  const channel = { signal: closed.signal, close: () => closed.abort() };
+  const exports = assertDefined(site.blockServer?.started, "the block server");
+  const { attachment } = await exports.open(name, undefined, channel);
+  const offsetOf = (page: string) => Number(page) * PAGE_BYTES;
   return {
-    put: (page, data) => change(page, { command: COMMAND.write, data }),
-    remove: (page) => change(page, { command: COMMAND.writeZeroes, length: PAGE_BYTES }),
+    put: (page, data) => attachment.write(offsetOf(page), data),
+    remove: (page) => attachment.writeZeroes({ offset: offsetOf(page), length: PAGE_BYTES }),
     async readAll() {
-      const image = await send({ command: COMMAND.read, length: PAGE_COUNT * PAGE_BYTES });
+      const parts = await attachment.read({ offset: 0, length: PAGE_COUNT * PAGE_BYTES });
+      const image = Buffer.concat(
+        parts.map((part) => (typeof part === "number" ? Buffer.alloc(part) : part)),
+      );
       const contents = new Map<string, string>();
       const zeros = Buffer.alloc(PAGE_BYTES);
       for (let page = 0; page < PAGE_COUNT; page++) {
@@ -78,13 +78,13 @@ async function openVolume(site: Site, name: string): Promise<Client> {
       }
       return contents;
     },
-    close: () => nbd.close(),
+    close: channel.close,
   };
 }
 
 /** A file is saved under a temporary name, so that a failed write leaves the old contents. */
 async function openShare(site: Site, name: string): Promise<Client> {
-  const nfs = await NfsClient.mount(site.addresses.nfs, `/${name}`);
+  const nfs = await NfsClient.mountOver(connectRpc(site), `/${name}`);
   const { root } = nfs;
   const TEMPORARY = "unsaved";
   const remove = (file: string) => nfs.tryCall("remove", { handle: root, name: file });
@@ -109,5 +109,20 @@ async function openShare(site: Site, name: string): Promise<Client> {
       return contents;
     },
     close: () => nfs.close(),
+  };
+}
+
+/** Calls the NFS server as root on its own host. */
+function connectRpc({ nfsServer, machine }: Site): RpcCaller {
+  const closed = new AbortController();
+  const peer = { host: "127.0.0.1", port: 700, isLoopback: true, signal: closed.signal };
+  let nextXid = machine.randomBytes(4).readUInt32BE();
+  return {
+    async call(program, name, args) {
+      const services = assertDefined(nfsServer?.started?.services, "an active NFS server");
+      const record = encodeRootCall(nextXid++ >>> 0, program, name, args);
+      return decodeResult(program, name, await serveCall(services, peer, record));
+    },
+    close: () => closed.abort(),
   };
 }

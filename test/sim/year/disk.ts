@@ -1,10 +1,10 @@
 /** Stores in memory that know their size. */
 
-import { createMemoryDisk } from "../../../agent/testing/storage.ts";
+import { type Machine, randomUuid } from "../../../cluster/runtime/machine.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { NO_JOURNAL, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
+import { memoryDisk, NO_JOURNAL, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 
 /** A full OSD stays so until it is one point below the limit. */
@@ -48,7 +48,7 @@ export class SmallDisk {
   /** When the OSD last found the disk full. */
   fullAtMs = 0;
 
-  constructor(host: string, totalBytes: number) {
+  constructor(host: string, totalBytes: number, machine: Machine) {
     this.host = host;
     this.totalBytes = totalBytes;
     const { meta, guards, extents } = this.stores;
@@ -60,14 +60,15 @@ export class SmallDisk {
         journal: NO_JOURNAL,
         name: `a store of ${host}`,
         space: async () => {
-          if (this.usedRatio >= FULL_RATIO) this.fullAtMs = Date.now();
+          if (this.usedRatio >= FULL_RATIO) this.fullAtMs = machine.clock.wallMs();
           return { totalBytes, usedBytes: Math.floor(this.usedRatio * totalBytes) };
         },
       });
       // A store without a compactor would free extents only once hundreds have been deleted.
       return Object.assign(store, { reclaim: () => store.sweep() });
     };
-    this.disk = { ...createMemoryDisk(`${host}:/mnt/disk`), open };
+    const uuid = randomUuid(machine);
+    this.disk = { ...memoryDisk(`${host}:/mnt/disk`, { uuid, totalBytes }), open };
   }
 
   get usedRatio(): number {

@@ -1,37 +1,30 @@
 /** A cluster, its remote, and the users whose work the models record. */
-import { randomBytes } from "node:crypto";
-import { writeSync } from "node:fs";
-import { expect } from "vitest";
-import { runBackups } from "../../../admin/backup/run.ts";
-import type { BackupRun } from "../../../admin/backup/scheduler.ts";
-import { runOperation } from "../../../admin/core/operation.ts";
-import { S3Store } from "../../../admin/repository/s3-store.ts";
+import { createCipheriv } from "node:crypto";
+import type { Notice } from "../../../admin/alerts/alert-state.ts";
+import { enableBackups } from "../../../admin/backup/enable.ts";
+import { createFileSystem } from "../../../admin/files/file-systems.ts";
+import { createRemote } from "../../../admin/s3/remotes.ts";
+import { createVolume } from "../../../admin/volumes/volumes.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import {
-  createPrng,
-  type Prng,
-  randomChance,
-  randomInt,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { type Prng, randomBytes, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
-import { type Client, connectS3, PAGE_BYTES, PAGE_COUNT, withClient } from "./clients.ts";
+import type { Simulation } from "../engine/simulation.ts";
+import { NO_STREAM_FAULTS, type SimStreamNetwork } from "../engine/stream-network.ts";
+import { type Client, connectS3, PAGE_BYTES, PAGE_COUNT, S3_URL, withClient } from "./clients.ts";
 import { digestOf, Model } from "./model.ts";
-import { Site } from "./site.ts";
-import { replace, SkippingTime } from "./time.ts";
+import { Site, type SiteOptions } from "./site.ts";
+import { SkippingTime } from "./time.ts";
+import { checkNone } from "./violation.ts";
 
-const { KELP_YEAR_TRACE } = process.env;
 const DISK_BYTES = 96 << 20;
 const REMOTE_DISK_BYTES = 4 * 2 ** 30;
 const [LOG_DAYS, VERSION_DAYS] = [14, 10];
 /** Lifecycle rules round up to midnight, and run hourly. */
 const LIFECYCLE_DELAY_DAYS = 2;
-const MAX_TRACE_LINES = 60;
+const MAX_SEGMENT_BYTES = 1 << 20;
+export const BACKUP_TARGET = "vault/backups";
 /** The large items with which users fill the cluster have this prefix. */
 export const BULK = "bulk";
-
-/** Bypasses `process.stdout`, which a command may be using. */
-export const print = (text: string): void => void writeSync(2, `${text}\n`);
 
 export interface Subject {
   readonly target: string;
@@ -45,8 +38,8 @@ export interface Subject {
 
 export class World {
   readonly prng: Prng;
-  readonly time = new SkippingTime();
-  readonly startMs = Date.now();
+  readonly time: SkippingTime;
+  readonly startMs: number;
   readonly photos: Subject = {
     target: "s3://photos",
     model: new Model(),
@@ -68,31 +61,39 @@ export class World {
   };
   readonly subjects = [this.photos, this.logs, this.volume, this.share];
   readonly counts = new Map<string, number>();
-  /** The fatal errors of daemons. */
-  readonly failures: unknown[] = [];
-  readonly recentLines: string[] = [];
+  /** The notices that the owner has been sent, and has not read yet. */
+  readonly inbox: Notice[] = [];
   site!: Site;
   remote!: Site;
+  readonly #simulation: Simulation;
+  readonly #streams: SimStreamNetwork;
   #itemCount = 0;
 
-  constructor(seed: number) {
-    this.prng = createPrng(seed);
-    // Node ignores the skipped time in Date headers.
-    replace(S3Store.prototype, { readClock: async () => Date.now() });
+  constructor(simulation: Simulation) {
+    this.#simulation = simulation;
+    this.#streams = simulation.streamNetwork({ maxSegmentBytes: MAX_SEGMENT_BYTES });
+    this.#streams.setFaults(NO_STREAM_FAULTS);
+    this.prng = simulation.prng;
+    this.time = new SkippingTime(simulation.scheduler);
+    this.startMs = this.nowMs;
+  }
+
+  /** The wall time. */
+  get nowMs(): number {
+    return this.time.clock.wallMs();
   }
 
   get day(): number {
-    return (Date.now() - this.startMs) / DAY_MS;
+    return (this.nowMs - this.startMs) / DAY_MS;
   }
 
   get isRemoteUp(): boolean {
-    return this.remote.daemonNames.includes("gateway");
+    return this.remote.gateway.isRunning;
   }
 
   readonly trace = (text: string): void => {
-    const line = `day ${this.day.toFixed(2)}: ${text}`;
-    if (KELP_YEAR_TRACE) print(line);
-    if (this.recentLines.push(line) > MAX_TRACE_LINES) this.recentLines.shift();
+    const { trace, scheduler } = this.#simulation;
+    trace.record(scheduler.nowMs, "year", `day ${this.day.toFixed(2)}`, text);
   };
 
   count(what: string): void {
@@ -101,8 +102,8 @@ export class World {
 
   async start(): Promise<void> {
     const remote = { name: "remote", hostCount: 1, diskBytes: REMOTE_DISK_BYTES };
-    this.remote = await Site.create({ ...this.#siteOptions, ...remote, services: ["gateway"] });
-    await this.buildSite();
+    this.remote = await this.#startSite({ ...remote, remote: undefined });
+    await this.buildSite("main");
     await this.#createBucket("logs", `<Expiration><Days>${LOG_DAYS}</Days></Expiration>`);
     const days = `<NoncurrentDays>${VERSION_DAYS}</NoncurrentDays>`;
     await this.#createBucket(
@@ -110,23 +111,16 @@ export class World {
       `<NoncurrentVersionExpiration>${days}</NoncurrentVersionExpiration>`,
       true,
     );
-    await this.site.run(`volume create db --size ${PAGE_COUNT * PAGE_BYTES}`);
-    await this.site.run("fs create share");
-    await this.site.run("backup enable vault/backups --yes");
+    await this.site.run(createVolume, { name: "db", size: PAGE_COUNT * PAGE_BYTES });
+    await this.site.run(createFileSystem, { name: "share" });
+    await this.site.run(enableBackups, { target: BACKUP_TARGET });
   }
 
   /** Replaces the cluster with an empty one that knows the remote. */
-  async buildSite(): Promise<void> {
-    const main = { name: "main", hostCount: 3, diskBytes: DISK_BYTES };
-    this.site = await Site.create({
-      ...this.#siteOptions,
-      ...main,
-      services: ["gateway", "block", "nfs"],
-    });
-    const { addresses, key } = this.remote;
-    await this.site.run(
-      `remote create vault http://${addresses.gateway} --access-key=${key.accessKey} --secret-key=${key.secretKey}`,
-    );
+  async buildSite(name: string): Promise<void> {
+    const { remote } = this;
+    this.site = await this.#startSite({ name, hostCount: 3, diskBytes: DISK_BYTES, remote });
+    await this.site.run(createRemote, { name: "vault", url: S3_URL, ...remote.key });
   }
 
   /** Makes a few changes to each subject. */
@@ -137,7 +131,7 @@ export class World {
       const isVolume = subject === this.volume;
       await withClient(this.site, subject.target, async (client) => {
         const names = nameCount
-          ? model.listNames(Date.now()).filter((name) => !name.startsWith(BULK))
+          ? model.listNames(this.nowMs).filter((name) => !name.startsWith(BULK))
           : [];
         if (names.length > 0 && randomChance(this.prng, 0.3))
           await this.change(subject, client, randomPick(this.prng, names), 0);
@@ -156,8 +150,8 @@ export class World {
 
   /** Writes an item, or deletes it if `size` is 0. Only a full cluster may refuse a write. */
   async change(subject: Subject, client: Client, name: string, size: number): Promise<void> {
-    const data = size > 0 ? randomBytes(size) : undefined;
-    const fromMs = Date.now();
+    const data = size > 0 ? generateData(this.prng, size) : undefined;
+    const fromMs = this.nowMs;
     const digest = data && digestOf(data);
     try {
       await (data ? client.put(name, data) : client.remove(name));
@@ -168,7 +162,7 @@ export class World {
       this.count("refused writes");
       if ((await client.readAll()).get(name) !== digest) return;
     }
-    subject.model.record(name, { fromMs, untilMs: Date.now(), digest });
+    subject.model.record(name, { fromMs, untilMs: this.nowMs, digest });
     if (subject.nameCount) return;
     const expiryMs = fromMs + LOG_DAYS * DAY_MS;
     subject.model.record(name, {
@@ -187,17 +181,26 @@ export class World {
   ) {
     const contents = await withClient(this.site, copy, (client) => client.readAll());
     const description = `${copy} against ${target} on day ${((fromMs - this.startMs) / DAY_MS).toFixed(4)}`;
-    expect(model.listMismatches(contents, fromMs, untilMs ?? Date.now()), description).toEqual([]);
+    checkNone(model.listMismatches(contents, fromMs, untilMs ?? this.nowMs), description);
     return contents;
   }
 
-  get #siteOptions() {
-    return {
+  async #startSite(layout: Pick<SiteOptions, "name" | "hostCount" | "diskBytes" | "remote">) {
+    const site = new Site({
+      ...layout,
       time: this.time,
-      startBackup: () => this.#startBackup(),
+      streams: this.#streams,
+      prng: this.prng,
       trace: this.trace,
-      fail: (error: unknown) => void this.failures.push(error),
-    };
+      fail: (error) => this.#simulation.reportCrash(error),
+      sendMessage: async (_, { incidents }) => void this.inbox.push(...incidents),
+      onBackup: (problems) => {
+        this.count(problems.length > 0 ? "failed backups" : "backups");
+        for (const problem of problems) this.trace(`backup: ${problem}`);
+      },
+    });
+    await site.bootstrap();
+    return site;
   }
 
   async #createBucket(bucket: string, action: string, isVersioned = false): Promise<void> {
@@ -216,26 +219,10 @@ export class World {
     );
     s3.close();
   }
+}
 
-  /** Runs a scheduled backup in this process, because a child would not see the skipped time. */
-  #startBackup(): BackupRun {
-    const stop = new AbortController();
-    let isRunning = true;
-    const run = this.site.withContext(
-      (context) => runOperation(context, runBackups, { onlyIfDue: true }),
-      stop.signal,
-    );
-    void this.time
-      .track(run, stop.signal)
-      .then(
-        ({ problems }) => problems,
-        (error: unknown) => [error],
-      )
-      .then((problems) => {
-        this.count(problems.length > 0 ? "failed backups" : "backups");
-        for (const problem of problems) this.trace(`backup: ${problem}`);
-        isRunning = false;
-      });
-    return { isRunning: () => isRunning, stop: () => stop.abort() };
-  }
+/** Returns incompressible bytes. A key stream is much faster than the generator itself. */
+function generateData(prng: Prng, size: number): Uint8Array {
+  const cipher = createCipheriv("aes-128-ctr", randomBytes(prng, 16), new Uint8Array(16));
+  return cipher.update(new Uint8Array(size));
 }

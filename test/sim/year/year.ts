@@ -1,27 +1,18 @@
 /** Lets days pass, while a seed chooses what happens. See "A simulated year" in docs/internals/simulation.md. */
-import { expect, onTestFailed } from "vitest";
-import { openOsds } from "../../../admin/core/context.ts";
+import { restoreBackup } from "../../../admin/backup/restore.ts";
+import { checkData } from "../../../admin/check/operations.ts";
+import { restore } from "../../../admin/restore/operations.ts";
+import { check, checkNone, Violation } from "./violation.ts";
 import { listAllSubjects } from "../../../admin/history/providers.ts";
 import { openIndex } from "../../../admin/s3/gateway.ts";
-import { formatInstant } from "../../../admin/view/history.ts";
-import { requirePool } from "../../../cli/commands/pool/pool-list.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { sleep } from "../../../cluster/base/clock.ts";
-import {
-  forkPrng,
-  type Prng,
-  randomChance,
-  randomFloat,
-  randomPick,
-  randomShuffle,
-} from "../../../cluster/base/prng.ts";
+import { forkPrng, type Prng, randomChance, randomFloat, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
 import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { listOversizedTables } from "./census.ts";
 import { withClient } from "./clients.ts";
 import { Drills, TOLERANCE_MS } from "./drills.ts";
-import { deleteBulk, Owner } from "./owner.ts";
-import { BULK, print, type Subject, World } from "./world.ts";
+import { deleteBulk, Owner, SILENT_CHECK } from "./owner.ts";
+import { BACKUP_TARGET, BULK, type Subject, type World } from "./world.ts";
 
 const STEP_HOURS = [1, 11] as const;
 const STEPS_PER_RESTART = 60;
@@ -44,7 +35,7 @@ export type YearEvent = (typeof EVENTS)[number];
 
 export class Year {
   readonly #world: World;
-  /** Chooses the events. What the users and drills choose depends on the timing too. */
+  /** Chooses the events, so that a code change does not give a seed other ones. */
   readonly #prng: Prng;
   readonly #owner: Owner;
   readonly #drills: Drills;
@@ -62,10 +53,8 @@ export class Year {
     this.#drills = new Drills(world);
   }
 
-  /** Resolves when the cluster has its first backups. A failed test prints the last events. */
-  static async start(seed: number): Promise<Year> {
-    const world = new World(seed);
-    onTestFailed(() => print(world.recentLines.join("\n")));
+  /** Resolves when the cluster has its first backups. */
+  static async start(world: World): Promise<Year> {
     const year = new Year(world);
     await world.start();
     await year.#owner.subscribe();
@@ -89,16 +78,13 @@ export class Year {
     await this.#expectCalm();
     // The garbage collector has yet to free the copies that the drills have just removed.
     for (let hour = 0; hour < GARBAGE_HOURS; hour++) await world.time.skip(HOUR_MS);
-    const recentBulk = this.#bulkTimes.filter((atMs) => Date.now() - atMs < MAX_REMOTE_MS);
+    const recentBulk = this.#bulkTimes.filter((atMs) => world.nowMs - atMs < MAX_REMOTE_MS);
     const kept = { remoteBytes: recentBulk.length * BULK_BYTES, orphanBytes: this.#orphanBytes };
-    expect.soft(await listOversizedTables(world, kept)).toEqual([]);
+    checkNone(await listOversizedTables(world, kept), "tables have outgrown their bounds");
     await this.#expectEndsAnnounced();
     await this.#loseEverything();
-    expect(world.failures).toEqual([]);
     for (const drill of ["restored times", "restored backups"])
-      expect(world.counts.get(drill), drill).toBeGreaterThan(days / 10);
-    const counts = Array.from(world.counts, ([what, count]) => `${count} ${what}`);
-    print(`${Math.floor(world.day)} days: ${counts.join(", ")}`);
+      check((world.counts.get(drill) ?? 0) > days / 10, `the run has too few ${drill}`);
   }
 
   async happen(event: YearEvent): Promise<void> {
@@ -115,7 +101,7 @@ export class Year {
     const world = this.#world;
     const { prng, subjects } = world;
     await world.time.skip(randomReal(prng, ...STEP_HOURS) * HOUR_MS);
-    this.#drills.quietTimes.push(Date.now());
+    this.#drills.quietTimes.push(world.nowMs);
     world.trace(`disks at ${world.site.disks.map((disk) => Math.round(100 * disk.usedRatio))} %`);
     await world.work();
     await this.#owner.act();
@@ -124,7 +110,6 @@ export class Year {
       await this.#drills.run(subject);
     if (randomChance(prng, 1 / STEPS_PER_RESTART)) await this.#restart();
     if (world.day >= this.#outageDay) await this.#toggleRemote();
-    expect(world.failures).toEqual([]);
   }
 
   async #live(days: number): Promise<void> {
@@ -133,10 +118,10 @@ export class Year {
 
   async #liveUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
     for (let days = 0; !(await condition()); days++) {
-      if (days === MAX_INCIDENT_DAYS)
-        throw new Error(
-          `timed out until ${what}:\n${await this.#world.site.run("health --detail")}`,
-        );
+      if (days === MAX_INCIDENT_DAYS) {
+        const headlines = (await this.#owner.listIncidents()).map(({ headline }) => headline);
+        throw new Violation(`waited ${days} days until ${what}; incidents: ${headlines}`);
+      }
       await this.#live(1);
     }
   }
@@ -156,26 +141,26 @@ export class Year {
       await this.#world.time.skip(ALERT_STEP_MS);
       this.#owner.readAlerts();
     }
-    expect([...alerted.values()]).toEqual([]);
+    checkNone([...alerted.values()], "alerts were never resolved");
   }
 
   async #restart(): Promise<void> {
     const { site, prng, time, trace } = this.#world;
     const isTotal = randomChance(prng, 0.3);
-    const names = isTotal ? site.daemonNames : [randomPick(prng, site.daemonNames)];
-    trace(`restart of ${names}`);
+    const running = site.cluster.daemons.filter(({ isRunning }) => isRunning);
+    const daemons = isTotal ? running : [randomPick(prng, running)];
+    trace(`restart of ${daemons.map(({ name }) => name)}`);
     this.#world.count("restarts");
-    if (isTotal) await site.stopAll();
-    else for (const name of names) await site.stop(name);
+    await (isTotal ? site.cluster : daemons[0])?.stop();
     if (isTotal) await time.skip(randomReal(prng, 0, 12) * HOUR_MS);
-    await site.startAll(names);
+    await site.resume(daemons);
   }
 
   async #toggleRemote(): Promise<void> {
     const { remote, isRemoteUp, prng, trace } = this.#world;
     trace(`the remote ${isRemoteUp ? "stops" : "returns"}`);
     this.#outageDay += isRemoteUp ? OUTAGE_DAYS : randomReal(prng, 40, 120);
-    await (isRemoteUp ? remote.stop("gateway") : remote.start("gateway"));
+    await (isRemoteUp ? remote.gateway.stop() : remote.gateway.start());
   }
 
   /** Users fill the cluster within a few days, and the owner returns after more than a history period. */
@@ -188,7 +173,7 @@ export class Year {
       await withClient(world.site, subject.target, async (client) => {
         const stepRatio = Math.min(ratio, world.site.usedRatio + 0.08);
         while (world.site.usedRatio < stepRatio)
-          await world.change(subject, client, BULK + this.#bulkTimes.push(Date.now()), BULK_BYTES);
+          await world.change(subject, client, BULK + this.#bulkTimes.push(world.nowMs), BULK_BYTES);
       });
       await this.#step();
     }
@@ -212,16 +197,17 @@ export class Year {
     const { site, photos } = world;
     await this.#liveUntil("the remote returns", async () => world.isRemoteUp);
     const [backup] = await this.#drills.listBackups(photos);
-    const objects: { name: string }[] = await site.json("object ls gateway.index");
     await site.withContext(async (context) => {
-      const { buckets } = await openIndex(context);
+      const { buckets, client, pools } = await openIndex(context);
       const bucket = await buckets.get({ tenant: "", name: "photos" });
       const [history] = await listAllSubjects(context, "bucket", "photos");
       this.#orphanBytes += (await buckets.usage(bucket)).bytes + (history?.bytes ?? 0);
-      const shard = objects.find(({ name }) => name.startsWith(`index.${bucket.id}.`));
-      const { pool } = requirePool(await context.map(), "gateway.index");
-      const object = assertDefined(shard, "the shard").name;
-      await (await openOsds(context)).operate({ pool, object }, [{ type: "remove" }]);
+      const pool = pools.index;
+      const prefix = `index.${bucket.id}.`;
+      let object: string | undefined;
+      for await (const page of client.list(pool))
+        object ??= page.find(({ name }) => name.startsWith(prefix))?.name;
+      await client.operate({ pool, object: assertDefined(object, "the shard") }, [{ type: "remove" }]);
     });
     photos.isAbandoned = true;
     const alertCount = world.counts.get("alert loss");
@@ -233,7 +219,7 @@ export class Year {
       (await this.#owner.listIncidents()).every(({ id }) => id !== "loss"),
     );
     await this.#adopt(photos, assertDefined(backup, "a backup").createdMs - TOLERANCE_MS);
-    this.#drills.damagedUntilMs.set(photos, Date.now());
+    this.#drills.damagedUntilMs.set(photos, world.nowMs);
   }
 
   /** Ransomware overwrites or deletes every item. The users may notice only after the history has expired. */
@@ -245,7 +231,7 @@ export class Year {
     await this.#live(2);
     const atMs = assertDefined(this.#drills.quietTimes.at(-1), "a time");
     await withClient(world.site, subject.target, async (client) => {
-      for (const name of subject.model.listNames(Date.now()))
+      for (const name of subject.model.listNames(world.nowMs))
         await world.change(
           subject,
           client,
@@ -256,13 +242,12 @@ export class Year {
     subject.isAbandoned = true;
     await this.#live(unnoticedDays);
     await this.#liveUntil("the remote returns", async () => world.isRemoteUp);
-    const startMs = Date.now();
-    const flags = subject === world.volume ? "" : " --delete";
-    const { usedMs } = await world.site.json(
-      `restore ${subject.target} --at ${formatInstant(atMs)}${flags} --yes`,
-    );
+    const startMs = world.nowMs;
+    const input = { target: subject.target, atMs, deletesNewer: subject !== world.volume };
+    const { usedMs, failed } = await world.site.run(restore, { ...input, confirm: true });
+    check(failed === 0, `the restore of ${subject.target} fails for ${failed} items`);
     const changedMs = subject.model.findNextChange(usedMs + TOLERANCE_MS);
-    expect(atMs - changedMs, "the lost changes").toBeLessThan(2 * DAY_MS);
+    check(atMs - changedMs < 2 * DAY_MS, `the restore of ${subject.target} loses days of changes`);
     await this.#adopt(
       subject,
       usedMs - TOLERANCE_MS,
@@ -276,12 +261,12 @@ export class Year {
     subject: Subject,
     fromMs: number,
     untilMs?: number,
-    startMs = Date.now(),
+    startMs = this.#world.nowMs,
   ): Promise<void> {
     const contents = await this.#world.expectContents(subject, fromMs, untilMs);
-    subject.model.adopt(contents, startMs, Date.now());
+    subject.model.adopt(contents, startMs, this.#world.nowMs);
     subject.isAbandoned = false;
-    await sleep(realClock, 2);
+    await this.#world.time.wait(2);
   }
 
   /** Follows "Recover from a lost cluster" in the manual. */
@@ -291,17 +276,14 @@ export class Year {
     const newestMs = new Map<Subject, number>();
     for (const subject of world.subjects) {
       const [{ createdMs = 0 } = {}] = await this.#drills.listBackups(subject);
-      expect(Date.now() - createdMs, `the age of the backup of ${subject.target}`).toBeLessThan(
-        2 * DAY_MS,
-      );
+      check(world.nowMs - createdMs < 2 * DAY_MS, `the backup of ${subject.target} is stale`);
       newestMs.set(subject, createdMs);
     }
     const { key } = world.site;
-    await world.site.stopAll();
-    await world.buildSite();
-    await world.site.run(
-      `backup restore --from vault/backups --backup-key ${this.#owner.keyFile} --yes`,
-    );
+    await world.site.cluster.stop();
+    await world.buildSite("successor");
+    const source = { from: BACKUP_TARGET, key: this.#owner.backupKey };
+    checkNone((await world.site.run(restoreBackup, source)).problems, "the restore has problems");
     world.site.key = key;
     await world.time.skip(10_000);
     for (const [subject, atMs] of newestMs)
@@ -310,6 +292,7 @@ export class Year {
         atMs - TOLERANCE_MS,
         subject.nameCount ? atMs + TOLERANCE_MS : undefined,
       );
-    expect((await world.site.attempt("check")).exitCode).toBe(0);
+    const { isComplete, damaged, losses = [] } = await world.site.run(checkData, {}, SILENT_CHECK);
+    check(isComplete && damaged === 0 && losses.length === 0, "the restored cluster is damaged");
   }
 }

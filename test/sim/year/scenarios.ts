@@ -1,0 +1,46 @@
+/** The year as scenarios of the simulator: whole runs, and single events that are short enough for CI. */
+import "./preload.ts";
+import type { Scenario, Simulation } from "../engine/simulation.ts";
+import { Violation } from "./violation.ts";
+import { World } from "./world.ts";
+import { EVENTS, Year } from "./year.ts";
+import { restoreWithoutRoom } from "./restore-without-room.ts";
+
+/** Virtual time that is not skipped. A run has a few seconds of it for each step. */
+const MAX_ACTIVE_MS = 86_400_000;
+const MAX_EVENTS = 200_000_000;
+
+export const YEAR_SCENARIOS: readonly Scenario[] = [
+  toScenario("year", "120 days of a cluster and its remote", (world) => live(world, 120)),
+  toScenario("year-365", "the same for 365 days", (world) => live(world, 365)),
+  ...EVENTS.map((event) =>
+    toScenario(`year-${event.replace(" ", "-")}`, "one event of the year", async (world) => {
+      await (await Year.start(world)).happen(event);
+    }),
+  ),
+  toScenario("year-no-room", "a restore whose newest source does not fit", restoreWithoutRoom),
+];
+
+async function live(world: World, days: number): Promise<void> {
+  await (await Year.start(world)).run(days);
+}
+
+function toScenario(name: string, description: string, run: (world: World) => Promise<void>): Scenario {
+  const build = (simulation: Simulation) => {
+    const world = new World(simulation);
+    let isDone = false;
+    const finish = (): void => {
+      const counts = Array.from(world.counts, ([what, count]) => `${count} ${what}`);
+      simulation.recordSummary([`${Math.floor(world.day)} days`, ...counts]);
+      isDone = true;
+    };
+    const fail = (error: unknown): void => {
+      if (error instanceof Violation) simulation.reportViolation(error.message);
+      else simulation.reportCrash(error);
+    };
+    simulation.scheduler.after(0, () => void run(world).then(finish, fail));
+    return { isConverged: () => isDone };
+  };
+  const limits = { convergeMs: MAX_ACTIVE_MS, maxEvents: MAX_EVENTS };
+  return { name, description, tolerates: [], faultPhaseMs: { min: 1, max: 1 }, ...limits, build };
+}
