@@ -47,7 +47,11 @@ export interface SimEnv<Message> {
 }
 
 /** Returns the environment in which the production start-up code runs. The seed determines it. */
-export function machineOf({ clock, streams, prng }: Pick<SimEnv<never>, "clock" | "streams" | "prng">): Machine {
+export function machineOf({
+  clock,
+  streams,
+  prng,
+}: Pick<SimEnv<never>, "clock" | "streams" | "prng">): Machine {
   return { clock, network: streams, randomBytes: (size) => Buffer.from(randomBytes(prng, size)) };
 }
 

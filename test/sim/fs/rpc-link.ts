@@ -112,7 +112,11 @@ export async function serveCall(services: readonly Service[], peer: Peer, record
   return reply;
 }
 
-export function decodeResult<P extends Program, N extends NameOf<P>>(program: P, name: N, reply: Reader) {
+export function decodeResult<P extends Program, N extends NameOf<P>>(
+  program: P,
+  name: N,
+  reply: Reader,
+) {
   return (program.procedures[name] as Procedure).result.decode(reply) as ResultOf<P, N>;
 }
 

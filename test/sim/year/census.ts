@@ -76,8 +76,7 @@ async function takeCensus({ site, remote }: World): Promise<Map<string, number>>
     }
     add("OSD extents", stores.extents.bytes);
   }
-  for (const { name, storedBytes } of pools)
-    add(`pool ${name}`, storedBytes);
+  for (const { name, storedBytes } of pools) add(`pool ${name}`, storedBytes);
   for (const { ownBytes } of remote.disks) add("remote", ownBytes);
   return census;
 }

@@ -2,13 +2,13 @@
 import { parseTarget } from "../../../admin/view/history.ts";
 import { listObjects } from "../../../client/s3/listing.ts";
 import { retryTimingOf, S3Client } from "../../../client/s3/s3-client.ts";
-import { concatBytes } from "../../../cluster/base/bytes.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { toHttpServer } from "../../../client/s3/transport.ts";
-import { REGION } from "./services.ts";
-import { decodeResult, encodeRootCall, serveCall } from "../fs/rpc-link.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { NfsClient, type RpcCaller } from "../../fs/nfs/nfs-client.ts";
+import { decodeResult, encodeRootCall, serveCall } from "../fs/rpc-link.ts";
 import { type Contents, digestOf } from "./model.ts";
+import { REGION } from "./services.ts";
 import type { Site } from "./site.ts";
 
 export const S3_URL = "http://s3.test";
@@ -35,8 +35,13 @@ export async function withClient<T>(
 
 export function connectS3({ machine, key, transport }: Site): S3Client {
   const url = new URL(S3_URL);
-  const endpoint = { ...toHttpServer(url, undefined), ...key, region: REGION, sessionToken: undefined };
-  const options = { ...retryTimingOf(machine), transport, maxAttempts: 3 };
+  const endpoint = {
+    ...toHttpServer(url, undefined),
+    ...key,
+    region: REGION,
+    sessionToken: undefined,
+  };
+  const options = { ...retryTimingOf(machine), transport, maxAttempts: 2 };
   return new S3Client(url, endpoint, new Map(), options);
 }
 

@@ -1,11 +1,12 @@
 /** Stores in memory that know their size. */
 
-import { type Machine, randomUuid } from "../../../cluster/runtime/machine.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
+import { type Machine, randomUuid } from "../../../cluster/runtime/machine.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { memoryDisk, NO_JOURNAL, type OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import { check } from "./violation.ts";
 
 /** A full OSD stays so until it is one point below the limit. */
 const FULL_RATIO = 0.94;
@@ -13,7 +14,13 @@ const FULL_RATIO = 0.94;
 export class MeasuredStore {
   bytes = 0;
   readonly sizes = new Map<string, number>();
+  readonly #onGrowth: () => void;
   #store = new MemoryStore();
+
+  /** If `onGrowth` throws, the write fails. */
+  constructor(onGrowth = (): void => {}) {
+    this.#onGrowth = onGrowth;
+  }
 
   /** Closes the previous handle, like a restart of its daemon. */
   open(): KvStore {
@@ -21,6 +28,7 @@ export class MeasuredStore {
     const batch = store.batch.bind(store);
     store.batch = async (writes) => {
       await batch(writes);
+      const bytesBefore = this.bytes;
       for (const write of writes) {
         const key = Buffer.from(write.key).toString("latin1");
         const size = write.type === "put" ? key.length + write.value.length : 0;
@@ -28,6 +36,7 @@ export class MeasuredStore {
         if (size > 0) this.sizes.set(key, size);
         else this.sizes.delete(key);
       }
+      if (this.bytes > bytesBefore) this.#onGrowth();
     };
     this.#store = store;
     return store;
@@ -39,9 +48,9 @@ export class SmallDisk {
   readonly disk: OsdDisk;
   readonly totalBytes: number;
   readonly stores = {
-    meta: new MeasuredStore(),
-    guards: new MeasuredStore(),
-    extents: new MeasuredStore(),
+    meta: new MeasuredStore(() => this.#requireRoom()),
+    guards: new MeasuredStore(() => this.#requireRoom()),
+    extents: new MeasuredStore(() => this.#requireRoom()),
   };
   /** The space that other programs use. */
   foreignBytes = 0;
@@ -77,5 +86,10 @@ export class SmallDisk {
 
   get ownBytes(): number {
     return Object.values(this.stores).reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** An OSD must stop writing in time, because a failed write ends it (invariant R5). */
+  #requireRoom(): void {
+    check(this.ownBytes + this.foreignBytes <= this.totalBytes, `a disk of ${this.host} overflows`);
   }
 }

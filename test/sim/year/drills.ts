@@ -1,17 +1,18 @@
 /** Restores what Kelp reports as restorable, and compares it with the models. */
-import { isExpected } from "../../../admin/core/context.ts";
+
+import { listKeptBackups } from "../../../admin/backup/kept-backups.ts";
 import { removeFileSystem, updateFileSystem } from "../../../admin/files/file-systems.ts";
 import { listHistory, purgeHistory, restore } from "../../../admin/restore/operations.ts";
 import { destroyBucket } from "../../../admin/s3/bucket-destroy.ts";
+import { formatInstant, parseTarget, type RestoreView } from "../../../admin/view/history.ts";
 import type { Shape } from "../../../admin/view/json-schema.ts";
 import { removeVolume } from "../../../admin/volumes/volumes.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
-import { check, checkNone } from "./violation.ts";
-import { listKeptBackups } from "../../../admin/backup/kept-backups.ts";
-import { formatInstant, parseTarget, type RestoreView } from "../../../admin/view/history.ts";
 import { randomPick } from "../../../cluster/base/prng.ts";
 import { DAY_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
+import { isServiceError } from "../../../gateway/service-error.ts";
+import { check, checkNone } from "./violation.ts";
 import { BULK, type Subject, type World } from "./world.ts";
 
 const HISTORY_MS = 7 * DAY_MS;
@@ -88,7 +89,10 @@ export class Drills {
     check(isCovered, `the history of ${target} does not reach ${formatInstant(promisedMs)}`);
     const outdatedMs = subject.model.findNextChange(sinceMs + TOLERANCE_MS);
     const isHeld = nowMs - (this.#refusedAtMs.get(subject) ?? 0) < MAX_HOLD_MS;
-    check(isHeld || nowMs - outdatedMs < MAX_HISTORY_MS, `the history of ${target} has not expired`);
+    check(
+      isHeld || nowMs - outdatedMs < MAX_HISTORY_MS,
+      `the history of ${target} has not expired`,
+    );
     // Each refused restore of a held snapshot would hold it for longer.
     return Math.max(sinceMs, isHeld ? promisedMs : damagedMs);
   }
@@ -119,7 +123,7 @@ export class Drills {
       check(report.failed === 0, `${command} fails for ${report.failed} items`);
       return report;
     } catch (error) {
-      if (!isOperationError(error, "FULL")) throw error;
+      if (!isOperationError(error, "FULL") && !isServiceError(error, "CLUSTER_FULL")) throw error;
       const isLarge = model.listNames(atMs).some((name) => name.startsWith(BULK));
       const isTight = isLarge || world.site.wasFull || world.site.usedRatio > MIN_REFUSING_RATIO;
       check(isTight, `${command} has room: ${error.message}`);
@@ -142,7 +146,12 @@ export class Drills {
     await this.#restoreCopy(subject, input, createdMs);
   }
 
-  async #restoreCopy(subject: Subject, input: CopyInput, expectedMs: number, preview?: RestoreView) {
+  async #restoreCopy(
+    subject: Subject,
+    input: CopyInput,
+    expectedMs: number,
+    preview?: RestoreView,
+  ) {
     const world = this.#world;
     const { kind, name } = parseTarget(input.to);
     world.trace(`drill: ${formatCommand(input)}`);
@@ -154,7 +163,11 @@ export class Drills {
       const atMs = isOtherSource ? report.usedMs : expectedMs;
       // A restored file system admits no clients.
       if (kind === "fs")
-        await world.site.run(updateFileSystem, { name, clients: ["127.0.0.1"], trustsLoopback: true });
+        await world.site.run(updateFileSystem, {
+          name,
+          clients: ["127.0.0.1"],
+          trustsLoopback: true,
+        });
       await world.expectContents(subject, atMs - TOLERANCE_MS, atMs + TOLERANCE_MS, input.to);
       world.count(input.fromBackup ? "restored backups" : "restored times");
     } else if (kind === "fs") this.#refusedAtMs.set(subject, world.nowMs);
@@ -169,17 +182,18 @@ export class Drills {
     check(report.usedMs < input.atMs + TOLERANCE_MS, `${command} uses a later state`);
   }
 
-  /** After a refused restore, the copy may not exist. The census finds what is left behind. */
+  /** After a refused restore, the copy may not exist. */
   async #removeCopy(target: string): Promise<void> {
-    const { site, trace } = this.#world;
+    const { site } = this.#world;
     const { kind, name } = parseTarget(target);
-    const tolerate = (error: unknown): void => {
-      if (!isExpected(error)) throw error;
-      trace(`cannot remove ${target}: ${error.message}`);
+    const ignoreMissing = (error: unknown): void => {
+      const isMissing =
+        isOperationError(error, "NOT_FOUND") || isServiceError(error, "BUCKET_NOT_FOUND");
+      if (!isMissing) throw error;
     };
-    if (kind === "bucket") await site.run(destroyBucket, { bucket: name }).catch(tolerate);
-    else if (kind === "volume") await site.run(removeVolume, { volume: name }).catch(tolerate);
-    else await site.run(removeFileSystem, { name }).catch(tolerate);
-    await site.run(purgeHistory, { target }).catch(tolerate);
+    if (kind === "bucket") await site.run(destroyBucket, { bucket: name }).catch(ignoreMissing);
+    else if (kind === "volume") await site.run(removeVolume, { volume: name }).catch(ignoreMissing);
+    else await site.run(removeFileSystem, { name }).catch(ignoreMissing);
+    await site.run(purgeHistory, { target }).catch(ignoreMissing);
   }
 }

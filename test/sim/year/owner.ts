@@ -12,6 +12,7 @@ import type { Incident } from "../../../admin/view/incidents.ts";
 import { randomChance } from "../../../cluster/base/prng.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { randomUuid } from "../../../cluster/runtime/machine.ts";
+import { ServiceError } from "../../../gateway/service-error.ts";
 import { withClient } from "./clients.ts";
 import { BULK, type World } from "./world.ts";
 
@@ -91,7 +92,7 @@ export class Owner {
     try {
       await this.#commands[command]?.();
     } catch (error) {
-      if (!isExpected(error)) throw error;
+      if (!isExpected(error) && !(error instanceof ServiceError)) throw error;
       trace(`owner: ${command} failed: ${error.message}`);
     }
   }

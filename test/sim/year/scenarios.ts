@@ -1,10 +1,10 @@
 /** The year as scenarios of the simulator: whole runs, and single events that are short enough for CI. */
 import "./preload.ts";
 import type { Scenario, Simulation } from "../engine/simulation.ts";
+import { restoreWithoutRoom } from "./restore-without-room.ts";
 import { Violation } from "./violation.ts";
 import { World } from "./world.ts";
 import { EVENTS, Year } from "./year.ts";
-import { restoreWithoutRoom } from "./restore-without-room.ts";
 
 /** Virtual time that is not skipped. A run has a few seconds of it for each step. */
 const MAX_ACTIVE_MS = 86_400_000;
@@ -25,7 +25,11 @@ async function live(world: World, days: number): Promise<void> {
   await (await Year.start(world)).run(days);
 }
 
-function toScenario(name: string, description: string, run: (world: World) => Promise<void>): Scenario {
+function toScenario(
+  name: string,
+  description: string,
+  run: (world: World) => Promise<void>,
+): Scenario {
   const build = (simulation: Simulation) => {
     const world = new World(simulation);
     let isDone = false;

@@ -64,6 +64,8 @@ export interface SiteOptions extends Pick<LeaderJobOptions, "sendMessage"> {
 export class Site {
   readonly cluster: InProcessCluster;
   readonly disks: SmallDisk[] = [];
+  /** In the order of their disks. */
+  readonly osds: InProcessDaemon[] = [];
   readonly monitorStore = new MeasuredStore();
   /** The machine of the users and of the owner's commands. */
   readonly machine: Machine;
@@ -146,7 +148,9 @@ export class Site {
     for (let host = 0; host < hostCount; host++) {
       const disk = new SmallDisk(`host${host}`, diskBytes, this.machine);
       const osd = osdId(this.disks.push(disk) - 1);
-      await this.cluster.addOsd(osd, () => disk).start();
+      const daemon = this.cluster.addOsd(osd, () => disk);
+      this.osds.push(daemon);
+      await daemon.start();
     }
   }
 

@@ -11,7 +11,7 @@ const MONITOR_TICK_MS = 500;
 /** The daemons run for at least this long after a skip. */
 const CATCH_UP_MS = 1_000;
 /** Much longer than a round trip, so no message is in flight after such a silence. */
-const SILENCE_MS = 10;
+const SILENCE_MS = 4;
 /** Work that takes longer is probably waiting for a daemon that is down. */
 const MAX_SETTLE_MS = 120_000;
 

@@ -6,7 +6,13 @@ import { createFileSystem } from "../../../admin/files/file-systems.ts";
 import { createRemote } from "../../../admin/s3/remotes.ts";
 import { createVolume } from "../../../admin/volumes/volumes.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { type Prng, randomBytes, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import {
+  type Prng,
+  randomBytes,
+  randomChance,
+  randomInt,
+  randomPick,
+} from "../../../cluster/base/prng.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import { NO_STREAM_FAULTS, type SimStreamNetwork } from "../engine/stream-network.ts";
@@ -196,7 +202,7 @@ export class World {
       sendMessage: async (_, { incidents }) => void this.inbox.push(...incidents),
       onBackup: (problems) => {
         this.count(problems.length > 0 ? "failed backups" : "backups");
-        for (const problem of problems) this.trace(`backup: ${problem}`);
+        this.trace(`backup: ${problems.join("; ") || "done"}`);
       },
     });
     await site.bootstrap();

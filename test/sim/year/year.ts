@@ -1,17 +1,26 @@
 /** Lets days pass, while a seed chooses what happens. See "A simulated year" in docs/internals/simulation.md. */
 import { restoreBackup } from "../../../admin/backup/restore.ts";
 import { checkData } from "../../../admin/check/operations.ts";
-import { restore } from "../../../admin/restore/operations.ts";
-import { check, checkNone, Violation } from "./violation.ts";
 import { listAllSubjects } from "../../../admin/history/providers.ts";
+import { restore } from "../../../admin/restore/operations.ts";
 import { openIndex } from "../../../admin/s3/gateway.ts";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { forkPrng, type Prng, randomChance, randomFloat, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import {
+  forkPrng,
+  type Prng,
+  randomChance,
+  randomFloat,
+  randomPick,
+  randomShuffle,
+} from "../../../cluster/base/prng.ts";
 import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
 import { listOversizedTables } from "./census.ts";
-import { withClient } from "./clients.ts";
+import { type Client, withClient } from "./clients.ts";
 import { Drills, TOLERANCE_MS } from "./drills.ts";
 import { deleteBulk, Owner, SILENT_CHECK } from "./owner.ts";
+import { check, checkNone, Violation } from "./violation.ts";
 import { BACKUP_TARGET, BULK, type Subject, type World } from "./world.ts";
 
 const STEP_HOURS = [1, 11] as const;
@@ -27,10 +36,15 @@ const MAX_REMOTE_MS = 100 * DAY_MS;
 /** An alert's delays count at most this much of each step. */
 const ALERT_STEP_MS = 25_000;
 const BULK_BYTES = 512 << 10;
+const FILL_RATIO_PER_STEP = 0.08;
+/** The disks are so small that faster writes would fill them between two reports of their OSDs. */
+const SLOW_WRITE_MS = 1_000;
+/** The usual workload stays below this utilization. */
+const FREED_RATIO = 0.6;
 
 const randomReal = (prng: Prng, min: number, max: number) => min + randomFloat(prng) * (max - min);
 
-export const EVENTS = ["growth", "lost capacity", "lost shard", "ransomware"] as const;
+export const EVENTS = ["growth", "full disk", "lost capacity", "lost shard", "ransomware"] as const;
 export type YearEvent = (typeof EVENTS)[number];
 
 export class Year {
@@ -91,6 +105,7 @@ export class Year {
     this.#world.trace(`=== ${event}`);
     this.#world.count(event);
     if (event === "growth") await this.#grow();
+    else if (event === "full disk") await this.#stopFullDisk();
     else if (event === "lost capacity") await this.#loseCapacity();
     else if (event === "lost shard") await this.#loseShard();
     else await this.#encrypt();
@@ -167,19 +182,61 @@ export class Year {
   async #grow(): Promise<void> {
     const world = this.#world;
     const subject = randomPick(this.#prng, [world.share, world.logs]);
-    const ratio = randomReal(this.#prng, 0.9, 0.92);
     this.#owner.awayUntilMs = Infinity;
-    while (world.site.usedRatio < ratio) {
-      await withClient(world.site, subject.target, async (client) => {
-        const stepRatio = Math.min(ratio, world.site.usedRatio + 0.08);
-        while (world.site.usedRatio < stepRatio)
-          await world.change(subject, client, BULK + this.#bulkTimes.push(world.nowMs), BULK_BYTES);
-      });
-      await this.#step();
-    }
+    await this.#fill(subject, randomReal(this.#prng, 0.9, 0.92));
     await this.#live(12);
     for (const each of world.subjects) await this.#drills.run(each);
     this.#owner.awayUntilMs = 0;
+  }
+
+  /**
+   * Users fill the cluster, an OSD stops, and the users delete their data. When the OSD returns, its
+   * disk is still full, and must free itself without the owner (invariant O25).
+   */
+  async #stopFullDisk(): Promise<void> {
+    const world = this.#world;
+    const { site } = world;
+    const subject = randomPick(this.#prng, [world.share, world.logs]);
+    this.#owner.awayUntilMs = Infinity;
+    await this.#fill(subject, 0.9);
+    const refusedCount = world.counts.get("refused writes");
+    await withClient(site, subject.target, async (client) => {
+      while (world.counts.get("refused writes") === refusedCount) {
+        await this.#writeBulk(subject, client);
+        await world.time.wait(SLOW_WRITE_MS);
+      }
+    });
+    const index = site.disks.findIndex(({ usedRatio }) => usedRatio === site.usedRatio);
+    const osd = assertDefined(site.osds[index], "the fullest OSD");
+    const others = site.disks.toSpliced(index, 1);
+    world.trace(`${osd.name} stops`);
+    await osd.stop();
+    await deleteBulk(world);
+    await this.#liveUntil("the deleted data expires", async () =>
+      others.every(({ usedRatio }) => usedRatio < FREED_RATIO),
+    );
+    world.trace(`${osd.name} returns`);
+    await site.resume([osd]);
+    await this.#liveUntil("the disk frees itself", async () => site.usedRatio < FREED_RATIO);
+    await this.#expectCalm();
+    this.#owner.awayUntilMs = 0;
+  }
+
+  /** Writes large items over some steps, until the fullest disk has reached the ratio. */
+  async #fill(subject: Subject, ratio: number): Promise<void> {
+    const { site } = this.#world;
+    while (site.usedRatio < ratio) {
+      await withClient(site, subject.target, async (client) => {
+        const stepRatio = Math.min(ratio, site.usedRatio + FILL_RATIO_PER_STEP);
+        while (site.usedRatio < stepRatio) await this.#writeBulk(subject, client);
+      });
+      await this.#step();
+    }
+  }
+
+  async #writeBulk(subject: Subject, client: Client): Promise<void> {
+    const count = this.#bulkTimes.push(this.#world.nowMs);
+    await this.#world.change(subject, client, `${BULK}${count}`, BULK_BYTES);
   }
 
   /** Another program fills a disk for a while. */
@@ -202,12 +259,8 @@ export class Year {
       const bucket = await buckets.get({ tenant: "", name: "photos" });
       const [history] = await listAllSubjects(context, "bucket", "photos");
       this.#orphanBytes += (await buckets.usage(bucket)).bytes + (history?.bytes ?? 0);
-      const pool = pools.index;
-      const prefix = `index.${bucket.id}.`;
-      let object: string | undefined;
-      for await (const page of client.list(pool))
-        object ??= page.find(({ name }) => name.startsWith(prefix))?.name;
-      await client.operate({ pool, object: assertDefined(object, "the shard") }, [{ type: "remove" }]);
+      const object = await findObject(client, pools.index, `index.${bucket.id}.`);
+      await client.operate({ pool: pools.index, object }, [{ type: "remove" }]);
     });
     photos.isAbandoned = true;
     const alertCount = world.counts.get("alert loss");
@@ -294,5 +347,13 @@ export class Year {
       );
     const { isComplete, damaged, losses = [] } = await world.site.run(checkData, {}, SILENT_CHECK);
     check(isComplete && damaged === 0 && losses.length === 0, "the restored cluster is damaged");
+  }
+}
+
+async function findObject(client: ClusterClient, pool: PoolId, prefix: string): Promise<string> {
+  for (let page = await client.list(pool); ; ) {
+    const found = page.objects.find(({ name }) => name.startsWith(prefix));
+    if (found !== undefined) return found.name;
+    page = await client.list(pool, { cursor: assertDefined(page.cursor, `an object ${prefix}*`) });
   }
 }
