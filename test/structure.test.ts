@@ -202,6 +202,7 @@ const PORTABLE_ROOTS = [
   "controller/daemon/start-controller.ts",
   "osd/daemon/start-osd.ts",
   "client/cluster-client.ts",
+  "agent/testing/in-process-cluster.ts",
 ];
 
 /** What that code may load. None of these reaches files or sockets, or is a native module. */

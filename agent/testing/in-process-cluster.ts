@@ -8,6 +8,7 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import type { DaemonOptions } from "../../cluster/coordination/daemon-session.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
@@ -34,6 +35,7 @@ import type { OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { type StartedOsd, startOsd, waitUntilUp } from "../../osd/daemon/start-osd.ts";
 import { KillableMachine } from "./killable-machine.ts";
 
+/** The data directory in the configuration of a monitor that has no files. */
 export const UNUSED_PATH = "/nowhere";
 const POLL_INTERVAL_MS = 5;
 const MONITOR_MEMORY_BYTES = 256 << 20;
@@ -65,7 +67,10 @@ export interface InProcessClusterOptions {
 export interface RunContext extends DaemonOptions {
   readonly machine: KillableMachine;
   readonly version: string;
-  /** Registers what the operating system would release if the daemon were killed. */
+  /**
+   * Registers what the operating system would release when the process ends. It also runs after a
+   * graceful stop, so `release` must be idempotent.
+   */
   onKill(release: () => Promise<void>): void;
 }
 
@@ -80,9 +85,9 @@ export class InProcessCluster {
     this.#options = options;
   }
 
-  /** The connect string of the monitors that have ever started. */
+  /** The connect string of the monitors that have ever started, in the order they were added. */
   get coordinator(): string {
-    return [...this.#monitorAddresses.values()].join(",");
+    return this.#daemons.flatMap(({ name }) => this.#monitorAddresses.get(name) ?? []).join(",");
   }
 
   get daemons(): readonly InProcessDaemon[] {
@@ -99,7 +104,7 @@ export class InProcessCluster {
     });
   }
 
-  /** Adds a controller. Its start resolves when it is the active one, so a cluster has only one. */
+  /** Adds a controller. Its start resolves only when it is the active one. */
   addController(
     name: string,
     options: Pick<StartControllerOptions, "startLeaderJob"> = {},
@@ -175,9 +180,9 @@ export class InProcessCluster {
       log: logOf?.(name) ?? SILENT_LOG,
       createMachine: () => machineOf(name),
       onFailure,
-      starter: (run) => {
+      starter: async (run) => {
         const session = { coordinator: this.coordinator, keyring, sessionTimeoutMs };
-        return starter({ ...run, ...session, version: RELEASE });
+        return await starter({ ...run, ...session, version: RELEASE });
       },
     });
     this.#daemons.push(daemon);
@@ -203,12 +208,21 @@ interface InProcessDaemonOptions<Started> {
   onFailure(error: unknown): void;
 }
 
+interface CurrentRun<Started> {
+  readonly run: Run;
+  readonly releases: (() => Promise<void>)[];
+  readonly killed: Latch;
+  started?: Started;
+}
+
 /** A daemon that can be started any number of times. */
 export class InProcessDaemon<Started = unknown> {
   readonly kind: DaemonKind;
   readonly name: string;
   readonly #options: InProcessDaemonOptions<Started>;
-  #current: { run: Run; releases: (() => Promise<void>)[]; started?: Started } | undefined;
+  #current: CurrentRun<Started> | undefined;
+  /** Resolves when the run that ended last has released its resources. */
+  #released: Promise<void> = Promise.resolve();
 
   constructor(options: InProcessDaemonOptions<Started>) {
     this.kind = options.kind;
@@ -226,57 +240,74 @@ export class InProcessDaemon<Started = unknown> {
     return this.#current?.started;
   }
 
-  /** Rejects with INTERRUPTED if the daemon is stopped or killed first. */
+  /**
+   * Rejects with INTERRUPTED if the daemon is stopped or killed first. A daemon that fails to start
+   * is stopped.
+   */
   async start(): Promise<Started> {
-    const { log, createMachine, starter, onFailure } = this.#options;
     assert(this.#current === undefined, `${this.name} is already running`);
-    const machine = new KillableMachine(createMachine());
-    const releases: (() => Promise<void>)[] = [];
-    const run: Run = {
-      machine,
-      log,
-      shutdown: new Shutdown(log),
-      fail: (error) => {
-        if (this.#current?.run !== run) return;
-        void this.kill();
-        onFailure(error);
-      },
-      onKill: (release) => {
-        if (machine.killed.aborted) release().catch(onFailure);
-        else releases.push(release);
-      },
-    };
-    this.#current = { run, releases };
-    const current = this.#current;
-    current.started = await this.#unlessKilled(machine, starter(run));
-    return current.started;
+    const current = this.#createRun();
+    this.#current = current;
+    // The promises of a killed daemon never settle.
+    const interrupted = current.killed.released.then(() => {
+      throw new ClusterError("INTERRUPTED", `${this.name} was stopped during startup`);
+    });
+    try {
+      current.started = await Promise.race([interrupted, this.#options.starter(current.run)]);
+      return current.started;
+    } catch (error) {
+      if (this.#current === current) await this.stop();
+      throw error;
+    }
   }
 
   /** Shuts the daemon down, like SIGTERM. */
   async stop(): Promise<void> {
     const current = this.#current;
-    this.#current = undefined;
-    await current?.run.shutdown.close().catch(this.#options.onFailure);
-    await current?.run.machine.kill();
+    if (current !== undefined) {
+      const { run, killed } = current;
+      await Promise.race([run.shutdown.close().catch(run.fail), killed.released]);
+      this.#end(current);
+    }
+    await this.#released;
   }
 
   /** Ends the daemon at once, like SIGKILL. */
   async kill(): Promise<void> {
-    const current = this.#current;
-    this.#current = undefined;
-    if (current === undefined) return;
-    await current.run.machine.kill();
-    for (const release of current.releases) await release().catch(this.#options.onFailure);
+    if (this.#current !== undefined) this.#end(this.#current);
+    await this.#released;
   }
 
-  /** The promises of a killed daemon never settle. */
-  #unlessKilled<T>({ killed }: KillableMachine, starting: Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => {
-      killed.addEventListener("abort", () => {
-        reject(new ClusterError("INTERRUPTED", `${this.name} was stopped during startup`));
-      });
-      starting.then(resolve, reject);
-    });
+  #createRun(): CurrentRun<Started> {
+    const { log, createMachine, onFailure } = this.#options;
+    const run: Run = {
+      machine: new KillableMachine(createMachine()),
+      log,
+      shutdown: new Shutdown(log),
+      fail: (error) => {
+        if (current.killed.isReleased) return;
+        this.#end(current);
+        onFailure(error);
+      },
+      onKill: (release) => {
+        if (current.killed.isReleased) release().catch(onFailure);
+        else current.releases.push(release);
+      },
+    };
+    const current: CurrentRun<Started> = { run, releases: [], killed: new Latch() };
+    return current;
+  }
+
+  #end(current: CurrentRun<Started>): void {
+    if (current.killed.isReleased) return;
+    current.killed.release();
+    this.#current = undefined;
+    this.#released = this.#release(current);
+  }
+
+  async #release({ run, releases }: CurrentRun<Started>): Promise<void> {
+    await run.machine.kill();
+    for (const release of releases) await release().catch(this.#options.onFailure);
   }
 }
 

@@ -122,6 +122,10 @@ class TrackedStream implements ByteStream {
     });
   }
 
+  limitTlsWrites(): void {
+    this.#stream.limitTlsWrites?.();
+  }
+
   write(chunks: readonly Uint8Array[], onSent?: () => void): void {
     this.#stream.write(chunks, onSent);
   }

@@ -5,12 +5,10 @@ import { join, resolve } from "node:path";
 import { readKeyring } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { configError } from "../../cluster/base/error.ts";
-import { MemoryStore } from "../../cluster/kv/memory-store.ts";
-import type { KvStore } from "../../cluster/kv/store.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import { identifyMember, parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
-import { readMonitorConfig } from "../../monitor/daemon/monitor-process.ts";
-import type { MonitorConfig } from "../../monitor/daemon/start-monitor.ts";
+import { readMonitorConfig, runMonitor } from "../../monitor/daemon/monitor-process.ts";
+import type { MonitorConfig, StartedMonitor } from "../../monitor/daemon/start-monitor.ts";
 import { directoryDisk } from "../../osd/daemon/directory-disk.ts";
 import { memoryDisk, type OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { addressOf, formatZooCfg } from "../layout/daemons.ts";
@@ -20,8 +18,12 @@ import { lockDirectory } from "../layout/lock.ts";
 import { assignPorts } from "../layout/preflight.ts";
 import { newLayout } from "../local/local-layout.ts";
 import { prepareDirectory } from "../local/prepare-directory.ts";
-
-const UNUSED_PATH = "/nowhere";
+import {
+  memoryMonitor,
+  type Starter,
+  standaloneMonitorConfig,
+  UNUSED_PATH,
+} from "./in-process-cluster.ts";
 
 const OSDS = 3;
 
@@ -32,7 +34,7 @@ interface Counts {
 
 interface MonitorStorage {
   readonly config: MonitorConfig;
-  readonly store?: KvStore;
+  readonly starter: Starter<StartedMonitor>;
 }
 
 export interface ClusterStorage {
@@ -55,12 +57,12 @@ export async function createMemoryStorage({
   const layout = newLayout(randomUUID(), { monitors, osds, port: 0 });
   const configs =
     monitors === 1
-      ? [standaloneConfig()]
+      ? [standaloneMonitorConfig(LOOPBACK)]
       : embeddedMonitorConfigs({ ...layout, ports: (await assignPorts(layout.ports)).ports });
   return {
     layout,
     keyring: new Keyring(randomBytes(CLUSTER_KEY_SIZE)),
-    monitors: configs.map((config) => ({ config, store: new MemoryStore() })),
+    monitors: configs.map((config) => ({ config, starter: memoryMonitor(config) })),
     listen: `${LOOPBACK}:0`,
     diskOf: createMemoryDisk,
   };
@@ -68,13 +70,6 @@ export async function createMemoryStorage({
 
 export function createMemoryDisk(name: string): OsdDisk {
   return memoryDisk(name, { uuid: randomUUID(), totalBytes: totalmem() });
-}
-
-/** A standalone monitor has no peers, so it can bind any free port. */
-function standaloneConfig(): MonitorConfig {
-  const text = `dataDir=${UNUSED_PATH}\nclientPort=2181\n`;
-  const cfg = parseZooCfg({ path: UNUSED_PATH, text });
-  return { cfg, member: { id: 1, client: { host: LOOPBACK, port: 0 } } };
 }
 
 /** The layout's ports must be assigned, because each monitor's configuration lists its peers. */
@@ -122,7 +117,10 @@ async function lockAndOpen(
   return {
     layout,
     keyring: await readKeyring(keyPath(directory), { mode: "auto", coordinator: "verified" }),
-    monitors: (await Promise.all(configs)).map((config) => ({ config })),
+    monitors: (await Promise.all(configs)).map((config) => ({
+      config,
+      starter: (context) => runMonitor({ ...context, config }),
+    })),
     listen: addressOf(layout, "gateway.1"),
     diskOf: (osd) => directoryDisk(join(directory, osd)),
     isReused: existing !== undefined,

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { LocalDaemons, whyNotClean } from "../../../agent/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../../agent/testing/storage.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { PgRegistry } from "../../../osd/daemon/pg-registry.ts";
@@ -20,6 +21,26 @@ test("start rejects if an OSD cannot open its disk", async () => {
   const daemons = await daemonsOn((disk) => ({ ...disk, open }));
   await expect(daemons.start(REGION)).rejects.toThrow("no disk");
   await daemons.stop();
+});
+
+test("start and stop reject if a monitor fails while it waits for a quorum", async () => {
+  const storage = await createMemoryStorage({ osds: 1, monitors: 3 });
+  const { config, starter } = assertDefined(storage.monitors[0], "a monitor");
+  const failure = new Error("it broke");
+  let isClosed = false;
+  const failing: typeof starter = async (context) => {
+    const started = await starter(context);
+    const close = () => {
+      isClosed = true;
+    };
+    context.shutdown.register({ name: "files", phase: "close stores", close });
+    context.fail(failure);
+    return started;
+  };
+  const daemons = new LocalDaemons({ ...storage, monitors: [{ config, starter: failing }] });
+  await expect(daemons.start(REGION)).rejects.toBe(failure);
+  await expect(daemons.stop()).rejects.toBe(failure);
+  expect(isClosed).toBe(true);
 });
 
 test("a fatal OSD error is reported by waitForClean and stop", async () => {
