@@ -36,12 +36,9 @@ async function start() {
   await run("config set global default-history 7d");
   const [alice, vault] = [await json("user create alice"), await json("user create vault")];
   const server = { listen: ANY_PORT, http: undefined, host: "h0", domains: [], publicUrls: [] };
-  const { address } = await runGateway({
-    ...cluster.daemonOptions(),
-    ...server,
-    region,
-    dayMs: DAY_MS,
-  });
+  const { address } = await cluster.startService("gateway", (context) =>
+    runGateway({ ...context, ...server, region, dayMs: DAY_MS }),
+  );
   const endpoint = `http://${address}`;
   const connect = ({ accessKey: accessKeyId, secretKey: secretAccessKey }: typeof alice) => {
     const credentials = { accessKeyId, secretAccessKey };

@@ -49,8 +49,12 @@ async function start() {
     await json(`pool create ${pool} 1 --size 1 --yes --application s3`);
   for (const pool of ["volumes", "filesystems"]) await json(`pool create ${pool} 1 --size 1 --yes`);
   const options = { domains: [], publicUrls: [], region, dayMs: 86_400_000 };
-  const gateway = await runGateway({ ...cluster.daemonOptions(), ...SERVER, ...options });
-  const nfs = await runNfsServer({ ...cluster.daemonOptions(), ...SERVER });
+  const gateway = await cluster.startService("gateway", (context) =>
+    runGateway({ ...context, ...SERVER, ...options }),
+  );
+  const nfs = await cluster.startService("nfs", (context) =>
+    runNfsServer({ ...context, ...SERVER }),
+  );
   await skipTime(10_000);
   const { accessKey, secretKey } = await json("user create alice");
   const endpoint = `http://${gateway.address}`;

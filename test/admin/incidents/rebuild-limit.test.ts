@@ -1,15 +1,12 @@
 import { expect, test, vi } from "vitest";
-import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { readRebuildLimit } from "../../../cluster/coordination/rebuild-limit.ts";
 import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election.ts";
-import { runController } from "../../../controller/daemon/controller-process.ts";
-import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
+import { FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
-import { NO_SCHEDULED_BACKUPS } from "../daemon/leader-job-options.ts";
 
 const GIB = 2 ** 30;
 
@@ -41,18 +38,13 @@ test("the rebuild limit is shown, and announced once", async () => {
   expect(status.incidents).toEqual([]);
   expect([await leave(GIB), await leave(1 << 16)]).toEqual([1, 1]);
 
-  const { controller } = await runController({
-    ...cluster.daemonOptions(),
-    name: "b",
-    listen: ANY_PORT,
-    startLeaderJob: (context) => new LeaderJobs(context, NO_SCHEDULED_BACKUPS),
-  });
+  const takeover = cluster.startController("b");
   await waitFor(
     "both are candidates",
     async () => (await client.exists(PATHS.controller))?.numChildren === 2,
   );
   await client.delete((await currentLeader(client, PATHS.controller))?.path ?? "");
-  await waitFor("the other controller is active", () => controller.isLeading);
+  await takeover;
   expect(await leave(1 << 17)).toBe(1);
 
   await leave(GIB);

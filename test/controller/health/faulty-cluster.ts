@@ -9,31 +9,33 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, vi } from "vitest";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
-import { KillableMachine } from "../../../agent/testing/killable-machine.ts";
-import { createMemoryDisk, createMemoryStorage } from "../../../agent/testing/storage.ts";
+import {
+  InProcessCluster,
+  type InProcessDaemon,
+  type Starter,
+} from "../../../agent/testing/in-process-cluster.ts";
+import {
+  type ClusterStorage,
+  createMemoryDisk,
+  createMemoryStorage,
+} from "../../../agent/testing/storage.ts";
 import { requirePool } from "../../../cli/commands/pool/pool-list.ts";
 import { withOsds } from "../../../cli/connect/controller.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { loadConfig } from "../../../cluster/config/config.ts";
 import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { RELEASE } from "../../../cluster/map/build.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import type { Machine } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
-import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { runController } from "../../../controller/daemon/controller-process.ts";
-import { runMonitor } from "../../../monitor/daemon/monitor-process.ts";
-import type { MonitorConfig } from "../../../monitor/daemon/start-monitor.ts";
-import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { runOsd } from "../../../osd/daemon/osd-process.ts";
+import type { StartedMonitor } from "../../../monitor/daemon/start-monitor.ts";
+import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
+import type { StartedOsd } from "../../../osd/daemon/start-osd.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { NO_SCHEDULED_BACKUPS } from "../../admin/daemon/leader-job-options.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
@@ -43,7 +45,9 @@ import { freePorts } from "../../harness/free-ports.ts";
 import { GatedNetwork } from "../../harness/gated-network.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
-export const ANY_PORT = "127.0.0.1:0";
+const IP = "127.0.0.1";
+export const ANY_PORT = `${IP}:0`;
+const SESSION_TIMEOUT_MS = 10_000;
 const DISK_BYTES = 100 * 2 ** 30;
 /** Time skipped per event loop iteration, which is also the latency of a message. */
 const STEP_MS = 20;
@@ -67,49 +71,36 @@ export class FaultyOsd {
   fileRepairCount = 0;
   store!: ObjectStore;
   address = "";
-  readonly #id: number;
+  readonly machine: Machine = {
+    ...REAL_MACHINE,
+    clock: { ...realClock, wallMs: () => Date.now() + this.clockSkewMs },
+    network: {
+      listen: tcpNetwork.listen,
+      connect: (address, signal) => this.#route(address).connect(address, signal),
+    },
+  };
+  readonly daemon: InProcessDaemon<StartedOsd>;
   readonly #cluster: FaultyCluster;
-  #machine: KillableMachine | undefined;
+  #version: string | undefined;
 
   constructor(id: number, cluster: FaultyCluster) {
-    this.#id = id;
     this.host = `h${id}`;
     this.#cluster = cluster;
-  }
-
-  async start(version = RELEASE): Promise<void> {
-    const machine = new KillableMachine({
-      ...REAL_MACHINE,
-      clock: { ...realClock, wallMs: () => Date.now() + this.clockSkewMs },
-      network: {
-        listen: tcpNetwork.listen,
-        connect: (address, signal) => this.#route(address).connect(address, signal),
-      },
-    });
-    this.#machine = machine;
-    const options = this.#cluster.daemonOptions();
-    const running = await runOsd({
-      ...options,
-      shutdown: new Shutdown(SILENT_LOG),
-      fail: (error) => machine.killed.aborted || options.fail(error),
-      machine,
-      version,
-      disk: {
-        ...this.disk,
-        open: async (identity) => this.#attach(await this.disk.open(identity)),
-      },
-      osd: osdId(this.#id),
+    const open: OsdDisk["open"] = async (identity) => this.#attach(await this.disk.open(identity));
+    this.daemon = cluster.inProcess.addOsd(osdId(id), () => ({
+      disk: { ...this.disk, open },
       host: this.host,
-      deviceClass: "",
-      listen: ANY_PORT,
-      heartbeatListen: ANY_PORT,
-      config: loadConfig(osdConfig, {}),
-    });
-    this.address = running.address;
+      version: this.#version,
+    }));
   }
 
-  async kill(): Promise<void> {
-    await this.#machine?.kill();
+  async start(version?: string): Promise<void> {
+    this.#version = version;
+    this.address = (await this.daemon.start()).address;
+  }
+
+  kill(): Promise<void> {
+    return this.daemon.kill();
   }
 
   async restart(version?: string): Promise<void> {
@@ -134,23 +125,31 @@ export class FaultyOsd {
   }
 }
 
-interface Monitor {
-  readonly config: MonitorConfig;
-  store?: MemoryStore;
-  shutdown?: Shutdown;
-}
-
 export class FaultyCluster {
   readonly machine = REAL_MACHINE;
   readonly osds: FaultyOsd[] = [];
-  monitors: Monitor[] = [];
+  readonly monitors: InProcessDaemon<StartedMonitor>[];
+  readonly inProcess: InProcessCluster;
+  readonly keyring: Keyring;
   coordinator = "";
   client!: ZooKeeperClient;
-  keyring!: Keyring;
-  readonly #shutdowns: Shutdown[] = [];
-  readonly #monitorShutdowns: Shutdown[] = [];
   readonly #failures: unknown[] = [];
   #lastCommand: Promise<unknown> = Promise.resolve();
+
+  private constructor({ keyring, monitors }: ClusterStorage) {
+    this.keyring = keyring;
+    this.inProcess = new InProcessCluster({
+      keyring,
+      sessionTimeoutMs: SESSION_TIMEOUT_MS,
+      ip: IP,
+      machineOf: (name) =>
+        this.osds.find(({ daemon }) => daemon.name === name)?.machine ?? REAL_MACHINE,
+      onFailure: (error) => this.#failures.push(error),
+    });
+    this.monitors = monitors.map(({ config, starter }) =>
+      this.inProcess.addMonitor(`mon.${config.member.id}`, starter),
+    );
+  }
 
   /** The cluster stops when the test ends. */
   static async start(osds: number, monitors: 1 | 3 = 1): Promise<FaultyCluster> {
@@ -166,76 +165,58 @@ export class FaultyCluster {
       shouldAdvanceTime: true,
       advanceTimeDelta: 5,
     });
-    const cluster = new FaultyCluster();
+    const storage = await createMemoryStorage({ monitors });
+    const cluster = new FaultyCluster(storage);
     const directory = await mkdtemp(join(tmpdir(), "kelp-health-"));
     onTestFinished(() => rm(directory, { recursive: true }));
     onTestFinished(() => cluster.#stop());
-    await cluster.#start(monitors, join(directory, "key"));
+    await cluster.#start(storage.layout.cluster, join(directory, "key"));
     await Promise.all(Array.from({ length: osds }, () => cluster.addOsd()));
     return cluster;
   }
 
-  async #start(monitors: 1 | 3, keyFile: string): Promise<void> {
-    const storage = await createMemoryStorage({ monitors });
-    this.keyring = storage.keyring;
-    this.monitors = storage.monitors.map(({ config }) => ({ config }));
-    this.coordinator = (await Promise.all(this.monitors.map(this.startMonitor))).join(",");
-    await writeFile(keyFile, this.keyring.exportClusterKeys(), { mode: 0o600 });
-    vi.stubEnv("KELP_COORDINATOR", this.coordinator);
+  async #start(id: string, keyFile: string): Promise<void> {
+    await this.inProcess.start();
+    this.coordinator = this.inProcess.coordinator;
+    const { coordinator, keyring } = this;
+    await writeFile(keyFile, keyring.exportClusterKeys(), { mode: 0o600 });
+    vi.stubEnv("KELP_COORDINATOR", coordinator);
     vi.stubEnv("KELP_KEY_FILE", keyFile);
-    const options = this.daemonOptions();
-    this.client = openCoordinator({ ...options, ...REAL_MACHINE });
-    options.shutdown.register({ name: "client", phase: "drain", close: () => this.client.close() });
-    await initCluster(this.client, { id: storage.layout.cluster, wallMs: Date.now() });
+    const session = { coordinator, keyring, sessionTimeoutMs: SESSION_TIMEOUT_MS };
+    this.client = openCoordinator({ ...session, ...REAL_MACHINE });
+    await initCluster(this.client, { id, wallMs: Date.now() });
     await this.run("config set controller balancer off");
-    const { controller } = await runController({
-      ...this.daemonOptions(),
-      name: "a",
-      listen: ANY_PORT,
-      startLeaderJob: (context) => new LeaderJobs(context, NO_SCHEDULED_BACKUPS),
-    });
-    await waitFor("the controller is active", () => controller.isLeading);
+    await this.startController("a");
   }
 
   async #stop(): Promise<void> {
-    const failures = [...this.#failures];
+    const { daemons } = this.inProcess;
     try {
-      for (const shutdown of [...this.#monitorShutdowns, ...this.#shutdowns].reverse())
-        await shutdown.close();
+      // Agents use the client until they have stopped.
+      for (const daemon of daemons.toReversed()) if (daemon.kind === "service") await daemon.stop();
+      await this.client?.close();
+      // An OSD with a stalled disk or a closed network cannot stop gracefully.
+      for (const daemon of daemons) if (daemon.kind === "osd") await daemon.kill();
+      await this.inProcess.stop();
     } finally {
-      for (const osd of this.osds) await osd.kill();
       vi.useRealTimers();
       vi.unstubAllEnvs();
       vi.restoreAllMocks();
     }
-    expect(failures).toEqual([]);
+    expect(this.#failures).toEqual([]);
   }
 
-  daemonOptions(shutdowns = this.#shutdowns) {
-    const shutdown = new Shutdown(SILENT_LOG);
-    shutdowns.push(shutdown);
-    return {
-      machine: REAL_MACHINE,
-      coordinator: this.coordinator,
-      keyring: this.keyring,
-      sessionTimeoutMs: 10_000,
-      version: RELEASE,
-      log: SILENT_LOG,
-      shutdown,
-      fail: (error: unknown) => void this.#failures.push(error),
-    };
+  /** Resolves when the new controller is the active one. */
+  async startController(name: string): Promise<void> {
+    const controller = this.inProcess.addController(name, {
+      startLeaderJob: (context) => new LeaderJobs(context, NO_SCHEDULED_BACKUPS),
+    });
+    await controller.start();
   }
 
-  /** Returns the monitor's client address. */
-  readonly startMonitor = async (entry: Monitor): Promise<string> => {
-    // A restarted monitor must still outlive its clients.
-    const options = this.daemonOptions(this.#monitorShutdowns);
-    entry.shutdown = options.shutdown;
-    entry.store = new MemoryStore(entry.store);
-    const { monitor, clientAddress } = await runMonitor({ ...options, ...entry });
-    await waitFor("the monitor serves", () => monitor.whyNotServing === undefined);
-    return clientAddress;
-  };
+  startService<Started>(name: string, starter: Starter<Started>): Promise<Started> {
+    return this.inProcess.addService(name, starter).start();
+  }
 
   readonly addOsd = (host?: string): Promise<void> => {
     const osd = new FaultyOsd(this.osds.length, this);
@@ -257,9 +238,10 @@ export class FaultyCluster {
         waitForStartup: async (name) => void (await (find(name)?.start() ?? this.addOsd())),
       },
     );
-    const { shutdown } = this.daemonOptions();
-    shutdown.register({ name: "agent", phase: "drain", close: () => agent.close() });
-    agent.register(this.client);
+    await this.startService("agent", async ({ shutdown }) => {
+      shutdown.register({ name: "agent", phase: "drain", close: () => agent.close() });
+      agent.register(this.client);
+    });
     await waitFor("the agent registers", async () => (await readAgents(this.client)).size > 0);
   };
 

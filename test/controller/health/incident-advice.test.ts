@@ -255,15 +255,15 @@ test("a host is in maintenance", async () => {
 });
 
 test("the monitors have no quorum", async () => {
-  const { monitors, startMonitor, verify } = await start(3, { monitors: 3 });
+  const { monitors, verify } = await start(3, { monitors: 3 });
   const stopped = monitors.slice(1);
-  for (const { shutdown } of stopped) await shutdown?.close();
+  for (const monitor of stopped) await monitor.stop();
   // Both commands print their findings before they fail.
   const kelp = async (...args: string[]) => (await runInProcess(args)).out;
   await followIncident(kelp, "quorum", "kelp monitor ls", {
     async finish(output) {
       expect(output.match(/connection refused/g)).toHaveLength(2);
-      await Promise.all(stopped.map(startMonitor));
+      await Promise.all(stopped.map((monitor) => monitor.start()));
       await skipTime(30_000);
     },
     verify,

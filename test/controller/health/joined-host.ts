@@ -6,6 +6,7 @@ import { queryDisks } from "../../../admin/cluster/disks.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
+import type { RunContext } from "../../../agent/testing/in-process-cluster.ts";
 import { createMemoryDisk } from "../../../agent/testing/storage.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
@@ -60,33 +61,36 @@ export async function joinHost(cluster: FaultyCluster) {
     return undefined;
   };
 
-  const options = cluster.daemonOptions();
   const ignore = () => {};
-  const agent = new HostAgent({
-    ...options,
-    directory,
-    layout: {
-      format: LAYOUT_FORMAT,
-      cluster: clusterId,
-      address,
-      tls: true,
-      ports: {},
-      member: { id: 1, name, hasClusterKey: false, coordinator },
-      daemons: [{ name: "osd.0", host: name, disk }],
-    },
-    supervisor: {
-      run: ignore,
-      stop: kill,
-      kill,
-      waitForStartup,
-      isRunning: (daemon) => running.has(daemon),
-    },
-    notify: ignore,
-    restart: ignore,
-    shutdown: () => expect.unreachable("the host was stopped"),
+  const createAgent = (context: RunContext) =>
+    new HostAgent({
+      ...context,
+      directory,
+      layout: {
+        format: LAYOUT_FORMAT,
+        cluster: clusterId,
+        address,
+        tls: true,
+        ports: {},
+        member: { id: 1, name, hasClusterKey: false, coordinator },
+        daemons: [{ name: "osd.0", host: name, disk }],
+      },
+      supervisor: {
+        run: ignore,
+        stop: kill,
+        kill,
+        waitForStartup,
+        isRunning: (daemon) => running.has(daemon),
+      },
+      notify: ignore,
+      restart: ignore,
+      shutdown: () => expect.unreachable("the host was stopped"),
+    });
+  await cluster.startService("agent", async (context) => {
+    const agent = createAgent(context);
+    await agent.listen();
+    context.shutdown.register({ name: "agent", phase: "drain", close: () => agent.close() });
   });
-  await agent.listen();
-  options.shutdown.register({ name: "agent", phase: "drain", close: () => agent.close() });
   await ensurePath(client, HOSTS_PATH);
   const fields = { address, stores: [uuid], secretHash: name, isLeaving: false };
   await createHost(client, name, { ...fields, roles: ["osd"] }, await readHostTotals(client));

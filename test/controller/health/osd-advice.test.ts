@@ -58,12 +58,13 @@ function stall<Name extends string>(
 
 describe("monitors", () => {
   test("one is stopped", async () => {
-    const { kelp, monitors, startMonitor } = await FaultyCluster.start(0, 3);
+    const { kelp, monitors } = await FaultyCluster.start(0, 3);
     const monitor = assertDefined(monitors[2], "a monitor");
-    await monitor.shutdown?.close();
+    const { clientAddress } = assertDefined(monitor.started, "a started monitor");
+    await monitor.stop();
     await followAdvice(kelp, "MON_DOWN", {
-      shows: new RegExp(`:${monitor.config.member.client?.port} +connection refused`),
-      fix: () => startMonitor(monitor),
+      shows: new RegExp(`${clientAddress} +connection refused`),
+      fix: () => monitor.start(),
     });
   });
 

@@ -27,7 +27,9 @@ async function startGateway(cluster: FaultyCluster, dayMs = 100_000, options = S
   for (const pool of Object.values(GATEWAY_POOL_NAMES))
     await cluster.run(`pool create ${pool} ${options} --application s3`);
   const settings = { domains: [], publicUrls: [], region, dayMs };
-  return await runGateway({ ...cluster.daemonOptions(), ...SERVER, ...settings });
+  return await cluster.startService("gateway", (context) =>
+    runGateway({ ...context, ...SERVER, ...settings }),
+  );
 }
 
 test("a bucket has no record, and an index shard has a malformed header", async () => {
@@ -112,11 +114,15 @@ test("a replication target has suspended versioning", async () => {
 test("a gateway has a wrong clock", async () => {
   const cluster = await FaultyCluster.start(0);
   const { kelp, client: zookeeper } = cluster;
-  const { shutdown, ...options } = cluster.daemonOptions();
   let skewMs = 300_000;
   const jobs = [clockCheck(zookeeper, { wallMs: () => Date.now() + skewMs }, "h7")];
-  const runner = startGatewayJobs({ ...options, client: zookeeper, name: "a", label: "h7" }, jobs);
-  shutdown.register({ name: "jobs", phase: "drain", close: () => runner.stop() });
+  await cluster.startService("gateway", async ({ shutdown, ...options }) => {
+    const runner = startGatewayJobs(
+      { ...options, client: zookeeper, name: "a", label: "h7" },
+      jobs,
+    );
+    shutdown.register({ name: "jobs", phase: "drain", close: () => runner.stop() });
+  });
   await followAdvice(kelp, "GATEWAY_CLOCK_SKEW", { shows: "h7", fix: () => (skewMs = 0) });
 });
 
@@ -128,7 +134,9 @@ test("a host's agent and NFS server are not running", async () => {
   await ensurePath(client, HOSTS_PATH);
   const host = { address: "127.0.0.1", secretHash: "", stores: [], isLeaving: false };
   await createHost(client, "h0", { ...host, roles: ["osd", "nfs"] }, await readHostTotals(client));
-  const start = shareFix(() => runNfsServer({ ...cluster.daemonOptions(), ...SERVER }));
+  const start = shareFix(() =>
+    cluster.startService("nfs", (context) => runNfsServer({ ...context, ...SERVER })),
+  );
   await Promise.all([
     followAdvice(kelp, "SERVER_DOWN", { shows: /h0 .*agent down/, fix: start() }),
     followAdvice(kelp, "FS_OFFLINE", { shows: /home .*offline/, fix: start() }),
@@ -140,7 +148,9 @@ test("another program uses the iSCSI port", async () => {
   const other = createServer();
   onTestFinished(() => void other.close());
   const { address: iscsi } = await listenOn(other, ANY_PORT);
-  await runBlockServer({ ...cluster.daemonOptions(), ...SERVER, tls: false, iscsi });
+  await cluster.startService("nbd", (context) =>
+    runBlockServer({ ...context, ...SERVER, tls: false, iscsi }),
+  );
   await followAdvice(cluster.kelp, "SERVER_DOWN", { shows: iscsi, fix: () => other.close() });
   expect(listPortals(await readRegistrations(cluster.client, "nbd"))).toEqual([iscsi]);
 });
@@ -163,7 +173,9 @@ test("the volume sweep of a block server keeps failing", async () => {
   const { kelp, run } = cluster;
   await run(`pool create volumes ${SMALL_POOL}`);
   await run("volume create disk --size 4M");
-  await runBlockServer({ ...cluster.daemonOptions(), ...SERVER, tls: false });
+  await cluster.startService("nbd", (context) =>
+    runBlockServer({ ...context, ...SERVER, tls: false }),
+  );
   await skipTime(15_000);
   await run("object rm volumes catalog");
   await skipTime(6 * 60_000);
