@@ -1,7 +1,7 @@
 /** Checks the bundles that ship against the modules that they were built from. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { basename } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { DAEMON_KINDS } from "../../agent/layout/daemons.ts";
 import { KELP_SCRIPT, UNBUNDLED_SCRIPT } from "../harness/kelp-script.ts";
@@ -14,6 +14,7 @@ const BUNDLES = new Map<string, string>(
     /^const bundles = new Map\((.*)\);$/m.exec(readFileSync(KELP_SCRIPT, "utf8"))?.[1] ?? "",
   ),
 );
+const FILES = Object.keys(JSON.parse(readFileSync("dist/.bundles.json", "utf8")));
 
 test.each([...BUNDLES.keys(), "volume create"])("the bundle of kelp %s has the command", (line) => {
   const args = [...line.replace("--config", "--config FILE").split(" "), "--help"];
@@ -26,8 +27,7 @@ test.each(Object.entries(DAEMON_KINDS))("the %s daemon has a bundle", (_, { comm
 });
 
 test("no chunk imports its entry point, whose top-level await may be waiting for it", () => {
-  const files = Object.keys(JSON.parse(readFileSync("dist/.bundles.json", "utf8")));
-  const chunks = files.filter((path) => path.endsWith(".js"));
+  const chunks = FILES.filter((path) => path.endsWith(".js"));
   expect(chunks.map((path) => basename(path))).toContain("backup-main.js");
   const importsEntry = (path: string) =>
     /"\.[\w./-]*[/-]main\.js"/.test(readFileSync(path, "utf8"));
@@ -35,10 +35,27 @@ test("no chunk imports its entry point, whose top-level await may be waiting for
 });
 
 test("only kelp/testing contains fault injection", () => {
-  const files = Object.keys(JSON.parse(readFileSync("dist/.bundles.json", "utf8")));
   const hasFaults = (path: string) =>
     path.endsWith(".js") && readFileSync(path, "utf8").includes("FaultInjector");
-  expect(files.filter(hasFaults)).toEqual(["dist/agent/testing/index.js"]);
+  expect(FILES.filter(hasFaults)).toEqual(["dist/agent/testing/index.js"]);
+});
+
+test("no bundle contains the simulator or its seeded source of random bytes", () => {
+  const chunks = FILES.filter((path) => path.endsWith(".js") && FILES.includes(`${path}.map`));
+  const sources = chunks.flatMap((path) =>
+    JSON.parse(readFileSync(`${path}.map`, "utf8")).sources.map((source: string) =>
+      join(dirname(path), source),
+    ),
+  );
+  expect(sources).toContain("cluster/base/prng.ts");
+  expect(sources.filter((path) => path.startsWith("test/"))).toEqual([]);
+
+  // Daemons use prng.ts for jitter. The bundler keeps only the functions that are called.
+  const defines = (name: string) => (path: string) =>
+    new RegExp(`function ${name}(?:\\$\\d+)?\\(prng\\b`).test(readFileSync(path, "utf8"));
+  expect(defines("randomBytes")("cluster/base/prng.ts")).toBe(true);
+  expect(chunks.some(defines("randomFloat"))).toBe(true);
+  expect(chunks.filter(defines("randomBytes"))).toEqual([]);
 });
 
 test("a stack trace names the source file and line", () => {

@@ -139,6 +139,31 @@ test("logs nothing and leaves no handles or listeners after stop", async () => {
   expect(stderr).toBe("");
 });
 
+test("two processes that run the same steps get different secrets", async () => {
+  // The response to a ZooKeeper connect request ends with a password that the monitor generates.
+  const script = `
+    import { once } from "node:events";
+    import { connect } from "node:net";
+    const { startCluster } = await import(${JSON.stringify(LIBRARY)});
+    const { accessKey, secretKey, zookeeper, stop } = await startCluster({ osds: 1 });
+    const request = Buffer.alloc(48);
+    request.writeInt32BE(44, 0); // The length of the request.
+    request.writeInt32BE(16, 28); // The length of its password.
+    const socket = connect(Number(zookeeper.split(":")[1]), "127.0.0.1");
+    socket.write(request);
+    const [response] = await once(socket, "data");
+    socket.destroy();
+    await stop();
+    console.log(JSON.stringify([accessKey, secretKey, response.toString("hex", 24, 40)]));
+  `;
+  const readSecrets = async (): Promise<string[]> => {
+    const args = ["--input-type=module", "--eval", script];
+    return JSON.parse((await promisify(execFile)(process.execPath, args)).stdout);
+  };
+  const secrets = [...(await readSecrets()), ...(await readSecrets())];
+  expect(new Set(secrets).size).toBe(6);
+});
+
 test("rejects killing an unknown OSD and starting a running one", async () => {
   const cluster = await start({ osds: 2 });
   await expect(cluster.killOsd(2)).rejects.toMatchObject({
