@@ -61,7 +61,7 @@ stage_drills() {
 }
 
 stage_year() {
-  run_tests "$@"
+  stage_simulations "$@"
 }
 
 stage_clients() {

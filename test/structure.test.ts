@@ -9,7 +9,8 @@ import {
   findLayerViolations,
   findUnreachableFiles,
   type Layers,
-  listLoadedPackages,
+  listDynamicImports,
+  listLoadedModules,
   readTree,
 } from "./harness/structure.ts";
 
@@ -208,6 +209,15 @@ const PORTABLE_ROOTS = [
 /** What that code may load. None of these reaches files or sockets, or is a native module. */
 const PORTABLE_PACKAGES = ["node:crypto", "node:util", "ipaddr.js", "xxhash-wasm"];
 
+/** Modules that are loaded on demand, by features that the simulated year does not use. */
+const UNUSED_IN_THE_YEAR = [
+  "admin/daemon/disruption-budgets.ts",
+  "admin/security/key-distribution.ts",
+  "cluster/auth/authority.ts",
+  "jose",
+  "nodemailer",
+];
+
 /** Ways to change the coordinator or the cluster map without an operation. */
 const DIRECT_CHANGE =
   /\b(?:CredentialStore|setCentralConfig|removeCentral|createToken|storeToken|revokeToken|(?:context|controller)\.(?:execute|audit))\b/;
@@ -338,9 +348,16 @@ describe("the repository", () => {
   });
 
   test("loads the monitor, the controller, the OSD and the client without files or sockets", () => {
-    const packages = listLoadedPackages(tree, PORTABLE_ROOTS);
+    const { packages } = listLoadedModules(tree, PORTABLE_ROOTS);
     expect([...packages].filter(([name]) => !PORTABLE_PACKAGES.includes(name))).toEqual([]);
-    expect(listLoadedPackages(tree, ["osd/daemon/directory-disk.ts"]).has("level")).toBe(true);
+    const onDisk = listLoadedModules(tree, ["osd/daemon/directory-disk.ts"]);
+    expect(onDisk.packages.has("level")).toBe(true);
+  });
+
+  test("loads the modules of the simulated year before it starts", () => {
+    const { files } = listLoadedModules(tree, ["test/sim/year/scenarios.ts"]);
+    const loadedLater = listDynamicImports(tree, files).filter((path) => !files.has(path));
+    expect(new Set(loadedLater)).toEqual(new Set(UNUSED_IN_THE_YEAR));
   });
 
   test("locates installed files in one module, because bundles move the others", () => {

@@ -89,7 +89,11 @@ export async function readNewestMap(client: ZooKeeperClient): Promise<NewestMap>
 async function buildMap(client: ZooKeeperClient, node: EpochNode): Promise<OsdMap | undefined> {
   const { checkpoint } = node;
   const base = checkpoint === 0 ? EMPTY_MAP : await readCheckpoint(client, checkpoint);
-  if (base === undefined) return undefined;
+  return base && (await advanceMap(client, base, node));
+}
+
+/** Applies the incrementals after `base`. Returns undefined if one is missing. */
+async function advanceMap(client: ZooKeeperClient, base: OsdMap, node: EpochNode) {
   let map = base;
   while (map.epoch < node.epoch) {
     const incrementals = await readIncrementals(client, { after: map.epoch, node });
@@ -127,12 +131,31 @@ export function decodeIncremental(body: Uint8Array): Incremental {
   return { record: decode(epochRecord, bytes), bytes };
 }
 
+/** Without these, each read would fetch up to 500 incrementals, and a command makes several reads. */
+const lastMaps = new WeakMap<ZooKeeperClient, OsdMap>();
+
 /** Syncs first, so the result includes every epoch published before the call. */
 export async function readLatestMap(client: ZooKeeperClient): Promise<OsdMap> {
   return await withRetries(client, async () => {
     await client.sync(PATHS.mapEpoch);
-    return (await readNewestMap(client)).map;
+    const last = lastMaps.get(client);
+    const updated = last && (await updateMap(client, last));
+    const map = updated ?? (await readNewestMap(client)).map;
+    lastMaps.set(client, map);
+    return map;
   });
+}
+
+/** Returns undefined if the published map does not follow from `last`, as after a restore. */
+async function updateMap(client: ZooKeeperClient, last: OsdMap): Promise<OsdMap | undefined> {
+  const node = await readEpochNode(client);
+  if (last.epoch < node.checkpoint || last.epoch > node.epoch) return undefined;
+  try {
+    return await advanceMap(client, last, node);
+  } catch (error) {
+    if (isCorruption(error)) return undefined;
+    throw error;
+  }
 }
 
 /** Yields the retained epochs of the range, oldest first. Throws MAP_CORRUPT. */

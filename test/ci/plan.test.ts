@@ -8,7 +8,6 @@ import { findFileStage, listSuites, type Suite, selectSuites } from "./suites.ts
 
 /** The files that kill mutants, but that the CI run omits. */
 const OMITTED_KILLERS = {
-  "test/campaigns/year/events.process.test.ts": "It simulates days on real sockets, for minutes.",
   "test/cli/commands/volume/volume.process.test.ts": "It takes more than two minutes.",
 };
 

@@ -30,6 +30,7 @@ const LINT: Stage = { name: "lint", run: "ci" };
 const UNIT: Stage = { name: "unit", run: "ci" };
 const SLOW: Stage = { name: "slow", run: "ci", workers: 3 };
 const SIMULATIONS: Stage = { name: "simulations", run: "ci", workers: 2 };
+const YEAR: Stage = { name: "year", run: "by name", workers: 2 };
 const LONG: Stage = { name: "long", run: "release", workers: 3, setupSeconds: 15 };
 const WORKFLOWS: Stage = { name: "workflows", run: "release" };
 /** A killer must work without KELP_LONG, as it does in `npm run mutants`. */
@@ -49,7 +50,6 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
   // The files of these six stages skip all their tests without KELP_LONG.
   [/\/nova\.interop\./, { name: "nova", run: "by name", isLong: true, setupSeconds: 150 }],
   [/\/nodes\.interop\./, { name: "nodes", run: "by name", isLong: true, setupSeconds: 150 }],
-  [/\/year\/year\./, { name: "year", run: "by name", isLong: true }],
   [
     /\/(?:doctor\/hosts|host\/(?:off-site|key-rotation)|osd\/(?:churn|disks|hosts))\.process\./,
     { name: "drills", run: "release", isLong: true, setupSeconds: 15 },
@@ -128,6 +128,10 @@ const SCENARIOS = {
 };
 const MAX_SEED_RANGE_SECONDS = 300;
 const KILLER_SEED_SECONDS = 4;
+/** The events of the year that kill mutants take longer. */
+const YEAR_EVENT_SECONDS = 30;
+const YEAR_SEEDS = 20;
+const SECONDS_PER_DAY = 2;
 
 /** Each campaign's suite name, which starts with its stage, and its arguments. */
 const SAMPLED_CAMPAIGNS = {
@@ -181,6 +185,7 @@ export function listSuites(inventory: Inventory, isFull: boolean): Suite[] {
     ...[LINT, UNIT, WORKFLOWS].map((stage) => createSuite(stage.name, stage)),
     ...listSeedRanges(isFull),
     ...listKillerSeeds(mutants),
+    ...listYears(),
     ...files,
     ...CINDER_FILES.map((name) =>
       createSuite(`cinder/${name}`, CINDER, [`test/interop/openstack/${name}.interop.test.ts`]),
@@ -219,9 +224,24 @@ function listKillerSeeds(mutants: readonly Mutant[]): Suite[] {
     const { scenario, seed } = killedBy;
     const name = `simulations/${scenario}/${seed}`;
     const args = [`--scenario ${scenario} --seed ${seed}`];
-    suites.set(name, { name, stage: SIMULATIONS, args, seconds: KILLER_SEED_SECONDS });
+    const seconds = scenario.startsWith("year-") ? YEAR_EVENT_SECONDS : KILLER_SEED_SECONDS;
+    suites.set(name, { name, stage: SIMULATIONS, args, seconds });
   }
   return [...suites.values()];
+}
+
+function listYears(): Suite[] {
+  const createSuite = (scenario: string, seed: number, days: number): Suite => ({
+    name: `year/${seed}`,
+    stage: YEAR,
+    args: [`--scenario ${scenario} --seed ${seed}`],
+    seconds: days * SECONDS_PER_DAY,
+  });
+  const seeds = Array.from({ length: YEAR_SEEDS }, (_, index) => index + 1);
+  return [
+    createSuite("year-365", YEAR_SEEDS + 1, 365),
+    ...seeds.map((seed) => createSuite("year", seed, 120)),
+  ];
 }
 
 function toSuite({ name, killedBy }: Mutant): Suite {

@@ -54,20 +54,29 @@ export function buildImportGraph(tree: Tree): ImportGraph {
   return graph;
 }
 
-/** Returns the packages and Node modules that loading `roots` evaluates, each with one importer. */
-export function listLoadedPackages(tree: Tree, roots: readonly string[]): Map<string, string> {
+/** Returns the files that loading `roots` evaluates, and the packages, each with one importer. */
+export function listLoadedModules(tree: Tree, roots: readonly string[]) {
   const packages = new Map<string, string>();
-  const loaded = new Set(roots);
-  for (const path of loaded) {
+  const files = new Set(roots);
+  for (const path of files) {
     const { module } = parseSync(path, tree.get(path) ?? "");
     for (const { moduleRequest, entries } of module.staticImports) {
       const specifier = moduleRequest.value;
       if (entries.length > 0 && entries.every(({ isType }) => isType)) continue;
-      if (specifier.startsWith(".")) loaded.add(posix.join(posix.dirname(path), specifier));
+      if (specifier.startsWith(".")) files.add(posix.join(posix.dirname(path), specifier));
       else packages.set(specifier, path);
     }
   }
-  return packages;
+  return { files, packages };
+}
+
+/** Returns the files and packages that `files` load with `import()`. */
+export function listDynamicImports(tree: Tree, files: Iterable<string>): string[] {
+  return [...files].flatMap((path) =>
+    Array.from((tree.get(path) ?? "").matchAll(/\bimport\("([^"]+)"\)/g), ([, specifier = ""]) =>
+      specifier.startsWith(".") ? posix.join(posix.dirname(path), specifier) : specifier,
+    ),
+  );
 }
 
 export function findLayerViolations(graph: ImportGraph, layers: Layers): string[] {

@@ -7,6 +7,7 @@ import {
   readEpochNode,
   readHistory,
   readIncrementals,
+  readLatestMap,
   readNewestMap,
   readUndo,
 } from "../../../cluster/coordination/map-reader.ts";
@@ -35,6 +36,37 @@ function flipBit(path: string, offset: number): void {
   data[index] = (data[index] ?? 0) ^ 0x40;
   fixture.server.change(path, data);
 }
+
+describe("a repeated read of the latest map", () => {
+  const read = () => fixture.until(readLatestMap(client));
+
+  test("fetches only the epochs since the previous read", async () => {
+    await fixture.publish(controller, 5);
+    await read();
+    await fixture.publish(controller, 3);
+    fixture.server.nodes.delete("/kelp/map/inc/4");
+    expect(await read()).toEqual(controller.map);
+  });
+
+  test("starts again from the checkpoint if an epoch since then has been trimmed", async () => {
+    await fixture.publish(controller, 5);
+    await read();
+    await fixture.publish(controller, 30);
+    fixture.server.nodes.delete("/kelp/map/inc/6");
+    expect(await read()).toEqual(controller.map);
+  });
+
+  test.each([3, 5, 8])("follows a restored tree with %i other epochs", async (count) => {
+    await fixture.publish(controller, 5);
+    await read();
+    const restored = await MapFixture.start();
+    const other = await restored.controller();
+    await restored.publish(other, count, 7);
+    for (const [path, node] of restored.server.nodes)
+      if (path.startsWith("/kelp/map/")) fixture.server.nodes.set(path, node);
+    expect(await read()).toEqual(other.map);
+  });
+});
 
 describe("the newest map", () => {
   test.each([0, 1, 2, 9, 12, 70, 133])("is read after %i epochs", async (count) => {

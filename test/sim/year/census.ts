@@ -58,10 +58,12 @@ export async function listOversizedTables(
 /** Returns the bytes of each table. */
 async function takeCensus({ site, remote }: World): Promise<Map<string, number>> {
   const census = new Map<string, number>();
-  const { status } = await site.withContext((context) =>
-    context.request({ type: "queryStatus" }, "status"),
+  const [{ status }, { rows: pools }] = await site.withContext((context) =>
+    Promise.all([
+      context.request({ type: "queryStatus" }, "status"),
+      context.request({ type: "queryPoolDf" }, "poolDf"),
+    ]),
   );
-  const { pgCount, pools } = status;
   const add = (table: string, bytes: number) => census.set(table, (census.get(table) ?? 0) + bytes);
   await site.withContext(async ({ session }) => {
     for await (const { path, bytes } of walk(session.client, "/kelp"))
@@ -71,7 +73,7 @@ async function takeCensus({ site, remote }: World): Promise<Map<string, number>>
   for (const [key, bytes] of site.monitorStore.sizes) add(`monitor keys ${key[0]}`, bytes);
   for (const { stores } of site.disks) {
     for (const [key, bytes] of stores.meta.sizes) {
-      if (key.startsWith("c")) add("OSD keys c, per PG", bytes / pgCount);
+      if (key.startsWith("c")) add("OSD keys c, per PG", bytes / status.pgCount);
       else add(`OSD keys ${key[0]}`, bytes);
     }
     add("OSD extents", stores.extents.bytes);

@@ -1,6 +1,6 @@
 /**
  * The modules that the daemons and operations of the year load on first use. Reading a file takes
- * real time, so they must be loaded before a run starts. preload.test.ts checks this list.
+ * real time, so they must be loaded before a run starts. The structure test checks this list.
  */
 import "../../../admin/history/buckets.ts";
 import "../../../admin/history/file-systems.ts";

@@ -90,7 +90,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/history/timeline.ts",
     find: "undefined && !isRecent;",
     replace: "undefined && !isRecent && !slowdown.isNearlyFull;",
-    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "nearly full" },
+    killedBy: { scenario: "year-growth", seed: 1 },
   },
   {
     name: "history-volume/skipped-counts-as-idle",
@@ -109,7 +109,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/restore-source.ts",
     find: 'error.reason !== "DOES_NOT_FIT"',
     replace: 'error.reason === "DOES_NOT_FIT"',
-    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
+    killedBy: { scenario: "year-no-room", seed: 1 },
   },
   {
     name: "history-volume/unfit-backup-reported-as-missing",
@@ -117,7 +117,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/restore-source.ts",
     find: '"NOT_FOUND") ? shortage : error',
     replace: '"FULL") ? shortage : error',
-    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
+    killedBy: { scenario: "year-no-room", seed: 1 },
   },
   {
     name: "history-volume/older-snapshot-unconfirmed",
@@ -125,7 +125,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/restore/restore-source.ts",
     find: "await confirmSnapshot(restore, `",
     replace: "if (snapshot.isStale) await confirmSnapshot(restore, `",
-    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "only while it fits" },
+    killedBy: { scenario: "year-no-room", seed: 1 },
   },
   {
     name: "history-volume/missing-proof-trusted",

@@ -7,7 +7,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     file: "gateway/check/shards.ts",
     find: "await scan.context.recordLoss(bucketSubject(bucket), message, range);",
     replace: "void [message, range];",
-    killedBy: { test: "test/campaigns/year/events.process.test.ts", title: "lost shard" },
+    killedBy: { scenario: "year-lost-shard", seed: 1 },
   },
   {
     name: "loss/shard-replaced-first",
