@@ -60,7 +60,6 @@ export class Owner {
       if (event === "resolved") this.alerted.delete(id);
       else this.alerted.set(id, headline);
       if (event !== "ongoing") this.#world.trace(`alert ${event}: ${headline}`);
-      if (event === "opened") this.#world.count(`alert ${id}`);
     }
   }
 
@@ -69,6 +68,7 @@ export class Owner {
     if (this.alerted.size === 0 || this.#world.nowMs < this.awayUntilMs) return;
     for (const { id, command } of await this.listIncidents()) {
       if (!this.alerted.has(id)) continue;
+      this.#world.count(`reactions to ${id}`);
       if (id === "capacity") await this.#makeRoom();
       else if (command) await this.#follow(command);
     }

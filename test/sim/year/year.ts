@@ -1,8 +1,10 @@
 /** Lets days pass, while a seed chooses what happens. See "A simulated year" in docs/internals/simulation.md. */
 import { restoreBackup } from "../../../admin/backup/restore.ts";
 import { checkData } from "../../../admin/check/operations.ts";
+import { type OperationContext, openOsds } from "../../../admin/core/context.ts";
 import { listAllSubjects } from "../../../admin/history/providers.ts";
 import { restore } from "../../../admin/restore/operations.ts";
+import { removeSetting, setSetting } from "../../../admin/s3/config.ts";
 import { openIndex } from "../../../admin/s3/gateway.ts";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -41,6 +43,12 @@ const FILL_RATIO_PER_STEP = 0.08;
 const SLOW_WRITE_MS = 1_000;
 /** The usual workload stays below this utilization. */
 const FREED_RATIO = 0.6;
+/** Deleting the contents of a real disk overruns the PG logs. With these, a few writes do so too. */
+const SHORT_LOGS = [
+  { who: "osd", name: "pg-log-entries", text: "50" },
+  { who: "osd", name: "pg-log-extra-entries", text: "0" },
+] as const;
+const SCRATCH_OBJECTS_PER_PG = 80;
 
 const randomReal = (prng: Prng, min: number, max: number) => min + randomFloat(prng) * (max - min);
 
@@ -131,9 +139,13 @@ export class Year {
     for (const endDay = this.#world.day + days; this.#world.day < endDay; ) await this.#step();
   }
 
-  async #liveUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
+  async #liveUntil(
+    what: string,
+    condition: () => Promise<boolean>,
+    maxDays = MAX_INCIDENT_DAYS,
+  ): Promise<void> {
     for (let days = 0; !(await condition()); days++) {
-      if (days === MAX_INCIDENT_DAYS) {
+      if (days === maxDays) {
         const headlines = (await this.#owner.listIncidents()).map(({ headline }) => headline);
         throw new Violation(`waited ${days} days until ${what}; incidents: ${headlines}`);
       }
@@ -141,11 +153,13 @@ export class Year {
     }
   }
 
+  #liveUntilCalm(): Promise<void> {
+    const isCalm = async () => (await this.#owner.listIncidents()).length === 0;
+    return this.#liveUntil("every incident ends", isCalm);
+  }
+
   async #expectCalm(): Promise<void> {
-    await this.#liveUntil(
-      "every incident ends",
-      async () => (await this.#owner.listIncidents()).length === 0,
-    );
+    await this.#liveUntilCalm();
     for (const subject of this.#world.subjects) await this.#drills.run(subject);
   }
 
@@ -198,6 +212,8 @@ export class Year {
     const { site } = world;
     const subject = randomPick(this.#prng, [world.share, world.logs]);
     this.#owner.awayUntilMs = Infinity;
+    const needsBackfill = randomChance(this.#prng, 0.5);
+    for (const setting of needsBackfill ? SHORT_LOGS : []) await site.run(setSetting, setting);
     await this.#fill(subject, 0.9);
     const refusedCount = world.counts.get("refused writes");
     await withClient(site, subject.target, async (client) => {
@@ -209,16 +225,19 @@ export class Year {
     const index = site.disks.findIndex(({ usedRatio }) => usedRatio === site.usedRatio);
     const osd = assertDefined(site.osds[index], "the fullest OSD");
     const others = site.disks.toSpliced(index, 1);
-    world.trace(`${osd.name} stops`);
+    world.trace(`${osd.name} stops${needsBackfill ? ", and will need backfill" : ""}`);
     await osd.stop();
     await deleteBulk(world);
     await this.#liveUntil("the deleted data expires", async () =>
       others.every(({ usedRatio }) => usedRatio < FREED_RATIO),
     );
+    if (needsBackfill) await site.withContext(overrunLogs);
     world.trace(`${osd.name} returns`);
     await site.resume([osd]);
-    await this.#liveUntil("the disk frees itself", async () => site.usedRatio < FREED_RATIO);
-    await this.#expectCalm();
+    await this.#liveUntil("the disk frees itself", async () => site.usedRatio < FREED_RATIO, 2);
+    await this.#liveUntilCalm();
+    for (const { who, name } of needsBackfill ? SHORT_LOGS : [])
+      await site.run(removeSetting, { who, name });
     this.#owner.awayUntilMs = 0;
   }
 
@@ -263,10 +282,10 @@ export class Year {
       await client.operate({ pool: pools.index, object }, [{ type: "remove" }]);
     });
     photos.isAbandoned = true;
-    const alertCount = world.counts.get("alert loss");
+    const reactionCount = world.counts.get("reactions to loss");
     await this.#liveUntil(
-      "the loss is reported",
-      async () => world.counts.get("alert loss") !== alertCount,
+      "an alert tells the owner of the loss",
+      async () => world.counts.get("reactions to loss") !== reactionCount,
     );
     await this.#liveUntil("the loss ends", async () =>
       (await this.#owner.listIncidents()).every(({ id }) => id !== "loss"),
@@ -347,6 +366,18 @@ export class Year {
       );
     const { isComplete, damaged, losses = [] } = await world.site.run(checkData, {}, SILENT_CHECK);
     check(isComplete && damaged === 0 && losses.length === 0, "the restored cluster is damaged");
+  }
+}
+
+/** Creates and removes enough objects to overrun SHORT_LOGS in every PG. */
+async function overrunLogs(context: OperationContext): Promise<void> {
+  const client = await openOsds(context);
+  for (const [pool, { pgNum }] of (await context.map()).pools) {
+    for (let index = 0; index < SCRATCH_OBJECTS_PER_PG * pgNum; index++) {
+      const scratch = { pool, object: `scratch.${index}` };
+      await client.operate(scratch, [{ type: "writeFull", length: 0 }]);
+      await client.operate(scratch, [{ type: "remove" }]);
+    }
   }
 }
 

@@ -106,6 +106,14 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: STALE_TEST, title: "while a loss is unchecked" },
   },
   {
+    name: "space/old-data-always-needed",
+    invariant: "O25: a full OSD that returns after the data was deleted frees its space.",
+    file: "osd/pg/recovery/copies.ts",
+    find: "local.pg) !== undefined",
+    replace: "local.pg) === undefined",
+    killedBy: { scenario: "year-full-disk", seed: 1 },
+  },
+  {
     name: "space/discards-current-object",
     invariant: "O25: a late discard keeps an object that has been recovered.",
     file: "osd/pg/recovery/stale-objects.ts",
