@@ -24,6 +24,7 @@ import type { ByteStream, Listener, StreamNetwork } from "./stream.ts";
 import type {
   Connectivity,
   InboundMessage,
+  MessageInterceptor,
   OutboundMessage,
   RequestOptions,
   Transport,
@@ -54,6 +55,7 @@ export interface MessengerOptions<Message> {
   /** Source of nonces. It must be cryptographically secure outside simulations. */
   readonly randomBytes: (size: number) => Uint8Array;
   readonly handler: TransportHandler<Message>;
+  readonly interceptor?: MessageInterceptor<Message> | undefined;
   /** Called when a handler throws an unexpected error. It must log it and terminate the process. */
   readonly fail: (error: unknown) => void;
 }
@@ -76,7 +78,8 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   #notifyClosed: () => void = () => {};
 
   constructor(options: MessengerOptions<Message>) {
-    this.#options = options;
+    const { handler, interceptor } = options;
+    this.#options = { ...options, handler: interceptor?.wrapHandler?.(handler) ?? handler };
   }
 
   get self(): PeerName {
@@ -114,6 +117,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   }
 
   send(peer: PeerName, outgoing: OutboundMessage<Message>): boolean {
+    this.#options.interceptor?.onSend?.(peer, outgoing);
     const link = this.#links.get(peer);
     if (link !== undefined) return link.send(outgoing);
     const connection = this.#newestConnection(peer);
@@ -126,6 +130,16 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
     peer: PeerName,
     outgoing: OutboundMessage<Message>,
     options: RequestOptions = {},
+  ): Promise<InboundMessage<Message>> {
+    const response = this.#request(peer, outgoing, options);
+    this.#options.interceptor?.onSend?.(peer, outgoing, response);
+    return response;
+  }
+
+  #request(
+    peer: PeerName,
+    outgoing: OutboundMessage<Message>,
+    options: RequestOptions,
   ): Promise<InboundMessage<Message>> {
     const { timeoutMs = REQUEST_TIMEOUT_MS } = options;
     assert(timeoutMs > 0, `request timeout must be positive, got ${timeoutMs} ms`);

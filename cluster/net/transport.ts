@@ -90,6 +90,18 @@ export interface Transport<Message> {
   close(graceMs?: number): Promise<void>;
 }
 
+/** Hooks into the traffic of one messenger, to check, count or display it. */
+export interface MessageInterceptor<Message> {
+  /** Called for each outgoing one-way message, and for each request with its pending response. */
+  onSend?(
+    peer: PeerName,
+    outgoing: OutboundMessage<Message>,
+    response?: Promise<InboundMessage<Message>>,
+  ): void;
+  /** Called once. The result receives the inbound messages and requests instead of `handler`. */
+  wrapHandler?(handler: TransportHandler<Message>): TransportHandler<Message>;
+}
+
 /** Connectivity checks. They bypass the request queues, so backpressure cannot make them fail. */
 export interface Connectivity {
   /**

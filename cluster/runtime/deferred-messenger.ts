@@ -64,6 +64,7 @@ export function createDeferredMessenger<Message>({
           : handler.handleRequest(received, context),
       connectionChanged: (...change) => handler?.connectionChanged?.(...change),
     },
+    interceptor: machine.intercept?.(registry, name),
     fail,
   });
   return {

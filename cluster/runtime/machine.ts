@@ -4,14 +4,22 @@
  * outlives the process.
  */
 import type { Clock } from "../base/clock.ts";
+import type { PeerName } from "../base/ids.ts";
 import type { RandomSource } from "../base/random-source.ts";
 import type { StreamNetwork } from "../net/stream.ts";
+import type { MessageInterceptor } from "../net/transport.ts";
+import type { Registry } from "../wire/registry.ts";
 
 export interface Machine extends RandomSource {
   readonly clock: Clock;
   readonly network: StreamNetwork;
   /** Undefined if there is no operating system to ask, as in the simulator. */
   readonly system?: System | undefined;
+  /** Called for each messenger that is created on this machine, with its protocol and its name. */
+  readonly intercept?: <Message>(
+    registry: Registry<Message>,
+    name: PeerName,
+  ) => MessageInterceptor<Message> | undefined;
 }
 
 /** What a daemon reads from the operating system. */

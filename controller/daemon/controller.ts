@@ -77,7 +77,8 @@ export interface ControllerOptions extends RandomSource {
   readonly onLeading?: (isLeading: boolean) => void;
   /** Called on a fatal error. Must end the process. */
   readonly fail: (error: unknown) => void;
-  readonly checkpointEpochs?: number;
+  /** Number of epochs between two checkpoints of the full map. */
+  readonly checkpointEpochs?: number | undefined;
 }
 
 export class Controller {

@@ -43,7 +43,9 @@ import { QuorumWatch, watchBuilds, watchDamage } from "./watches.ts";
 export const CONTROLLER_SESSION_TIMEOUT_MS = 5_000;
 const ID_SIZE = 8;
 
-export interface StartControllerOptions extends DaemonOptions {
+export interface StartControllerOptions
+  extends DaemonOptions,
+    Pick<ControllerOptions, "checkpointEpochs"> {
   /** The name after "controller.", such as "a" or "mon.1". Recorded in the map history. */
   readonly name: string;
   /**
@@ -141,6 +143,7 @@ async function start(
     // Do nothing irreversible until the central configuration, which may forbid it, has been read.
     settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
     balance: options.balance,
+    checkpointEpochs: options.checkpointEpochs,
     onLeading: (isLeading) => {
       for (const job of leaderJobs) job.stop();
       leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];

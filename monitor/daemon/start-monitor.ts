@@ -321,6 +321,7 @@ function createPeers(options: StartMonitorOptions): Peers {
         prng: createPrng(randomNumber(machine)),
         randomBytes: machine.randomBytes,
         handler: { ...handler, receive },
+        interceptor: machine.intercept?.(monitorRegistry, monitorName(member.id)),
         fail,
       });
       return messenger;

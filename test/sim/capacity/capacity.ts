@@ -79,12 +79,13 @@ class CapacityRun {
     startMonitors(simulation, streams, [1]);
     const downOutInterval = simulation.choose("automatic mark-out", 0, 2) === 0 ? 4_000 : 0;
     const controller = { ...CONTROLLER_SETTINGS, downOutInterval, autoscaler: "off" } as const;
-    startController(simulation, { streams, coordinator: SINGLE_MONITOR }, controller);
     this.#hasShortLogs = simulation.choose("short logs", 0, 2) === 2;
     const pgLogEntries = this.#hasShortLogs ? 1 : 1_000;
     const settings = { ...OSD_SETTINGS, pgLogEntries };
     const syncMsMean = simulation.choose("sync ms", 1, 4);
     this.#hardware = new Hardware({ simulation, streams, settings, syncMsMean });
+    const interceptor = this.#hardware.weightScaler;
+    startController(simulation, { streams, coordinator: SINGLE_MONITOR, interceptor }, controller);
     this.#hostCount = simulation.choose("extra host", 0, 2) === 2 ? 4 : 3;
     this.#hasUnequalDisks = simulation.choose("unequal disks", 0, 1) === 1;
   }

@@ -1,9 +1,13 @@
 /** Hosts with disks of a few MiB, whose OSDs run the on-disk store. */
+
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
+import type { ControllerMessage } from "../../../cluster/message/controller.ts";
+import type { MessageInterceptor } from "../../../cluster/net/transport.ts";
 import type { OsdSettings } from "../../../osd/config/osd-config.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import { STORE_PATH, simPlatform } from "../../osd/store/sim-platform.ts";
-import { type OsdNode, type OsdNodeOptions, runOsd, SINGLE_MONITOR } from "../cluster/daemons.ts";
+import { hasJoined, type OsdNode, runOsd, SINGLE_MONITOR } from "../cluster/daemons.ts";
 import { osdName } from "../controller/daemons.ts";
 import { NO_DISK_FAULTS } from "../engine/disk.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
@@ -35,6 +39,19 @@ export class Hardware {
   readonly disks: Disk[] = [];
   readonly #options: HardwareOptions;
 
+  /** Scales the size in each boot request to the controller. All tiny disks would weigh the same. */
+  readonly weightScaler: MessageInterceptor<ControllerMessage> = {
+    wrapHandler: (handler) => ({
+      ...handler,
+      handleRequest: (received, context) => {
+        const { message } = received;
+        if (message.type !== "boot") return handler.handleRequest(received, context);
+        const bytes = assertDefined(this.disks[message.osd], "the disk").bytes * WEIGHT_SCALE;
+        return handler.handleRequest({ ...received, message: { ...message, bytes } }, context);
+      },
+    }),
+  };
+
   constructor(options: HardwareOptions) {
     this.#options = options;
   }
@@ -55,9 +72,7 @@ export class Hardware {
         osdNode: disk,
         coordinator: SINGLE_MONITOR,
         settings,
-        weightBytes: bytes * WEIGHT_SCALE,
         openStore,
-        wrapHandler: (_, handler) => handler,
         onCorruptStore: (_, error) => simulation.reportCrash(error),
       });
     const node = simulation.process<never>({ name: osdName(osd), streams, boot });
@@ -81,20 +96,18 @@ export class Hardware {
 }
 
 /** Any error fails the run, because an OSD must be able to start however full it is (invariant D10). */
-async function openStore(env: SimEnv<never>, { osdNode }: OsdNodeOptions) {
+async function openStore(env: SimEnv<never>, osdNode: OsdNode) {
   const parts = { vfs: env.mountFiles(), clock: env.clock, store: env.store };
-  const store = await openLevelObjectStore({
+  return await openLevelObjectStore({
     directory: STORE_PATH,
     platform: simPlatform(parts, {
       journalBytes: JOURNAL_BYTES,
       maxPartitionBytes: MAX_PARTITION_BYTES,
       identifyDisk: async () => env.name,
     }),
-    create: osdNode.initializedDisk === undefined,
+    create: !hasJoined(osdNode),
     log: env.log,
   }).catch((cause: unknown) => {
     throw new Error(`${env.name} cannot open its store: ${cause}`, { cause });
   });
-  osdNode.initializedDisk = 0;
-  return store;
 }

@@ -101,7 +101,6 @@ class Churn {
         osdNode: { osd: id, host, running: undefined, diskCount: 0, usedRatio: 0 },
         coordinator: SINGLE_MONITOR,
         settings: loadConfig(osdConfig, {}).values,
-        wrapHandler: (_, handler) => handler,
         onCorruptStore: (_, error) => env.exit(error),
       });
     };

@@ -1,21 +1,22 @@
-/** Runs the production controller and OSDs in simulated processes. */
+/** Starts OSDs and whole clusters in simulated processes, with the production start-up code. */
 
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, osdId, peerName } from "../../../cluster/base/ids.ts";
+import type { Log } from "../../../cluster/base/log.ts";
 import { isSystemError } from "../../../cluster/base/operation-error.ts";
-import { loadConfig } from "../../../cluster/config/config.ts";
-import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import type { Messenger } from "../../../cluster/net/messenger.ts";
-import type { Connectivity, Transport, TransportHandler } from "../../../cluster/net/transport.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { type Config, loadConfig } from "../../../cluster/config/config.ts";
+import type { Command } from "../../../cluster/message/command.ts";
+import type { MessageInterceptor, TransportHandler } from "../../../cluster/net/transport.ts";
 import type { ControllerSettings } from "../../../controller/core/controller-state.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { fileError } from "../../../osd/blob/file-reader.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
-import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
-import { Osd } from "../../../osd/daemon/osd.ts";
+import type { DataIdentity } from "../../../osd/daemon/data-directory.ts";
+import type { Osd } from "../../../osd/daemon/osd.ts";
+import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
+import { startOsd } from "../../../osd/daemon/start-osd.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
@@ -24,11 +25,11 @@ import { GUARDS, META, STORE_PATH, simPlatform } from "../../osd/store/sim-platf
 import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";
 import {
   addressOf,
+  type ControllerOptions,
   connectZooKeeper,
-  createControllerMessenger,
-  createMessenger,
+  daemonOptionsOf,
+  interceptedMachineOf,
   osdName,
-  randomNonce,
   runController,
   sendCommand,
   startMonitors,
@@ -53,8 +54,8 @@ export interface OsdNode {
   readonly host: string;
   /** Number of times that the disk has been replaced. Each disk has its own store UUID. */
   diskCount: number;
-  /** The value of `diskCount` when `openFileStore` last succeeded. */
-  initializedDisk?: number;
+  /** The contents of osd.json, which is not on the simulated disk. Undefined for an empty disk. */
+  identity?: DataIdentity | undefined;
   /** The utilization that the store reports. */
   usedRatio: number;
   running: { readonly osd: Osd; readonly store: ObjectStore } | undefined;
@@ -64,71 +65,86 @@ export interface OsdNodeOptions {
   readonly osdNode: OsdNode;
   readonly coordinator: string;
   readonly settings: OsdSettings;
-  /** Lets checkers observe the OSD's requests and responses. */
-  readonly wrapHandler: (
+  /** Lets checkers observe the requests and responses of the OSD's data port. */
+  readonly wrapHandler?: (
     osdNode: OsdNode,
     handler: TransportHandler<OsdMessage>,
   ) => TransportHandler<OsdMessage>;
-  /** Called before the OSD sends a request or one-way message to a peer. */
+  /** Called when the OSD sends a request or one-way message to a peer. */
   readonly onSend?: (osdNode: OsdNode, message: OsdMessage) => void;
   /** Called if the OSD cannot start because its store is corrupt. */
   readonly onCorruptStore: (osdNode: OsdNode, error: Error) => void;
   /** Replaces the store on the simulated disk. */
   readonly openStore?: typeof openStore;
-  /** Replaces the size from which the OSD gets its CRUSH weight. All tiny disks would weigh the same. */
-  readonly weightBytes?: number;
 }
 
 export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
-  const { osdNode, settings } = options;
+  const { osdNode, coordinator, wrapHandler, onSend } = options;
   osdNode.running = undefined;
-  const client = connectZooKeeper(env, options.coordinator);
-  await registerOsd(env, client, osdNode);
-  const store = await (options.openStore ?? openStore)(env, options);
-  if (store === undefined) return;
-  const [heartbeatAddress, address] = [addressOf(env.name), `${env.name}:${DATA_PORT}`];
-  const listening: Promise<string>[] = [];
-  const listenOn = <Message>(messenger: Messenger<Message>, at: string): Messenger<Message> => {
-    listening.push(messenger.listen(at));
-    return messenger;
+  if (osdNode.diskCount > 0 && !hasJoined(osdNode)) await reassignId(env, coordinator, osdNode);
+  const interceptor: MessageInterceptor<OsdMessage> = {
+    wrapHandler: (handler) => wrapHandler?.(osdNode, handler) ?? handler,
+    onSend: (_, { message }) => onSend?.(osdNode, message),
   };
-  const running = await Osd.start({
-    classes: OBJECT_CLASSES,
+  const { daemon, store } = await startOsd({
+    ...daemonOptionsOf(env),
+    machine: interceptedMachineOf(env, osdRegistry, interceptor),
+    log: exitOnClassErrors(env),
+    coordinator,
+    disk: diskOf(env, options),
+    listen: `${env.name}:${DATA_PORT}`,
+    heartbeatListen: addressOf(env.name),
     osd: osdNode.osd,
-    uuid: uuidOf(osdNode),
-    nonce: randomNonce(env),
     host: osdNode.host,
     deviceClass: "",
-    version: "0",
-    address,
-    heartbeatAddress,
-    store,
-    client,
-    clock: env.clock,
-    log: {
-      ...env.log,
-      // An OSD survives an exception in a class method, but the simulation must report the bug.
-      error(message, { error, ...fields } = {}) {
-        env.log.error(message, { error, ...fields });
-        if (message.startsWith("class method")) env.exit(error);
-      },
-    },
-    network: env.streams,
-    attachHeartbeats: (handler: TransportHandler<ControllerMessage>) => {
-      const messenger = listenOn(createControllerMessenger(env, handler), heartbeatAddress);
-      const { weightBytes } = options;
-      return weightBytes === undefined ? messenger : replaceBootBytes(messenger, weightBytes);
-    },
-    attach: (handler) => {
-      const wrapped = options.wrapHandler(osdNode, handler);
-      const messenger = createMessenger(env, { registry: osdRegistry, handler: wrapped });
-      return observeSends(listenOn(messenger, address), (sent) => options.onSend?.(osdNode, sent));
-    },
-    settings,
-    fail: env.exit,
+    config: configOf(options.settings),
   });
-  await Promise.all(listening);
-  osdNode.running = { osd: running, store };
+  osdNode.running = { osd: daemon, store };
+}
+
+/** Whether the OSD's ID is recorded on its disk. Only until then may its store be created. */
+export function hasJoined({ identity }: OsdNode): boolean {
+  return identity?.osd !== undefined;
+}
+
+function diskOf(env: SimEnv<never>, options: OsdNodeOptions): OsdDisk {
+  const { osdNode, onCorruptStore, openStore: open = openStore } = options;
+  return {
+    name: `${env.name}'s disk`,
+    async claim(cluster) {
+      osdNode.identity ??= { cluster, uuid: uuidOf(osdNode), osd: undefined };
+      return osdNode.identity;
+    },
+    open: () =>
+      open(env, osdNode).catch((error: unknown) => {
+        if (isClusterError(error, "STORE_CORRUPT")) onCorruptStore(osdNode, error);
+        throw error;
+      }),
+    async record(identity, osd) {
+      osdNode.identity = { ...identity, osd };
+      return osdNode.identity;
+    },
+  };
+}
+
+/** Makes `settings` the defaults, because a flag cannot set a PG log as short as the scenarios need. */
+function configOf(settings: OsdSettings): Config<typeof osdConfig> {
+  const entries = Object.entries(osdConfig).map(([key, setting]) => [
+    key,
+    { ...setting, default: settings[key as keyof OsdSettings] },
+  ]);
+  return loadConfig<typeof osdConfig>(Object.fromEntries(entries), {});
+}
+
+/** An OSD survives an exception in a class method, but the simulation must report the bug. */
+function exitOnClassErrors({ log, exit }: SimEnv<never>): Log {
+  return {
+    ...log,
+    error(message, { error, ...fields } = {}) {
+      log.error(message, { error, ...fields });
+      if (message.startsWith("class method")) exit(error);
+    },
+  };
 }
 
 /** Returns the journal file offset encoded in a disk key, or undefined for other keys. */
@@ -136,75 +152,24 @@ export function journalOffsetOf(key: Uint8Array): number | undefined {
   return key[0] === JOURNAL[0] ? Buffer.from(key).readUInt32BE(JOURNAL.byteLength) : undefined;
 }
 
-function observeSends(
-  transport: Messenger<OsdMessage>,
-  onSend: (message: OsdMessage) => void,
-): Transport<OsdMessage> & Connectivity {
-  return {
-    self: transport.self,
-    route: (peer, address) => transport.route(peer, address),
-    send(peer, outgoing) {
-      onSend(outgoing.message);
-      return transport.send(peer, outgoing);
-    },
-    request(peer, outgoing, options) {
-      onSend(outgoing.message);
-      return transport.request(peer, outgoing, options);
-    },
-    keepConnected: (peer) => transport.keepConnected(peer),
-    canConnect: (...parameters) => transport.canConnect(...parameters),
-    close: (graceMs) => transport.close(graceMs),
-  };
-}
-
-function replaceBootBytes(
-  transport: Transport<ControllerMessage>,
-  bytes: number,
-): Transport<ControllerMessage> {
-  return {
-    self: transport.self,
-    route: (peer, address) => transport.route(peer, address),
-    send: (peer, outgoing) => transport.send(peer, outgoing),
-    request(peer, outgoing, options) {
-      const { message } = outgoing;
-      const sent = message.type === "boot" ? { message: { ...message, bytes } } : outgoing;
-      return transport.request(peer, sent, options);
-    },
-    close: (graceMs) => transport.close(graceMs),
-  };
-}
-
-export async function openStore(
-  env: SimEnv<never>,
-  { osdNode, onCorruptStore }: OsdNodeOptions,
-): Promise<ObjectStore | undefined> {
-  const extents = prefixedStore(env.store, EXTENTS);
-  try {
-    return await openObjectStore({
-      // OSDs with odd IDs use synchronous reads, as on LevelDB. The others yield, for more
-      // interleavings.
-      meta: prefixedStore(env.store, META, { hasSyncReads: osdNode.osd % 2 === 1 }),
-      guards: prefixedStore(env.store, GUARDS),
-      blobs: new KvBlobStore(extents),
-      journal: storedJournalFile(prefixedStore(env.store, JOURNAL)),
-      name: `${env.name}'s store`,
-      space: async () => ({
-        totalBytes: DISK_BYTES,
-        usedBytes: Math.floor(DISK_BYTES * osdNode.usedRatio),
-      }),
-    });
-  } catch (error) {
-    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
-    onCorruptStore(osdNode, error);
-    return undefined;
-  }
+export function openStore(env: SimEnv<never>, osdNode: OsdNode): Promise<ObjectStore> {
+  return openObjectStore({
+    // OSDs with odd IDs use synchronous reads, as on LevelDB. The others yield, for more
+    // interleavings.
+    meta: prefixedStore(env.store, META, { hasSyncReads: osdNode.osd % 2 === 1 }),
+    guards: prefixedStore(env.store, GUARDS),
+    blobs: new KvBlobStore(prefixedStore(env.store, EXTENTS)),
+    journal: storedJournalFile(prefixedStore(env.store, JOURNAL)),
+    name: `${env.name}'s store`,
+    space: async () => ({
+      totalBytes: DISK_BYTES,
+      usedBytes: Math.floor(DISK_BYTES * osdNode.usedRatio),
+    }),
+  });
 }
 
 /** Opens the on-disk store, with its partitions and journal on the simulated file system. */
-export async function openFileStore(
-  env: SimEnv<never>,
-  { osdNode, onCorruptStore }: OsdNodeOptions,
-): Promise<ObjectStore | undefined> {
+export async function openFileStore(env: SimEnv<never>, osdNode: OsdNode): Promise<ObjectStore> {
   const vfs = env.mountFiles();
   vfs.statfs = async () => {
     const free = Math.ceil(DISK_BYTES * (1 - osdNode.usedRatio));
@@ -212,42 +177,34 @@ export async function openFileStore(
   };
   const detectDeviceClass = async () => (osdNode.osd % 2 === 1 ? "ssd" : "hdd");
   try {
-    const store = await openLevelObjectStore({
+    return await openLevelObjectStore({
       directory: STORE_PATH,
       platform: simPlatform({ vfs, clock: env.clock, store: env.store }, { detectDeviceClass }),
-      create: osdNode.initializedDisk !== osdNode.diskCount,
+      create: !hasJoined(osdNode),
       log: env.log,
       onRepair: (problem) => env.log.warn(`repairing the store: ${problem}`),
     });
-    osdNode.initializedDisk = osdNode.diskCount;
-    return store;
   } catch (error) {
-    if (isSystemError(error)) throw fileError(error, "open the store in", STORE_PATH);
-    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
-    onCorruptStore(osdNode, error);
-    return undefined;
+    throw isSystemError(error) ? fileError(error, "open the store in", STORE_PATH) : error;
   }
 }
 
-/**
- * Registers the OSD. After a disk replacement, it first destroys the old ID, as an operator must.
- */
-async function registerOsd(
+/** Destroys the OSD and gives its ID to the new disk, as an operator must after a replacement. */
+async function reassignId(
   env: SimEnv<never>,
-  client: ZooKeeperClient,
+  coordinator: string,
   osdNode: OsdNode,
 ): Promise<void> {
   const { osd } = osdNode;
+  const client = connectZooKeeper(env, coordinator);
+  const send = (command: Command) => withRetry(env, () => sendCommand(env, client, command));
   for (;;) {
-    const response = await withRetry(env, () =>
-      sendCommand(env, client, { type: "osdNew", uuid: uuidOf(osdNode), osd }),
-    );
-    if (response.type === "commandDone") return;
-    await withRetry(env, () =>
-      sendCommand(env, client, { type: "osdDestroy", osd, confirm: true }),
-    );
+    const response = await send({ type: "osdNew", uuid: uuidOf(osdNode), osd });
+    if (response.type === "commandDone") break;
+    await send({ type: "osdDestroy", osd, confirm: true });
     await sleep(env, RETRY_MS);
   }
+  void client.close();
 }
 
 function uuidOf({ osd, diskCount }: OsdNode): string {
@@ -288,11 +245,12 @@ export interface DaemonOptions {
 
 export function startController(
   simulation: Simulation,
-  { streams, coordinator }: DaemonOptions,
+  { streams, ...options }: DaemonOptions & Pick<ControllerOptions, "interceptor">,
   settings = CONTROLLER_SETTINGS,
 ): SimNode {
-  const boot = (env: SimEnv<never>) =>
-    runController(env, { client: connectZooKeeper(env, coordinator), settings });
+  const boot = async (env: SimEnv<never>) => {
+    await runController(env, { ...options, settings });
+  };
   return simulation.process<never>({ name: CONTROLLER, streams, boot });
 }
 
@@ -300,8 +258,7 @@ export function startController(
 export function startSingleMonitorCluster(
   simulation: Simulation,
   streams: SimStreamNetwork,
-  options: Pick<OsdsOptions, "osdCount" | "openStore"> & {
-    readonly wrapHandler?: OsdNodeOptions["wrapHandler"];
+  options: Pick<OsdsOptions, "osdCount" | "openStore" | "wrapHandler"> & {
     readonly controllerSettings?: ControllerSettings;
     readonly osdSettings?: OsdSettings;
   } = {},
@@ -313,7 +270,6 @@ export function startSingleMonitorCluster(
     ...options,
     ...daemonOptions,
     scrubInterval: 0,
-    wrapHandler: options.wrapHandler ?? ((_, handler) => handler),
     onCorruptStore: (_, error) => simulation.reportCrash(error),
   };
   return { controller, osds: startOsds(simulation, osdOptions, options.osdSettings) };

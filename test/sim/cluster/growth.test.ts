@@ -31,6 +31,7 @@ import { runSimulation, type Simulation, type Workload } from "../engine/simulat
 import { connect, waitForPool } from "./client.ts";
 import {
   CONTROLLER_SETTINGS,
+  hasJoined,
   type OsdNode,
   SINGLE_MONITOR,
   startSingleMonitorCluster,
@@ -209,7 +210,7 @@ class MeteredCluster {
         autoscaler: "off",
         downOutInterval: 600_000,
       },
-      openStore: (env, { osdNode }) => this.#openStore(env, osdNode),
+      openStore: (env, osdNode) => this.#openStore(env, osdNode),
       wrapHandler: (_, handler) => ({
         receive: (received) => handler.receive(received),
         handleRequest: (received, context) => {
@@ -261,8 +262,6 @@ class MeteredCluster {
   }
 
   #openStore(env: SimEnv<never>, osd: OsdNode) {
-    const create = osd.initializedDisk === undefined;
-    osd.initializedDisk = osd.diskCount;
     const parts = {
       vfs: env.mountFiles(),
       clock: env.clock,
@@ -272,7 +271,7 @@ class MeteredCluster {
       directory: STORE_PATH,
       platform: simPlatform(parts, { maxPartitionBytes: 1 << 20, journalBytes: 64 << 10 }),
       memory: { cacheBytes: 0, metaBufferBytes: 0 },
-      create,
+      create: !hasJoined(osd),
     });
   }
 }

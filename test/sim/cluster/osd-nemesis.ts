@@ -96,6 +96,7 @@ export class OsdNemesis {
     this.hasReplaced = true;
     process.crash("silence");
     faultyOsd.running = undefined;
+    faultyOsd.identity = undefined;
     faultyOsd.diskCount += 1;
     process.disk.wipe();
     this.#start(faultyOsd, 1_000);

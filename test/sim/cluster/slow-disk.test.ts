@@ -86,10 +86,8 @@ class Site {
     const { controller, osds } = startSingleMonitorCluster(simulation, streams, {
       osdCount: this.serviceMs.length,
       controllerSettings: { ...CONTROLLER_SETTINGS, balancer: "off", downOutInterval: 600_000 },
-      openStore: async (env, options) => {
-        const store = assertDefined(await openStore(env, options), "the store");
-        return this.#addDisk(env, store, options.osdNode.osd);
-      },
+      openStore: async (env, osdNode) =>
+        this.#addDisk(env, await openStore(env, osdNode), osdNode.osd),
     });
     this.restartable = [controller, ...osds.values()].slice(0, 2);
     let isDone = false;

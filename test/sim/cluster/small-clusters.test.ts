@@ -6,7 +6,6 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
-import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import {
   connectZooKeeper,
@@ -35,7 +34,6 @@ const OSD_SETTINGS = { ...loadConfig(osdConfig, {}).values, pgLogEntries: 2, pgL
 class SmallCluster {
   readonly #simulation: Simulation;
   readonly #streams;
-  readonly #peers;
   readonly #coordinator: string;
   readonly #nodes = new Map<PeerName, { host: number; node: SimNode }>();
   readonly #osds: OsdNode[] = [];
@@ -48,9 +46,8 @@ class SmallCluster {
     const streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10, resetsOnReboot: true });
     this.#simulation = simulation;
     this.#streams = streams;
-    this.#peers = simulation.network(monitorRegistry);
     this.#coordinator = monitors.map(clientAddressOf).join();
-    const nodes = startMonitors(simulation, streams, monitors, undefined, this.#peers);
+    const nodes = startMonitors(simulation, streams, monitors);
     for (const [index, node] of nodes.entries())
       this.#nodes.set(monitorName(index + 1), { host: index + 1, node });
     this.#start(0, peerName("client.1"), async (env) => {
@@ -74,9 +71,9 @@ class SmallCluster {
 
   addController(host: number): void {
     const settings = loadConfig(controllerConfig, {}).values;
-    this.#start(host, peerName(`controller.${host}`), (env) =>
-      runController(env, { client: connectZooKeeper(env, this.#coordinator), settings }),
-    );
+    this.#start(host, peerName(`controller.${host}`), async (env) => {
+      await runController(env, { coordinator: this.#coordinator, settings });
+    });
   }
 
   addDisks(host: number, count: number): void {
@@ -90,7 +87,6 @@ class SmallCluster {
           osdNode,
           coordinator: this.#coordinator,
           settings: OSD_SETTINGS,
-          wrapHandler: (_, handler) => handler,
           onCorruptStore: (_, error) => env.exit(error),
         }),
       );
@@ -179,13 +175,7 @@ class SmallCluster {
       action: "drop",
       matches: ({ from, to }) => [hostOf(from), hostOf(to)].sort().join() === "1,2",
     });
-    const untilMs = this.#simulation.scheduler.nowMs + 3 * FAULT_MS;
-    this.#peers.clog(monitorName(1), monitorName(2), untilMs);
-    this.#peers.clog(monitorName(2), monitorName(1), untilMs);
-    return () => {
-      this.#streams.heal();
-      this.#peers.heal();
-    };
+    return () => this.#streams.heal();
   }
 
   /** Returns a function that restores the power. */

@@ -193,15 +193,16 @@ export class Cluster implements Workload {
   }
 
   async #runController(env: SimEnv<never>): Promise<void> {
-    await runController(env, {
-      client: connectZooKeeper(env, this.#coordinator),
-      settings: SETTINGS,
-      log: this.#countElections(env),
-      onCandidate: (name, id) => this.#mapChecker.candidateStarted(name, id),
-      wrapTransport: (messenger, controller) =>
-        this.#mapChecker.observeController(messenger, (osd) => incarnationOf(controller(), osd)),
-      onStarted: (controller) => this.#controllers.set(env.name, controller),
-    });
+    const controller: Controller = await runController(
+      { ...env, log: this.#countElections(env) },
+      {
+        coordinator: this.#coordinator,
+        settings: SETTINGS,
+        interceptor: this.#mapChecker.observeController((osd) => incarnationOf(controller, osd)),
+        onCandidate: (name, id) => this.#mapChecker.candidateStarted(name, id),
+      },
+    );
+    this.#controllers.set(env.name, controller);
   }
 
   /** Wraps the controller's log to count elections. */

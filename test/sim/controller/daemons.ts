@@ -1,33 +1,43 @@
 /**
- * Building blocks shared by the cluster scenarios: monitors, a controller, ZooKeeper sessions and
- * messengers in simulated processes.
+ * Building blocks shared by the cluster scenarios: ZooKeeper sessions and messengers in simulated
+ * processes, and the arguments with which the production code starts monitors and controllers.
  */
 
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
-import type { Log } from "../../../cluster/base/log.ts";
-import { createPrng, randomBytes, randomInt, randomU32 } from "../../../cluster/base/prng.ts";
+import { randomBytes, randomInt, randomU32 } from "../../../cluster/base/prng.ts";
+import { keyToName } from "../../../cluster/config/config-reader.ts";
+import { formatValue, type Setting } from "../../../cluster/config/config-value.ts";
+import { setCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
+import type { CentralEntry } from "../../../cluster/coordination/config-scopes.ts";
 import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
 import { createAclPolicy, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
+import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { Command, CommandOf } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
 import { Messenger } from "../../../cluster/net/messenger.ts";
-import type { Transport, TransportHandler } from "../../../cluster/net/transport.ts";
+import type { MessageInterceptor, TransportHandler } from "../../../cluster/net/transport.ts";
+import type { Machine } from "../../../cluster/runtime/machine.ts";
+import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { ControllerSettings } from "../../../controller/core/controller-state.ts";
 import { buildBalanceTask, work } from "../../../controller/daemon/balancer-worker.ts";
-import { Controller } from "../../../controller/daemon/controller.ts";
+import type { Controller } from "../../../controller/daemon/controller.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
+import { startController } from "../../../controller/daemon/start-controller.ts";
+import { identifyMember, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
-import { type MonitorMessage, monitorRegistry } from "../../../monitor/message/registry.ts";
+import { startMonitor } from "../../../monitor/daemon/start-monitor.ts";
 import type { NodeId } from "../../../monitor/paxos/state.ts";
+import { REJOIN_HINT } from "../../../monitor/replica/storage.ts";
 import {
   machineOf,
   NULL_HANDLER,
@@ -38,13 +48,17 @@ import {
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import { AppliedLog } from "../monitor/applied-log.ts";
-import { bootMember } from "../monitor/member.ts";
+import { MAX_SESSION_TIMEOUT_MS, MIN_SESSION_TIMEOUT_MS, serverLineOf } from "../monitor/member.ts";
 
 export const KEYRING = new Keyring(new Uint8Array(32).fill(9));
 export const ACL = createAclPolicy(KEYRING)(PATHS.map);
 const PORT = 6800;
 const RANDOM_BOUND = 2 ** 52;
 export const SESSION_TIMEOUT_MS = 3_000;
+const VERSION = "0";
+const MONITOR_MEMORY_BYTES = 256 << 20;
+/** Far fewer than by default, so that a run writes and reads several checkpoints. */
+const CHECKPOINT_EPOCHS = 20;
 
 export function osdName(osd: OsdId): PeerName {
   return peerName(`osd.${osd}`);
@@ -83,8 +97,9 @@ export function connectZooKeeper(env: SimEnv<never>, coordinator: string): ZooKe
 export function createControllerMessenger(
   env: SimEnv<never>,
   handler: TransportHandler<ControllerMessage> = NULL_HANDLER,
+  interceptor?: MessageInterceptor<ControllerMessage>,
 ): Messenger<ControllerMessage> {
-  return createMessenger(env, { registry: controllerRegistry, handler });
+  return createMessenger(env, { registry: controllerRegistry, handler, interceptor });
 }
 
 export function createMessenger<Message>(
@@ -92,11 +107,12 @@ export function createMessenger<Message>(
   options: {
     readonly registry: Registry<Message>;
     readonly handler: TransportHandler<Message>;
+    readonly interceptor?: MessageInterceptor<Message> | undefined;
     /** Defaults to the process's name. */
     readonly name?: PeerName;
   },
 ): Messenger<Message> {
-  const { registry, handler, name = env.name } = options;
+  const { registry, handler, interceptor, name = env.name } = options;
   return new Messenger({
     identity: { name, clusterKey: KEYRING.clusterKey, ...SUPPORTED_PROTOCOL },
     registry,
@@ -106,6 +122,7 @@ export function createMessenger<Message>(
     prng: env.prng,
     randomBytes: (size) => randomBytes(env.prng, size),
     handler,
+    interceptor,
     fail: env.exit,
   });
 }
@@ -141,74 +158,119 @@ export async function withRetry<T>(env: SimEnv<never>, action: () => Promise<T>)
   }
 }
 
-const CHECKPOINT_EPOCHS = 20;
+/** Returns the options that the start-up code of every daemon takes. */
+export function daemonOptionsOf(env: SimEnv<never>) {
+  const { log, exit: fail } = env;
+  return {
+    machine: machineOf(env),
+    // A daemon stores the revocation list in its keyring, so processes must not share one.
+    keyring: new Keyring(KEYRING.clusterKey),
+    sessionTimeoutMs: SESSION_TIMEOUT_MS,
+    version: VERSION,
+    log,
+    shutdown: new Shutdown(log),
+    fail,
+  };
+}
+
+/** Returns the process's machine, on which `interceptor` sees the messages of one protocol. */
+export function interceptedMachineOf<Message>(
+  env: SimEnv<never>,
+  protocol: Registry<Message>,
+  interceptor: MessageInterceptor<Message> | undefined,
+): Machine {
+  const intercept = <Other>(registry: Registry<Other>) =>
+    Object.is(registry, protocol)
+      ? (interceptor as MessageInterceptor<Other> | undefined)
+      : undefined;
+  return { ...machineOf(env), intercept };
+}
 
 export function startMonitors(
   simulation: Simulation,
   streams: SimStreamNetwork,
   members: readonly NodeId[],
   appliedLog = new AppliedLog(simulation.reportViolation, { hasTokens: false }),
-  network = simulation.network(monitorRegistry),
 ): SimNode[] {
+  const lines = [
+    "dataDir=/data",
+    `minSessionTimeout=${MIN_SESSION_TIMEOUT_MS}`,
+    `maxSessionTimeout=${MAX_SESSION_TIMEOUT_MS}`,
+    ...members.map((id) => serverLineOf(id)),
+  ];
+  const cfg = parseZooCfg({ path: "zoo.cfg", text: lines.join("\n") });
   return members.map((self) => {
-    const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
-      try {
-        const memberEnv = { ...env, streams: env.streams };
-        await bootMember(memberEnv, { self, members, appliedLog });
-      } catch (error) {
-        env.exit(error);
-      }
+    const member = identifyMember(cfg, { path: "myid", text: `${self}` });
+    const boot = async (env: SimEnv<never>): Promise<void> => {
+      const name = `${env.name}'s store`;
+      const { monitor } = await startMonitor({
+        ...daemonOptionsOf(env),
+        config: { cfg, member },
+        store: await openChecksummedStore(env.store, { name, remedy: REJOIN_HINT }),
+        memoryBudgetBytes: MONITOR_MEMORY_BYTES,
+        processInfo: {
+          runtime: "the simulator",
+          hostName: env.name,
+          listEnvironment: () => [],
+          sample: async () => ({ dataBytes: 0, openFileCount: 0 }),
+        },
+      });
+      appliedLog.instrument(env.name, monitor.state);
     };
-    return simulation.process({ name: monitorName(self), network, streams, boot });
+    return simulation.process<never>({ name: monitorName(self), streams, boot });
   });
 }
 
 export interface ControllerOptions {
-  readonly client: ZooKeeperClient;
+  readonly coordinator: string;
+  /** The first controller to start stores these in the central configuration. */
   readonly settings: ControllerSettings;
-  readonly log?: Log;
+  readonly interceptor?: MessageInterceptor<ControllerMessage> | undefined;
   /** Called with the controller's candidate ID before it joins the election. */
   readonly onCandidate?: (name: PeerName, id: string) => void;
-  readonly wrapTransport?: (
-    messenger: Messenger<ControllerMessage>,
-    controller: () => Controller,
-  ) => Transport<ControllerMessage>;
-  readonly onStarted?: (controller: Controller) => void;
 }
 
+/** Initializes the cluster if necessary, and starts the controller that the process is named after. */
 export async function runController(
   env: SimEnv<never>,
-  { client, settings, log = env.log, onCandidate, wrapTransport, onStarted }: ControllerOptions,
-): Promise<void> {
-  const { cluster } = await withRetry(env, () =>
-    initCluster(client, { id: "simulated", wallMs: 1 }),
-  );
-  const nonce = randomNonce(env);
-  const id = nonce.toString(36);
-  // A generator of its own, so that chunk names do not shift the draws of recorded seeds.
-  const prng = createPrng(nonce);
+  { coordinator, settings, interceptor, onCandidate }: ControllerOptions,
+): Promise<Controller> {
+  await initializeCluster(env, coordinator, settings);
+  const id = randomNonce(env).toString(36);
   onCandidate?.(env.name, id);
-  const messengers: Messenger<ControllerMessage>[] = [];
-  const controller: Controller = new Controller({
-    name: env.name,
+  const { controller } = await startController({
+    ...daemonOptionsOf(env),
+    machine: interceptedMachineOf(env, controllerRegistry, interceptor),
+    coordinator,
+    name: env.name.slice("controller.".length),
     id,
-    clusterId: cluster.id,
-    client,
-    clock: env.clock,
-    log,
-    network: env.streams,
-    randomBytes: (size) => Buffer.from(randomBytes(prng, size)),
-    address: addressOf(env.name),
-    attach: (handler) => {
-      const messenger = createControllerMessenger(env, handler);
-      messengers.push(messenger);
-      return wrapTransport?.(messenger, () => controller) ?? messenger;
-    },
-    settings,
+    listen: addressOf(env.name),
     balance: async (map, request) => work(buildBalanceTask(map, request)),
-    fail: env.exit,
     checkpointEpochs: CHECKPOINT_EPOCHS,
   });
-  onStarted?.(controller);
-  for (const messenger of messengers) await messenger.listen(addressOf(env.name));
+  return controller;
+}
+
+async function initializeCluster(
+  env: SimEnv<never>,
+  coordinator: string,
+  settings: ControllerSettings,
+): Promise<void> {
+  const client = connectZooKeeper(env, coordinator);
+  const tables = { controller: controllerConfig };
+  const prepare = async (): Promise<void> => {
+    const entries = listCentralEntries(settings);
+    await Promise.all(entries.map((entry) => setCentralConfig(client, tables, entry)));
+  };
+  await withRetry(env, () => initCluster(client, { id: "simulated", wallMs: 1, prepare }));
+  void client.close();
+}
+
+/** Returns the settings that differ from their defaults. */
+function listCentralEntries(settings: ControllerSettings): CentralEntry[] {
+  return Object.entries<Setting<unknown>>(controllerConfig).flatMap(([key, setting]) => {
+    const text = formatValue(setting, Reflect.get(settings, key));
+    if (text === undefined || text === formatValue(setting, setting.default)) return [];
+    return { who: "controller", name: keyToName(key), text };
+  });
 }

@@ -11,7 +11,7 @@ import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { applyIncremental, computeDigest, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import type { Transport } from "../../../cluster/net/transport.ts";
+import type { MessageInterceptor } from "../../../cluster/net/transport.ts";
 import type { Outcome, Trigger } from "../../../monitor/tree/batch.ts";
 
 const OSD_NODE = /^\/kelp\/osd\/(\d+)$/;
@@ -88,10 +88,10 @@ export class MapChecker {
     }
   }
 
-  /** Wraps an OSD's transport to record its failure reports. */
-  observeOsd(transport: Transport<ControllerMessage>): Transport<ControllerMessage> {
-    return observeRequests(transport, {
-      onRequest: (message) => {
+  /** Records an OSD's failure reports. */
+  observeOsd(): MessageInterceptor<ControllerMessage> {
+    return {
+      onSend: (_, { message }) => {
         if (message.type === "boot") {
           for (const { peer } of message.failedChecks) {
             this.evidence.recordLinkFailure([message.osd, peer], this.#options.nowMs());
@@ -105,17 +105,13 @@ export class MapChecker {
           reportedAtMs: this.#options.nowMs(),
         });
       },
-    });
+    };
   }
 
-  /**
-   * Wraps a controller's transport to record failed probes. `incarnationOf` identifies the probed
-   * incarnation.
-   */
+  /** Records a controller's failed probes. `incarnationOf` identifies the probed incarnation. */
   observeController(
-    transport: Transport<ControllerMessage>,
     incarnationOf: (osd: OsdId) => { readonly upFrom: Epoch; readonly nonce: number },
-  ): Transport<ControllerMessage> {
+  ): MessageInterceptor<ControllerMessage> {
     const probeFailed = (peer: PeerName, nonce?: number): void => {
       const osd = Number(peer.slice("osd.".length)) as OsdId;
       const known = incarnationOf(osd);
@@ -123,12 +119,17 @@ export class MapChecker {
       if (nonce === known.nonce) return;
       this.evidence.recordProbeFailure({ osd, upFrom: known.upFrom }, this.#options.nowMs());
     };
-    return observeRequests(transport, {
-      onResponse: (peer, message) => {
-        if (message.type === "probed") probeFailed(peer, message.nonce);
+    return {
+      onSend: (peer, request, response) => {
+        if (request.message.type !== "probe") return;
+        response?.then(
+          ({ message }) => {
+            if (message.type === "probed") probeFailed(peer, message.nonce);
+          },
+          () => probeFailed(peer),
+        );
       },
-      onError: (peer) => probeFailed(peer),
-    });
+    };
   }
 
   /** Checks the stored history, which starts at epoch 1. Returns the maps, indexed by epoch. */
@@ -224,33 +225,6 @@ export class MapChecker {
       `epoch ${epoch} marks osd.${osd} down ${problem} (invariant C4): ${reason}`,
     );
   }
-}
-
-function observeRequests(
-  transport: Transport<ControllerMessage>,
-  observer: {
-    readonly onRequest?: (message: ControllerMessage) => void;
-    readonly onResponse?: (peer: PeerName, message: ControllerMessage) => void;
-    readonly onError?: (peer: PeerName) => void;
-  },
-): Transport<ControllerMessage> {
-  return {
-    self: transport.self,
-    route: (peer, address) => transport.route(peer, address),
-    send: (peer, outgoing) => transport.send(peer, outgoing),
-    close: (graceMs) => transport.close(graceMs),
-    request: async (peer, outgoing, options) => {
-      observer.onRequest?.(outgoing.message);
-      try {
-        const received = await transport.request(peer, outgoing, options);
-        observer.onResponse?.(peer, received.message);
-        return received;
-      } catch (error) {
-        observer.onError?.(peer);
-        throw error;
-      }
-    },
-  };
 }
 
 /** Maximum age of evidence when the epoch is published, allowing for delays caused by faults. */

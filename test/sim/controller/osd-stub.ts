@@ -71,8 +71,8 @@ export async function runStub(env: SimEnv<never>, options: StubOptions): Promise
     log: env.log,
     network: env.streams,
     attach: (handler) => {
-      messenger = createControllerMessenger(env, handler);
-      return mapChecker.observeOsd(messenger);
+      messenger = createControllerMessenger(env, handler, mapChecker.observeOsd());
+      return messenger;
     },
     connectivity: lazyConnectivity(() => messenger),
     pgPeers: () => new Set(),

@@ -37,7 +37,7 @@ class Interceptor {
     });
   }
 
-  readonly wrapHandler: OsdNodeOptions["wrapHandler"] = (_, handler) => ({
+  readonly wrapHandler: NonNullable<OsdNodeOptions["wrapHandler"]> = (_, handler) => ({
     receive: (received) => handler.receive(received),
     connectionChanged: (...parameters) => handler.connectionChanged?.(...parameters),
     handleRequest: (received, context) => {
