@@ -52,8 +52,8 @@ test("no cost per item doubles over a hundredfold growth", { timeout: 300_000 },
   for (const [work, costs] of small) {
     expect(costs.operations, work).toBeGreaterThan(0);
     for (const name of ["operations", "seeks", "bytes"] as const) {
-      // A cost of zero may grow by one in the whole sample.
-      const limit = 2 * (costs[name] || 1 / SMALL);
+      // Any cost may grow by one in the whole sample, such as the seek when a journal wraps around.
+      const limit = Math.max(2 * costs[name], costs[name] + 1.5 / SMALL);
       expect.soft(large.get(work)?.[name], `${name} of ${work}`).toBeLessThan(limit);
     }
   }
