@@ -330,7 +330,10 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/backfill-space.ts",
     find: " || !this.#knowsAllIncoming()",
     replace: " || (!this.#knowsAllIncoming() && false)",
-    killedBy: { scenario: "capacity", seed: 156 },
+    killedBy: {
+      test: "test/osd/daemon/backfill-space.test.ts",
+      title: "knows the size of another",
+    },
   },
   {
     name: "space/rebuild-passes-nearfull",
