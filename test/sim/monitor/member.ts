@@ -1,5 +1,6 @@
 /**
- * Runs a production monitor, with its client port and checksummed store, in a simulated process.
+ * Runs a production monitor, with its client port and checksummed store, in a simulated process. It
+ * does not use `startMonitor`, because its peers must talk over the lossy message network.
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
