@@ -1,10 +1,13 @@
 /** How long calls wait after a failure, on a full simulated cluster with default settings. */
 import { expect, test } from "vitest";
+import type { PeerName } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
+import { osdName } from "../controller/daemons.ts";
 import { runSeeds } from "../engine/seeds.ts";
 import type { Scenario } from "../engine/simulation.ts";
+import type { ClusterOptions } from "../volumes/backend.ts";
 import { FullFileCluster } from "./backend.ts";
 import { startWorkload } from "./file-systems.ts";
 import { Mount } from "./mount.ts";
@@ -13,9 +16,10 @@ import { World } from "./world.ts";
 
 const FILE_COUNT = 12;
 
-async function cutOffActiveServer(world: World): Promise<void> {
+/** `primaries` receives the name of each OSD that handles a client's operation. */
+async function cutOffActiveServer(world: World, primaries: Set<PeerName>): Promise<void> {
   const { scheduler } = world.simulation;
-  const { osds, streams } = world.backend as FullFileCluster;
+  const { streams } = world.backend as FullFileCluster;
   const mount = new Mount(world, await world.createFileSystem("test"));
   const { node } = world.startServer();
   const inos: number[] = [];
@@ -24,7 +28,10 @@ async function cutOffActiveServer(world: World): Promise<void> {
   world.startServer();
   const writeAll = () => Promise.all(inos.map((ino) => mount.write(ino, 0, 10)));
   await Promise.all([writeAll(), world.sleep(3_000)]);
-  const names = [...osds.values()].slice(0, 2).map(({ name }) => name);
+  // Only a link to an OSD that the writes need makes them wait.
+  primaries.clear();
+  await writeAll();
+  const names = [...primaries].slice(0, 2);
   streams.addRule({
     name: "the active server's link",
     action: "drop",
@@ -37,14 +44,22 @@ async function cutOffActiveServer(world: World): Promise<void> {
 }
 
 test("calls resume within 15 s if the server is cut off from OSDs that stay up", async () => {
-  const settings = {
+  const primaries = new Set<PeerName>();
+  const settings: ClusterOptions = {
     controllerSettings: loadConfig(controllerConfig, {}).values,
     osdSettings: loadConfig(osdConfig, {}).values,
+    wrapHandler: ({ osd }, handler) => ({
+      ...handler,
+      handleRequest: (received, context) => {
+        if (received.message.type === "operate") primaries.add(osdName(osd));
+        return handler.handleRequest(received, context);
+      },
+    }),
   };
   const build: Scenario["build"] = (simulation) =>
     startWorkload(
       new World(simulation, (streams) => new FullFileCluster(simulation, streams, settings)),
-      cutOffActiveServer,
+      (world) => cutOffActiveServer(world, primaries),
     );
   const scenario = { name: "availability", description: "", build, tolerates: [] };
   await runSeeds(() => ({ ...scenario, faultPhaseMs: { min: 0, max: 0 } }), [1]);
