@@ -15,6 +15,7 @@ import type { Machine } from "../../cluster/runtime/machine.ts";
 export class KillableMachine implements Machine {
   readonly randomBytes: Machine["randomBytes"];
   readonly system: Machine["system"];
+  readonly intercept: Machine["intercept"];
   readonly clock: Clock;
   readonly network: StreamNetwork;
   readonly #timers = new Set<Timer>();
@@ -22,9 +23,10 @@ export class KillableMachine implements Machine {
   readonly #streams = new Set<ByteStream>();
   readonly #killed = new AbortController();
 
-  constructor({ clock, network, randomBytes, system }: Machine) {
+  constructor({ clock, network, randomBytes, system, intercept }: Machine) {
     this.randomBytes = randomBytes;
     this.system = system;
+    this.intercept = intercept;
     this.clock = {
       nowMs: () => clock.nowMs(),
       wallMs: () => clock.wallMs(),

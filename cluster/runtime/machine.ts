@@ -16,11 +16,13 @@ export interface Machine extends RandomSource {
   /** Undefined if there is no operating system to ask, as in the simulator. */
   readonly system?: System | undefined;
   /** Called for each messenger that is created on this machine, with its protocol and its name. */
-  readonly intercept?: <Message>(
-    registry: Registry<Message>,
-    name: PeerName,
-  ) => MessageInterceptor<Message> | undefined;
+  readonly intercept?: Intercept | undefined;
 }
+
+type Intercept = <Message>(
+  registry: Registry<Message>,
+  name: PeerName,
+) => MessageInterceptor<Message> | undefined;
 
 /** What a daemon reads from the operating system. */
 export interface System {
