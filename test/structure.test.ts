@@ -169,13 +169,13 @@ const DAEMON_DEFINITIONS = [
   /^controller\/edit\/crush-/,
 ];
 
-/** Real clocks, sockets and random numbers. Other code gets them from its `Machine`. */
+/** Real clocks, sockets, random numbers and facts about the host. Other code gets them from its `Machine`. */
 const REAL_IO = [
   /Date\.now|new Date\(\)|performance\.now|\bset(?:Timeout|Interval|Immediate)\(|AbortSignal\.timeout/,
   /^import (?!type)[^;]{0,200}"node:(?:timers|https?|dns|tls|dgram)[/"]/m,
   /\b(?:connect|createServer)\b[^;]{0,200}from "node:net"/,
   /Math\.random|\b(?:random[A-Z]|generateKeyPair)[^;]{0,200}from "node:crypto"/,
-  /realClock|tcpNetwork|REAL_MACHINE/,
+  /realClock|tcpNetwork|REAL_MACHINE|process\.env|\bhostname\(\)/,
 ];
 
 /** The shells, which may use them. */
@@ -195,6 +195,9 @@ const SHELLS = [
   /^cluster\/runtime\/(?:real-|gc-tuning|http-port|kubernetes|machine-load|pino-log|standard-error)/,
   /^admin\/(?:daemon\/(?:admin-port|backup-main|main)|doctor\/bundle|recovery\/recover)\.ts$/,
   /^(?:block\/initiator\/|fs\/daemon\/nfs-process)/,
+  // The journal, Kubernetes, and the host's name and addresses.
+  /^admin\/(?:alerts\/(?:journal|quorum-alerts)|daemon\/disruption-budgets)\.ts$/,
+  /^(?:cluster\/coordination\/metrics-targets|gateway\/daemon\/local-osds|monitor\/daemon\/process-info)\.ts$/,
 ];
 
 /** The start-up code that also runs in a browser. */

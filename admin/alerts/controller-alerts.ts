@@ -15,7 +15,7 @@ import { type DispatcherOptions, JOURNAL, startDispatcher } from "./dispatcher.t
 
 export function startAlerts(
   options: Pick<LeaderJobContext, "client" | "keyring" | "jobs"> &
-    Pick<DispatcherOptions, "observe" | "sendMessage">,
+    Pick<DispatcherOptions, "observe" | "sendMessage" | "hasJournal">,
 ): void {
   const { client, jobs } = options;
   const pathOf = (id: string) => childPath(ALERT_DELIVERY_PATH, id);

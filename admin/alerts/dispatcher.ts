@@ -19,7 +19,7 @@ import {
   type Observation,
 } from "./alert-state.ts";
 import type { Destination } from "./destination.ts";
-import { formatJournalLines, hasJournal } from "./journal.ts";
+import { formatJournalLines } from "./journal.ts";
 import { composeMessage, type sendMessage } from "./send.ts";
 
 /** The ID of the journal's delivery record. */
@@ -57,6 +57,8 @@ export interface DispatcherOptions {
     listUnsent(id: string): Promise<Announcement[]>;
     markSent(id: string, number: number): Promise<void>;
   };
+  /** Whether incidents also go to `writeJournal`. */
+  readonly hasJournal: boolean;
   writeJournal(lines: Uint8Array): Promise<void>;
   observe(): Promise<Observation>;
   load(id: string): Promise<Uint8Array | undefined>;
@@ -68,7 +70,8 @@ export function startDispatcher(options: DispatcherOptions) {
   const { jobs, writeJournal, sendMessage } = options;
   const running = new Map<string, ScheduledJob>();
   const send: Receiver["send"] = (notices) => writeJournal(formatJournalLines(notices));
-  if (hasJournal()) jobs.start(new DeliveryJob({ id: JOURNAL, name: JOURNAL, send }, options));
+  if (options.hasJournal)
+    jobs.start(new DeliveryJob({ id: JOURNAL, name: JOURNAL, send }, options));
   return (destinations: readonly Destination[]): void => {
     for (const [id, job] of running) {
       if (destinations.some((each) => each.id === id)) continue;

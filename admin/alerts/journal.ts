@@ -18,7 +18,7 @@ const MAX_LINE_LENGTH = 1_000;
 const TIMEOUT_MS = 10_000;
 
 /** systemd sets this variable for the service, whose daemons inherit it. */
-export const hasJournal = (): boolean => "JOURNAL_STREAM" in process.env;
+export const hasJournal = (variables: object = {}): boolean => "JOURNAL_STREAM" in variables;
 
 export function formatJournalLines(notices: readonly Notice[]): Uint8Array {
   const lines = notices.map((notice) => {
@@ -38,7 +38,7 @@ export function writeJournal(lines: Uint8Array): Promise<void> {
 
 /** Copies the lines that are published from now on, until the client is closed. */
 export function followJournal(client: ZooKeeperClient, log: Log): void {
-  if (!hasJournal()) return;
+  if (!hasJournal(process.env)) return;
   const warn = (error: unknown) => log.warn("cannot write incidents to the journal", { error });
   let copiedZxid: number | undefined;
   const reconciler: Reconciler = new Reconciler({

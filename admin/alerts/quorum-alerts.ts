@@ -21,7 +21,7 @@ import { quorumIncident } from "../view/incidents.ts";
 import type { Observation } from "./alert-state.ts";
 import { openDestinations } from "./destination-store.ts";
 import { type DispatcherOptions, OBSERVE_INTERVAL_MS, startDispatcher } from "./dispatcher.ts";
-import { writeJournal } from "./journal.ts";
+import { hasJournal, writeJournal } from "./journal.ts";
 
 /** After a power cut, some servers take minutes longer to boot than others. */
 export const STARTUP_GRACE_MS = 5 * MINUTE_MS;
@@ -47,6 +47,7 @@ export function startQuorumAlerts(options: Options): { close(): Promise<void> } 
     jobs,
     // If this host was cut off from the network, the controller has already reported it.
     reportsMissed: false,
+    hasJournal: hasJournal(process.env),
     writeJournal,
     observe: async () => observeQuorum(options, graceEndMs),
     load: async (id) => (existsSync(pathOf(id)) ? readFile(pathOf(id)).catch(warn) : undefined),

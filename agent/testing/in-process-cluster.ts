@@ -53,8 +53,8 @@ const NO_PROCESS: ProcessInfo = {
 export interface InProcessClusterOptions {
   readonly keyring: Keyring;
   readonly sessionTimeoutMs: number;
-  /** The daemons listen on free ports of this address. */
-  readonly ip: string;
+  /** The daemons listen on free ports of this host. */
+  readonly host: string;
   /** Called for each start of a daemon. */
   machineOf(daemon: string): Machine;
   /** By default, nothing is logged. */
@@ -169,7 +169,7 @@ export class InProcessCluster {
   }
 
   get #anyPort(): string {
-    return `${this.#options.ip}:0`;
+    return `${this.#options.host}:0`;
   }
 
   #add<Started>(kind: DaemonKind, name: string, starter: Starter<Started>) {

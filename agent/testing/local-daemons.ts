@@ -81,7 +81,7 @@ export class LocalDaemons {
     this.#cluster = new InProcessCluster({
       keyring: storage.keyring,
       sessionTimeoutMs: SESSION_MS,
-      ip: LOOPBACK,
+      host: LOOPBACK,
       machineOf: () => REAL_MACHINE,
       onFailure: this.#recordFailure,
     });
@@ -112,7 +112,7 @@ export class LocalDaemons {
       this.#osds.set(osdId(id), daemon);
     }
     await this.#unlessFailed(cluster.start());
-    await this.#createPools(client);
+    await this.#unlessFailed(this.#createPools(client));
 
     const prepare = async ({ buckets }: Gateway): Promise<void> => {
       for (const bucket of presets?.buckets ?? []) await ensureBucket(buckets, user.user, bucket);

@@ -5,11 +5,11 @@ import { deriveChapKeys } from "../../cluster/auth/secrets.ts";
 import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { NBD_METRICS_PATH } from "../../cluster/coordination/paths.ts";
-import type { ServiceAddresses } from "../../cluster/coordination/service-daemon.ts";
 import {
   announceService,
   joinCluster,
   reportServiceLoad,
+  type ServiceAddresses,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { createConversionJob } from "../../cluster/jobs/conversion-job.ts";
@@ -45,7 +45,7 @@ export async function openBlockServer(options: ServiceOptions) {
   return { zookeeper, volumes, jobs, seal, meter };
 }
 
-/** Registers a server whose ports are open. Its jobs are the first to stop at shutdown. */
+/** Registers a server whose ports are open, and makes a shutdown stop its jobs before those ports. */
 export function announceBlockServer(
   options: ServiceOptions,
   { zookeeper, jobs }: OpenedBlockServer,

@@ -131,18 +131,23 @@ export function decodeIncremental(body: Uint8Array): Incremental {
   return { record: decode(epochRecord, bytes), bytes };
 }
 
-/** Without these, each read would fetch up to 500 incrementals, and a command makes several reads. */
+/** The last map that each client read. A read from the checkpoint fetches up to 500 incrementals. */
 const lastMaps = new WeakMap<ZooKeeperClient, OsdMap>();
+
+/** Like `readNewestMap`, but fetches only the epochs since this client's previous read. */
+export async function readMap(client: ZooKeeperClient): Promise<OsdMap> {
+  const last = lastMaps.get(client);
+  const updated = last && (await updateMap(client, last));
+  const map = updated ?? (await readNewestMap(client)).map;
+  lastMaps.set(client, map);
+  return map;
+}
 
 /** Syncs first, so the result includes every epoch published before the call. */
 export async function readLatestMap(client: ZooKeeperClient): Promise<OsdMap> {
   return await withRetries(client, async () => {
     await client.sync(PATHS.mapEpoch);
-    const last = lastMaps.get(client);
-    const updated = last && (await updateMap(client, last));
-    const map = updated ?? (await readNewestMap(client)).map;
-    lastMaps.set(client, map);
-    return map;
+    return await readMap(client);
   });
 }
 

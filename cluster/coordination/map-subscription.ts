@@ -22,7 +22,7 @@ import {
   mapCorruptError,
   readEpochNode,
   readIncrementals,
-  readNewestMap,
+  readMap,
   type VersionedEpochNode,
 } from "./map-reader.ts";
 import { PATHS } from "./paths.ts";
@@ -229,7 +229,7 @@ export class MapSubscription {
 
   /** Replaces the current map with the coordinator's newest. */
   async #reload(): Promise<void> {
-    const { map } = await readNewestMap(this.#options.client);
+    const map = await readMap(this.#options.client);
     if (this.#reconciler.isStopped) return;
     const current = this.#map;
     if (current !== undefined && isSameOrNewer(current, map)) return; // A peer supplied it first.

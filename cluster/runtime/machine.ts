@@ -26,6 +26,9 @@ type Intercept = <Message>(
 
 /** What a daemon reads from the operating system. */
 export interface System {
+  /** The environment variables of this process. */
+  readonly variables: Readonly<Record<string, string | undefined>>;
+  readHostName(): string;
   /** The ALPN list with which a TLS connection within this host moves to a Unix socket. */
   readonly localSocketProtocols: string[] | undefined;
   /** Resolves with undefined if the limit is unknown. */

@@ -1,5 +1,6 @@
 /** The production environment. Only the shells around daemons and commands import it. */
 import { randomBytes } from "node:crypto";
+import { hostname } from "node:os";
 import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
 import { tcpNetwork } from "../net/tcp.ts";
 import type { Machine, System } from "./machine.ts";
@@ -11,7 +12,13 @@ export const REAL_MACHINE: Machine = {
   clock: realClock,
   network: tcpNetwork,
   randomBytes,
-  system: { localSocketProtocols: LOCAL_SOCKET_PROTOCOLS, readMaxOpenFiles, createLoadGauge },
+  system: {
+    variables: process.env,
+    readHostName: hostname,
+    localSocketProtocols: LOCAL_SOCKET_PROTOCOLS,
+    readMaxOpenFiles,
+    createLoadGauge,
+  },
 };
 
 function createLoadGauge(): ReturnType<System["createLoadGauge"]> {

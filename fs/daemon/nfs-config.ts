@@ -19,11 +19,11 @@ export const nfsConfig = defineConfig({
 
 /** Resolves once the central settings are known. */
 export function watchNfsConfig(
-  { log, shutdown, fail }: Pick<ServiceOptions, "log" | "shutdown" | "fail">,
+  { machine, log, shutdown, fail }: Pick<ServiceOptions, "machine" | "log" | "shutdown" | "fail">,
   client: ZooKeeperClient,
   name: string,
 ): Promise<Config<typeof nfsConfig>> {
-  const config = loadConfig(nfsConfig, { environment: process.env });
+  const config = loadConfig(nfsConfig, { environment: machine.system?.variables ?? {} });
   const options = { client, daemon: peerName(`nfs.${name}`), table: nfsConfig, config, log };
   return new Promise((resolve) => {
     const onUpdate = () => resolve(config);

@@ -9,11 +9,11 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { NFS_METRICS_PATH } from "../../cluster/coordination/paths.ts";
-import type { ServiceAddresses } from "../../cluster/coordination/service-daemon.ts";
 import {
   announceService,
   joinCluster,
   reportServiceLoad,
+  type ServiceAddresses,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
@@ -22,8 +22,7 @@ import { checkName } from "../catalog/environment.ts";
 import { DEFAULT_GROUP } from "../catalog/record.ts";
 import { FileSystemConnection } from "../connect/connect.ts";
 import { ReadAheadBudget } from "../core/read-ahead.ts";
-import type { GroupMemberOptions } from "../server/group-member.ts";
-import { GroupMember } from "../server/group-member.ts";
+import { GroupMember, type GroupMemberOptions } from "../server/group-member.ts";
 import { PageCache } from "../store/page-cache.ts";
 import { handleAdminRequest, handleSnapshotRequest } from "./admin-handler.ts";
 import { serveAdminRequests } from "./admin-requests.ts";
@@ -61,7 +60,10 @@ export async function openNfsServer(options: OpenNfsOptions) {
   return { zookeeper, group, serverOwner, connection, jobs, name, meter };
 }
 
-/** Joins the group's election. `announced` resolves when the server is active or a standby. */
+/**
+ * Joins the group's election. The caller must await `announced`, which resolves when the server is
+ * active or a standby, and rejects if it cannot listen.
+ */
 export async function startNfsServer(
   options: ServiceOptions,
   { zookeeper, group, connection, jobs, name }: OpenedNfsServer,

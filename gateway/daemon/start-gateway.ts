@@ -13,10 +13,10 @@ import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
 import { reportDaemonLoad } from "../../cluster/coordination/load-reporter.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
-import type { ServiceAddresses } from "../../cluster/coordination/service-daemon.ts";
 import {
   announceService,
   joinCluster,
+  type ServiceAddresses,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
@@ -49,11 +49,11 @@ export interface OpenGatewayOptions extends AssemblyOptions, ServiceOptions {
 }
 
 /** What passes requests to a gateway. In production it is an HTTP server. */
-export interface GatewayPort {
+export interface GatewayPort<Bound> {
   /** Jobs that run in addition to the gateway's own. */
   readonly jobs: readonly GatewayJob[];
-  /** Starts accepting requests, and resolves with the addresses to register. */
-  listen(): Promise<Omit<ServiceAddresses, "name">>;
+  /** Starts accepting requests. */
+  listen(): Promise<Bound & { readonly registered: Omit<ServiceAddresses, "name"> }>;
 }
 
 export type OpenedGateway = Awaited<ReturnType<typeof openGateway>>;
@@ -77,12 +77,12 @@ export async function openGateway(options: OpenGatewayOptions) {
   return { ...parts, zookeeper, gateway, jobs };
 }
 
-/** Starts the jobs and the port, and registers the gateway. Resolves with the port's addresses. */
-export async function startGateway(
+/** Starts the jobs and the port, and registers the gateway. Resolves like `port.listen`. */
+export async function startGateway<Bound>(
   options: OpenGatewayOptions,
   { zookeeper, name, client, pools, jobs }: OpenedGateway,
-  port: GatewayPort,
-): Promise<ServiceAddresses> {
+  port: GatewayPort<Bound>,
+) {
   const { log, shutdown, fail, host } = options;
   const mayHaveReverted = () => client.mayHaveReverted(pools.index);
   const metadata = { mayHaveReverted, nextMap: () => client.nextMap() };
@@ -96,9 +96,9 @@ export async function startGateway(
   };
   const jobRunner = startGatewayJobs(runnerOptions, [...jobs, ...port.jobs]);
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
-  const addresses = { ...(await port.listen()), name };
-  announceService("gateway", options, zookeeper, addresses);
-  return addresses;
+  const bound = await port.listen();
+  announceService("gateway", options, zookeeper, { ...bound.registered, name });
+  return bound;
 }
 
 async function openParts(options: OpenGatewayOptions, zookeeper: ZooKeeperClient) {

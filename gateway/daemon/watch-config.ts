@@ -6,6 +6,7 @@ import { loadConfig } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ServiceError } from "../service-error.ts";
@@ -13,6 +14,7 @@ import type { GatewayPools } from "../store/pools.ts";
 import { type GatewayConfig, gatewayConfig } from "./gateway-config.ts";
 
 export interface WatchConfigOptions {
+  readonly machine: Machine;
   /** Turns the access log on, whatever the central configuration says. */
   readonly accessLog?: boolean | undefined;
   readonly log: Log;
@@ -22,11 +24,12 @@ export interface WatchConfigOptions {
 
 /** Resolves once the central settings are known, so that they apply to the first request. */
 export function watchConfig(
-  { accessLog, log, shutdown, fail }: WatchConfigOptions,
+  { machine, accessLog, log, shutdown, fail }: WatchConfigOptions,
   source: { readonly client: ZooKeeperClient; readonly daemon: PeerName },
 ): Promise<GatewayConfig> {
   const flags = accessLog ? { "access-log": "true" } : {};
-  const config = loadConfig(gatewayConfig, { flags, environment: process.env });
+  const environment = machine.system?.variables ?? {};
+  const config = loadConfig(gatewayConfig, { flags, environment });
   return new Promise((resolve) => {
     const options = { ...source, table: gatewayConfig, config, log, onFailure: fail };
     const watch = new CentralConfigWatch({ ...options, onUpdate: () => resolve(config) });

@@ -47,7 +47,7 @@ const CINDER_FILES = ["cinder", "cinder-attach", "cinder-client"];
 
 /** A file that is in neither list of file-lists.ts belongs to the first stage that matches. */
 const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
-  // The files of these six stages skip all their tests without KELP_LONG.
+  // The files of these five stages skip all their tests without KELP_LONG.
   [/\/nova\.interop\./, { name: "nova", run: "by name", isLong: true, setupSeconds: 150 }],
   [/\/nodes\.interop\./, { name: "nodes", run: "by name", isLong: true, setupSeconds: 150 }],
   [

@@ -46,6 +46,7 @@ async function setUp(url = "https://example.com") {
     jobs?.stop();
     jobs = new JobRunner({ clock: fixture.clock, log: fixture.log, label: "controller" });
     startAlerts({
+      hasJournal: false,
       ...session,
       jobs,
       observe: async () => view,

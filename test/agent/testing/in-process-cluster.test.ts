@@ -22,7 +22,7 @@ function createCluster() {
   const session = { keyring: new Keyring(randomBytes(CLUSTER_KEY_SIZE)), sessionTimeoutMs: 30_000 };
   const cluster = new InProcessCluster({
     ...session,
-    ip: IP,
+    host: IP,
     machineOf: () => REAL_MACHINE,
     onFailure: (error) => failures.push(error),
   });

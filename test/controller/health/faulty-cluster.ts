@@ -141,7 +141,7 @@ export class FaultyCluster {
     this.inProcess = new InProcessCluster({
       keyring,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
-      ip: IP,
+      host: IP,
       machineOf: (name) =>
         this.osds.find(({ daemon }) => daemon.name === name)?.machine ?? REAL_MACHINE,
       onFailure: (error) => this.#failures.push(error),

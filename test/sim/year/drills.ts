@@ -39,7 +39,7 @@ const formatCommand = ({ target, atMs, fromBackup }: RestoreInput) =>
   `kelp restore ${target} --at ${formatInstant(atMs)}${fromBackup ? " --from-backup" : ""}`;
 
 export class Drills {
-  /** Times at which the jobs had caught up, and no user was writing. */
+  /** Times at which the overdue jobs had run, and no user was writing. */
   readonly quietTimes: number[] = [];
   /** The subjects whose data was incomplete for a while, and when that was last. */
   readonly damagedUntilMs = new Map<Subject, number>();

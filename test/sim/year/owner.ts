@@ -14,11 +14,13 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import { randomUuid } from "../../../cluster/runtime/machine.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { withClient } from "./clients.ts";
+import { check } from "./violation.ts";
 import { BULK, type World } from "./world.ts";
 
 /** The owner adds disks if the cluster is still too full this long after deleting data. */
 const PATIENCE_MS = 10 * DAY_MS;
 const MAX_DISKS = 6;
+const READ_ONLY_COMMAND = /^kelp (?:health|df|history$|log |osd (?:info|tree)|\w+ ls)/;
 const ignore = (): void => {};
 export const SILENT_CHECK = {
   report: ignore,
@@ -70,14 +72,13 @@ export class Owner {
       if (!this.alerted.has(id)) continue;
       this.#world.count(`reactions to ${id}`);
       if (id === "capacity") await this.#makeRoom();
+      else if (command === "kelp backup key") await this.#saveKey();
       else if (command) await this.#follow(command);
     }
     this.awayUntilMs = this.#world.nowMs + DAY_MS;
   }
 
-  /** The commands that change something. The others only show details, so the owner skips them. */
   readonly #commands: Readonly<Record<string, () => Promise<unknown>>> = {
-    "kelp backup key": () => this.#saveKey(),
     "kelp backup run": () => this.#world.site.run(runBackups, {}),
     "kelp check": () => this.#check(),
     "kelp check --refill": () => this.#world.site.run(refillLosses, {}, ignore),
@@ -89,8 +90,11 @@ export class Owner {
   async #follow(command: string): Promise<void> {
     const { trace } = this.#world;
     trace(`owner: ${command}`);
+    if (READ_ONLY_COMMAND.test(command)) return;
+    const run = this.#commands[command];
+    check(run !== undefined, `the owner cannot follow the advice to run ${command}`);
     try {
-      await this.#commands[command]?.();
+      await run();
     } catch (error) {
       if (!isExpected(error) && !(error instanceof ServiceError)) throw error;
       trace(`owner: ${command} failed: ${error.message}`);

@@ -34,7 +34,10 @@ export async function bootGateway(context: RunContext): Promise<S3Transport["sen
   const endpoint = { domains: [], publicUrls: [], region: REGION, dayMs: DAY_MS };
   const options = { ...toServiceOptions(context), ...endpoint, isLocalOsd: () => true };
   const opened = await openGateway(options);
-  await startGateway(options, opened, { jobs: [], listen: async () => addressesOf(9000) });
+  await startGateway(options, opened, {
+    jobs: [],
+    listen: async () => ({ registered: addressesOf(9000) }),
+  });
   const { clock } = context.machine;
   const { send } = transportTo(opened.gateway);
   const running = new Set<Promise<unknown>>();
@@ -60,15 +63,15 @@ export async function bootBlockServer(context: RunContext): Promise<Exports> {
   return exports;
 }
 
-export interface NfsPort {
+export interface NfsEntry {
   /** Undefined while the server is not active. */
   services: readonly Service[] | undefined;
 }
 
 /** Encoded NFSv3 calls enter below the TCP connection. */
-export async function bootNfsServer(context: RunContext): Promise<NfsPort> {
+export async function bootNfsServer(context: RunContext): Promise<NfsEntry> {
   const options = toServiceOptions(context);
-  const port: NfsPort = { services: undefined };
+  const port: NfsEntry = { services: undefined };
   const addresses = addressesOf(2049);
   const { announced } = await startNfsServer(options, await openNfsServer(options), {
     addresses,

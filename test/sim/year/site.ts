@@ -28,7 +28,7 @@ import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { machineOf } from "../engine/process.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import { MeasuredStore, SmallDisk } from "./disk.ts";
-import { bootBlockServer, bootGateway, bootNfsServer, type NfsPort } from "./services.ts";
+import { bootBlockServer, bootGateway, bootNfsServer, type NfsEntry } from "./services.ts";
 import type { SkippingTime } from "./time.ts";
 
 const POOLS = { "gateway.index": "s3", "gateway.data": "s3", volumes: "", filesystems: "" };
@@ -71,7 +71,7 @@ export class Site {
   readonly machine: Machine;
   readonly gateway: InProcessDaemon<S3Transport["send"]>;
   readonly blockServer: InProcessDaemon<Exports> | undefined;
-  readonly nfsServer: InProcessDaemon<NfsPort> | undefined;
+  readonly nfsServer: InProcessDaemon<NfsEntry> | undefined;
   key = { accessKey: "", secretKey: "" };
   readonly #options: SiteOptions;
   readonly #keyring: Keyring;
@@ -86,7 +86,7 @@ export class Site {
     this.cluster = new InProcessCluster({
       keyring: this.#keyring,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
-      ip: name,
+      host: name,
       machineOf: (daemon) => this.#createMachine(daemon),
       logOf: (daemon) => this.#createLog(daemon),
       onFailure: fail,
@@ -180,7 +180,7 @@ export class Site {
     const closers = [() => client.close()];
     const onClose = (close: () => Promise<void>): void => void closers.unshift(close);
     const session = { ...access, client, machine, remoteIo: this.#remoteIo, onClose };
-    const caller = { role: "admin", author: "owner", signal } as const;
+    const caller = { role: "admin", author: "owner", signal, confirm: () => {} } as const;
     try {
       return await new Promise((resolve, fail) => {
         const own = { ...session, label: "the owner's command", log: SILENT_LOG, fail };
@@ -204,7 +204,7 @@ export class Site {
       isRunning = false;
       onBackup(problems);
     };
-    time.track(run).then(
+    time.track(run, stop.signal).then(
       ({ problems }) => finish(problems),
       (error: unknown) => finish([error]),
     );

@@ -60,12 +60,15 @@ class Timeline {
 
 export class SkippingTime {
   readonly clock: Clock;
-  /** Only its wall time skips. After a pause, a monitor would close every connection (invariant M7). */
+  /**
+   * Its wall time skips, but its monotonic time advances only by a tick.
+   * After a pause, a monitor would close every connection (invariant M7).
+   */
   readonly monitorClock: Clock;
   readonly #scheduler: Scheduler;
   readonly #skipping: Timeline;
   readonly #steady: Timeline;
-  #workCount = 0;
+  readonly #work = new Set<AbortSignal>();
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler;
@@ -82,7 +85,10 @@ export class SkippingTime {
     return sleep(this.clock, durationMs);
   }
 
-  /** Waits for a quiet instant, advances the time, and waits for the work that has become due. */
+  /**
+   * Waits for a quiet instant, advances the time, and waits for the work that has become due. A job
+   * that sleeps for longer than CATCH_UP_MS continues after the next skip.
+   */
   async skip(durationMs: number): Promise<void> {
     await this.#settle();
     // A monitor reads the wall clock only on a tick.
@@ -92,13 +98,13 @@ export class SkippingTime {
     await this.#settle();
   }
 
-  /** Makes `skip` wait for the work, even while the work itself waits for a timer. */
-  async track<T>(work: Promise<T>): Promise<T> {
-    this.#workCount += 1;
+  /** Makes `skip` wait for the work, even while it sleeps, unless `signal` aborts. */
+  async track<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+    this.#work.add(signal);
     try {
       return await work;
     } finally {
-      this.#workCount -= 1;
+      this.#work.delete(signal);
     }
   }
 
@@ -107,7 +113,7 @@ export class SkippingTime {
       const eventsBefore = this.#scheduler.eventCount;
       await this.wait(SILENCE_MS);
       const wasSilent = this.#scheduler.eventCount === eventsBefore + 1;
-      if (wasSilent && this.#workCount === 0) return;
+      if (wasSilent && [...this.#work].every(({ aborted }) => aborted)) return;
     }
   }
 }

@@ -30,6 +30,7 @@ const STEPS_PER_RESTART = 60;
 const STEPS_PER_DRILL = 12;
 const OUTAGE_DAYS = 7;
 const MAX_INCIDENT_DAYS = 40;
+const MAX_FREEING_DAYS = 2;
 /** The days that the end of a run takes, during which deleted data expires. */
 const FINAL_DAYS = 22;
 const GARBAGE_HOURS = 4;
@@ -84,14 +85,14 @@ export class Year {
     return year;
   }
 
-  /** Every event happens at least once. The restarts and the remote's outages overlap them. */
-  async run(days: number): Promise<void> {
+  /** Each of `events` happens at least once. The restarts and the remote's outages overlap them. */
+  async run(days: number, events: readonly YearEvent[] = EVENTS): Promise<void> {
     const world = this.#world;
-    this.#outageDay = randomReal(this.#prng, world.day, 70);
+    this.#outageDay = randomReal(this.#prng, world.day, Math.min(70, days - FINAL_DAYS));
     const lastDay = days - FINAL_DAYS;
-    const pending = randomShuffle(this.#prng, [...EVENTS]);
+    const pending = randomShuffle(this.#prng, [...events]);
     while (pending.length > 0 || world.day < lastDay - 20)
-      await this.happen(pending.pop() ?? randomPick(this.#prng, EVENTS));
+      await this.happen(pending.pop() ?? randomPick(this.#prng, events));
     await this.#live(lastDay - world.day);
     while (!world.isRemoteUp) await this.#step();
     this.#outageDay = Infinity;
@@ -180,8 +181,12 @@ export class Year {
     const daemons = isTotal ? running : [randomPick(prng, running)];
     trace(`restart of ${daemons.map(({ name }) => name)}`);
     this.#world.count("restarts");
-    await (isTotal ? site.cluster : daemons[0])?.stop();
-    if (isTotal) await time.skip(randomReal(prng, 0, 12) * HOUR_MS);
+    if (isTotal) {
+      await site.cluster.stop();
+      await time.skip(randomReal(prng, 0, 12) * HOUR_MS);
+    } else {
+      for (const daemon of daemons) await daemon.stop();
+    }
     await site.resume(daemons);
   }
 
@@ -211,34 +216,41 @@ export class Year {
     const world = this.#world;
     const { site } = world;
     const subject = randomPick(this.#prng, [world.share, world.logs]);
-    this.#owner.awayUntilMs = Infinity;
     const needsBackfill = randomChance(this.#prng, 0.5);
-    for (const setting of needsBackfill ? SHORT_LOGS : []) await site.run(setSetting, setting);
-    await this.#fill(subject, 0.9);
-    const refusedCount = world.counts.get("refused writes");
-    await withClient(site, subject.target, async (client) => {
-      while (world.counts.get("refused writes") === refusedCount) {
-        await this.#writeBulk(subject, client);
-        await world.time.wait(SLOW_WRITE_MS);
-      }
-    });
+    this.#owner.awayUntilMs = Infinity;
+    for (const setting of SHORT_LOGS) await site.run(setSetting, setting);
+    await this.#fillCompletely(subject);
+
     const index = site.disks.findIndex(({ usedRatio }) => usedRatio === site.usedRatio);
     const osd = assertDefined(site.osds[index], "the fullest OSD");
     const others = site.disks.toSpliced(index, 1);
-    world.trace(`${osd.name} stops${needsBackfill ? ", and will need backfill" : ""}`);
+    world.trace(`${osd.name} stops`);
     await osd.stop();
     await deleteBulk(world);
-    await this.#liveUntil("the deleted data expires", async () =>
-      others.every(({ usedRatio }) => usedRatio < FREED_RATIO),
-    );
+    const hasExpired = async () => others.every(({ usedRatio }) => usedRatio < FREED_RATIO);
+    await this.#liveUntil("the deleted data expires", hasExpired);
     if (needsBackfill) await site.withContext(overrunLogs);
-    world.trace(`${osd.name} returns`);
+
+    world.trace(`${osd.name} returns${needsBackfill ? ", and needs backfill" : ""}`);
     await site.resume([osd]);
-    await this.#liveUntil("the disk frees itself", async () => site.usedRatio < FREED_RATIO, 2);
+    const isFreed = async () => site.usedRatio < FREED_RATIO;
+    await this.#liveUntil("the disk frees itself", isFreed, MAX_FREEING_DAYS);
     await this.#liveUntilCalm();
-    for (const { who, name } of needsBackfill ? SHORT_LOGS : [])
-      await site.run(removeSetting, { who, name });
+    for (const { who, name } of SHORT_LOGS) await site.run(removeSetting, { who, name });
     this.#owner.awayUntilMs = 0;
+  }
+
+  /** Writes large items until the cluster refuses one. */
+  async #fillCompletely(subject: Subject): Promise<void> {
+    const { site, counts, time } = this.#world;
+    await this.#fill(subject, 0.9);
+    const refusedCount = counts.get("refused writes");
+    await withClient(site, subject.target, async (client) => {
+      while (counts.get("refused writes") === refusedCount) {
+        await this.#writeBulk(subject, client);
+        await time.wait(SLOW_WRITE_MS);
+      }
+    });
   }
 
   /** Writes large items over some steps, until the fullest disk has reached the ratio. */
