@@ -53,15 +53,23 @@ interface BackupOrigin extends Pick<RestoreRequest, "source" | "atMs" | "listExt
   create(): Promise<Bucket | undefined>;
 }
 
+type Gateway = Awaited<ReturnType<typeof openGateway>>;
+/** Its `target` can be deleted, or undefined if the destination must be created. */
+type PlannedRequest = Omit<RestoreRequest, "onKey" | "onData">;
+
 /** A confirmed restore that has changed nothing yet. */
 interface PlannedRestore {
   readonly context: OperationContext;
-  readonly gateway: Awaited<ReturnType<typeof openGateway>>;
+  readonly visible: VisibleBuckets;
+  readonly gateway: Gateway;
+  readonly input: RestoreInput;
+  readonly backup: BackupOrigin | undefined;
+  readonly destination: { readonly name: string; readonly path: string };
   /** The owner of the destination. */
   readonly owner: User | undefined;
-  /** Its `target` can be deleted, or undefined if the destination must be created. */
-  readonly request: RestoreRequest;
-  readonly toFraction: (keys: number, bytes: number) => number;
+  readonly request: PlannedRequest;
+  /** The keys to compare, and the size of their versions. */
+  readonly total: { readonly keyCount: number; readonly bytes: number };
 }
 
 export async function restoreBucket(
@@ -70,60 +78,110 @@ export async function restoreBucket(
   input: RestoreInput,
   backup?: BackupOrigin,
 ) {
-  const { signal, progress } = context.caller;
+  const planned = await planRestore(context, visible, input, backup);
+  await admitRestore(planned);
+
+  const { gateway, request, destination } = planned;
+  const { counts, items, onKey, onData } = tallyKeys(planned, input.isDryRun);
+  let undoMs: number | undefined;
+  if (input.isDryRun) await new BucketRestore(gateway, { ...request, onKey, onData }).run();
+  else undoMs = await writeRestore(planned, { onKey, onData });
+
+  const hasChanges = counts.restored + counts.deleted > 0;
+  const isRevival = request.target !== undefined && isDeleted(request.target);
+  return {
+    ...counts,
+    usedMs: request.atMs,
+    undoMs: hasChanges ? undoMs : undefined,
+    destination,
+    items,
+    notes: isRevival ? [REVIVAL_NOTE] : [],
+  };
+}
+
+/** Finds the source and the destination, asks for confirmation, and counts the keys. */
+async function planRestore(
+  context: OperationContext,
+  visible: VisibleBuckets,
+  input: RestoreInput,
+  backup: BackupOrigin | undefined,
+): Promise<PlannedRestore> {
   const past = backup ?? (await findSource(visible, input));
   const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
   const target = await findDestination(visible, past.source, input);
-  const notes = target && isDeleted(target) ? [REVIVAL_NOTE] : [];
   // The admin API's session is long-lived, so its own copy of the users is stale.
   const owner = await findUser(context, (target ?? past.source).owner);
+
+  // The source has no owner if its owner in the backup no longer exists.
+  const sourceOwner = past.source.owner || `${backup?.savedOwner} (removed)`;
   // Every write is bound to the ID of `target`, or of the bucket that this restore creates.
   const handover = describeHandover(
-    { target: `s3://${input.name}`, owner: past.source.owner || `${backup?.savedOwner} (removed)` },
+    { target: `s3://${input.name}`, owner: sourceOwner },
     { target: `s3://${destination.name}`, owner: target?.owner },
   );
   const confirm = (...exposure: string[]) => input.confirm?.(...handover, ...exposure);
   await confirmExposure(context, { ...input, confirm }, { ...past, target });
 
   const gateway = await openGateway(context, owner);
-  // The survey sets this before any progress is shown.
-  let totalCost = 0;
-  const toFraction = (keys: number, bytes: number) => (keys * KEY_COST_BYTES + bytes) / totalCost;
-  const { counts, items, onKey, onData } = createTally(context, input.isDryRun, toFraction);
-  const admission = createAdmission(context, visible, backup ? [target] : [past.source, target]);
-  const hooks = { ...admission, signal, onKey, onData };
-  const request = { ...input, ...past, ...hooks, target, targetPath: destination.path };
-  const planned = { context, gateway, owner, request, toFraction };
-  const surveyed = await survey(planned);
-  totalCost = surveyed.keyCount * KEY_COST_BYTES + surveyed.bytes;
+  const usedBuckets = backup === undefined ? [past.source, target] : [target];
+  const request = {
+    ...input,
+    ...past,
+    ...createAdmission(context, visible, usedBuckets),
+    signal: context.caller.signal,
+    target,
+    targetPath: destination.path,
+  };
+  const total = await survey(gateway, request);
+  return { context, visible, gateway, input, backup, destination, owner, request, total };
+}
 
-  const quotas = [owner?.quota, target && getBucketQuota(target)];
+/** Throws if the restore exceeds the free space or a quota. Records a restore from history as unfinished. */
+async function admitRestore(planned: PlannedRestore): Promise<void> {
+  const { context, input, backup, owner, request, total } = planned;
+  const quotas = [owner?.quota, request.target && getBucketQuota(request.target)];
   const hasQuota = quotas.some((quota) => quota && !isUnlimited(quota));
   // Without a bound, the restore is always measured, which also checks the quotas.
-  const bound = hasQuota ? undefined : await boundCopies(context, surveyed.bytes);
+  const bound = hasQuota ? undefined : await boundCopies(context, total.bytes);
   const measure = (part: Selection) => measurePart(planned, part);
   const restore = { kind: "bucket", input, bound, measure } as const;
-  const expiresMs = past.atMs + readHistory(past.source).periodMs;
-  if (backup) await requirePathSpace(context, restore);
-  else await beginRestore(context, restore, { usedMs: past.atMs, expiresMs });
-
-  let buckets = { source: past.source, target };
-  let undoMs: number | undefined;
-  if (!input.isDryRun) {
-    signal?.throwIfAborted();
-    const live = await ensureDestination(planned, visible, destination.name, backup);
-    if (readHistory(live.target).periodMs > 0)
-      undoMs = (await readIndexTime(gateway, live.target)).wallMs;
-    await sleep(gateway.clock, UNDO_GAP_MS);
-    buckets = live;
+  if (backup !== undefined) {
+    await requirePathSpace(context, restore);
+    return;
   }
-  await new BucketRestore(gateway, { ...request, ...buckets }).run().catch((error: unknown) => {
-    if (undoMs)
+  const expiresMs = request.atMs + readHistory(request.source).periodMs;
+  await beginRestore(context, restore, { usedMs: request.atMs, expiresMs });
+}
+
+/** Returns the time to restore to for an undo, or undefined if the destination keeps no history. */
+async function writeRestore(
+  planned: PlannedRestore,
+  hooks: Pick<RestoreRequest, "onKey" | "onData">,
+): Promise<number | undefined> {
+  const { context, gateway, request } = planned;
+  const { signal, progress } = context.caller;
+  signal?.throwIfAborted();
+  const { source, target } = await ensureDestination(planned);
+  const hasHistory = readHistory(target).periodMs > 0;
+  const indexTime = hasHistory ? await readIndexTime(gateway, target) : undefined;
+  const undoMs = indexTime?.wallMs;
+  await sleep(gateway.clock, UNDO_GAP_MS);
+
+  const restore = new BucketRestore(gateway, { ...request, ...hooks, source, target });
+  try {
+    await restore.run();
+  } catch (error) {
+    if (undoMs !== undefined)
       progress?.printLine(`To undo the finished part, restore to ${formatInstant(undoMs)}.`);
     throw error;
-  });
-  if (counts.restored + counts.deleted === 0) undoMs = undefined;
-  return { ...counts, usedMs: past.atMs, undoMs, destination, items, notes };
+  }
+  return undoMs;
+}
+
+function tallyKeys({ context, total }: PlannedRestore, isDryRun: boolean) {
+  const totalCost = total.keyCount * KEY_COST_BYTES + total.bytes;
+  const toFraction = (keys: number, bytes: number) => (keys * KEY_COST_BYTES + bytes) / totalCost;
+  return createTally(context, isDryRun, toFraction);
 }
 
 async function openGateway(context: OperationContext, owner: User | undefined) {
@@ -137,8 +195,8 @@ async function openGateway(context: OperationContext, owner: User | undefined) {
   return { ...storage, users: { byId } };
 }
 
-async function survey({ gateway, request }: PlannedRestore) {
-  const restore = new BucketRestore(gateway, request);
+async function survey(gateway: Gateway, request: PlannedRequest) {
+  const restore = new BucketRestore(gateway, { ...request, onKey() {} });
   const keyCount = await restore.survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
   });
@@ -147,10 +205,10 @@ async function survey({ gateway, request }: PlannedRestore) {
 
 /** Returns the space that a part of the restore needs. Throws if it would exceed a quota. */
 async function measurePart(planned: PlannedRestore, part: Selection): Promise<Demand> {
-  const { context, gateway, owner, request, toFraction } = planned;
+  const { gateway, owner, request } = planned;
   const targetPath = findDestinationPath(part);
   const { demand, onCopy } = tallyCopies(gateway.stripes, targetPath);
-  const { onKey } = createTally(context, true, toFraction);
+  const { onKey } = tallyKeys(planned, true);
   const changes = { path: part.path, targetPath, isDryRun: true, onKey, onCopy };
   const dryRun = new BucketRestore(gateway, { ...request, ...changes });
   await dryRun.run();
@@ -160,14 +218,12 @@ async function measurePart(planned: PlannedRestore, part: Selection): Promise<De
 
 /** Creates or revives the destination. A bucket that the backup creates also becomes the source. */
 async function ensureDestination(
-  { context, gateway, owner, request }: PlannedRestore,
-  visible: VisibleBuckets,
-  name: string,
-  backup: BackupOrigin | undefined,
+  planned: PlannedRestore,
 ): Promise<{ source: Bucket; target: Bucket }> {
+  const { context, visible, gateway, backup, destination, owner, request } = planned;
   const { author } = context.caller;
   const bucketsMax = owner?.bucketsMax ?? Infinity;
-  const fields = { ...parseBucketName(name), author, bucketsMax };
+  const fields = { ...parseBucketName(destination.name), author, bucketsMax };
   const created = await backup?.create();
   let target = request.target ?? created;
   if (target === undefined) target = await createLike(visible, request.source, fields);

@@ -40,6 +40,19 @@ import { listBuckets } from "./subjects.ts";
 const SETTINGS = KEPT_SETTINGS.filter((name) => !["site", "storageClass"].includes(name));
 const PRIVATE_NOTE = "Its objects are private, because its policy was not restored.";
 const TO_HINT = "Restore into another bucket with kelp restore --to.";
+/** The owner of a source bucket whose user no longer exists. */
+const NO_OWNER = "";
+
+/** A bucket's backup, and the bucket that has its name in this cluster. */
+interface OpenedBackup {
+  readonly context: OperationContext;
+  readonly storage: Awaited<ReturnType<typeof openObjects>>["storage"];
+  readonly visible: VisibleBuckets;
+  readonly reader: TreeReader;
+  readonly summary: Manifest["backup"];
+  readonly header: ReturnType<typeof readBucketHeader>;
+  readonly live: Bucket | undefined;
+}
 
 export async function openBucketBackups(context: OperationContext): Promise<BackupProvider> {
   return {
@@ -71,63 +84,116 @@ async function restoreFromBackup(
   manifest: Manifest,
   input: BackupRestoreInput,
 ) {
-  const { author, signal } = context.caller;
-  const { name, path, to, rebuild, isDryRun } = input;
-  const { createdMs: atMs, size } = manifest.backup;
-  const { storage, buckets } = await openObjects(context);
+  const { storage } = await openObjects(context);
   const reader = new TreeReader(series, manifest);
-  const { record, settings, hasPolicy } = readBucketHeader(reader);
+  const header = readBucketHeader(reader);
   const visible = new VisibleBuckets(storage, undefined);
-  const live = await visible.findHolder(parseBucketName(name));
+  const live = await visible.findHolder(parseBucketName(input.name));
+  const opened = { context, storage, visible, reader, summary: manifest.backup, header, live };
+
+  const source = await resolveSource(opened, input);
+  if (input.rebuild === undefined) return await restorePath(opened, input, source);
+  return await rebuildVersions(opened, input, input.rebuild, source);
+}
+
+/** Returns the backed-up bucket. If it no longer exists, returns the record with which to create it. */
+async function resolveSource(opened: OpenedBackup, input: BackupRestoreInput): Promise<Bucket> {
+  const { storage, header, live } = opened;
+  const { name, rebuild } = input;
   // A restored bucket has a new ID, but keeps its creation time.
-  const same = live?.createdMs === record.createdMs ? live : undefined;
+  const same = live?.createdMs === header.record.createdMs ? live : undefined;
   const hasNamesake = live !== undefined && same === undefined;
   if (rebuild && hasNamesake)
     throw errorWithHint("EXISTS", `another bucket is named ${name}`, TO_HINT);
 
-  const mapOwner = rebuild?.mapUserId ?? ((id: string) => findOwner(context, id, atMs));
-  const owner = same?.owner ?? (await mapOwner(record.owner)) ?? "";
-  if (owner === "") {
-    // Without an owner, the objects can only go to a bucket that exists.
-    const destination = to && (await visible.findHolder(parseBucketName(to.name)));
-    if (!destination)
-      throw errorWithHint("NOT_FOUND", `the owner of bucket ${name} no longer exists`, TO_HINT);
-  }
-
-  settings.set("acl", encode(storedAcl, privateAcl(owner)));
-  const index = buckets.getIndex(storage.newId());
-  let bucket: Bucket = same ?? { ...record, ...parseBucketName(name), owner, settings, index };
-  const listExternal = (range: KeyRange) => listServed(storage, bucket, reader, range);
-  if (!rebuild && !(await hasAny(listExternal(rangeOfPath(path)))))
-    throw errorWithHint("NOT_FOUND", `the backup has no s3://${name}/${path}`, PATH_HINT);
+  const owner = same?.owner ?? (await resolveOwner(opened, input));
+  const settings = new Map(header.settings).set("acl", encode(storedAcl, privateAcl(owner)));
+  const index = storage.buckets.getIndex(storage.newId());
+  const bucket = same ?? { ...header.record, ...parseBucketName(name), owner, settings, index };
   // A new destination gets this period, and must keep the versions that a restore replaces (invariant H6).
-  const periodMs = readHistory(bucket).periodMs || (rebuild ? 0 : DAY_MS);
-  bucket = withHistory(bucket, { periodMs, holds: new Map(), deletedAtMs: undefined });
-  const createIfMissing = async () => {
-    const isDestination = (to ?? input).name === name;
-    if (live !== undefined || !isDestination || isDryRun) return undefined;
-    await buckets.create({ ...bucket, author, bucketsMax: Infinity }, record);
-    bucket = await buckets.get(bucket);
-    if (bucket.owner !== owner) throw conflict("The bucket");
-    return bucket;
-  };
-  if (!rebuild) {
-    const backup = { source: bucket, savedOwner: record.owner, atMs, listExternal };
-    return await restoreBucket(context, visible, input, { ...backup, create: createIfMissing });
-  }
+  const fallbackPeriodMs = rebuild ? 0 : DAY_MS;
+  const periodMs = readHistory(bucket).periodMs || fallbackPeriodMs;
+  return withHistory(bucket, { periodMs, holds: new Map(), deletedAtMs: undefined });
+}
 
+/** Returns the ID that the owner in the backup has in this cluster, or NO_OWNER. */
+async function resolveOwner(
+  { context, visible, summary, header }: OpenedBackup,
+  { name, to, rebuild }: BackupRestoreInput,
+): Promise<string> {
+  const savedId = header.record.owner;
+  const owner = rebuild
+    ? rebuild.mapUserId(savedId)
+    : await findOwner(context, savedId, summary.createdMs);
+  if (owner) return owner;
+  // Without an owner, the objects can only go to a bucket that exists.
+  const destination = to && (await visible.findHolder(parseBucketName(to.name)));
+  if (destination === undefined)
+    throw errorWithHint("NOT_FOUND", `the owner of bucket ${name} no longer exists`, TO_HINT);
+  return NO_OWNER;
+}
+
+/** Restores the objects that were current below a path, as a restore from history does. */
+async function restorePath(opened: OpenedBackup, input: BackupRestoreInput, source: Bucket) {
+  const { context, storage, visible, reader, summary, header } = opened;
+  let created: Bucket | undefined;
+  const listExternal = (range: KeyRange) => listServed(storage, created ?? source, reader, range);
+  const hasPath = await hasAny(listExternal(rangeOfPath(input.path)));
+  if (!hasPath) {
+    const problem = `the backup has no s3://${input.name}/${input.path}`;
+    throw errorWithHint("NOT_FOUND", problem, PATH_HINT);
+  }
+  return await restoreBucket(context, visible, input, {
+    source,
+    savedOwner: header.record.owner,
+    atMs: summary.createdMs,
+    listExternal,
+    async create() {
+      if (mustCreateSource(opened, input)) created = await createSource(opened, source);
+      return created;
+    },
+  });
+}
+
+/** Adds every version that the bucket lacks, and replaces none. */
+async function rebuildVersions(
+  opened: OpenedBackup,
+  input: BackupRestoreInput,
+  rebuild: NonNullable<BackupRestoreInput["rebuild"]>,
+  source: Bucket,
+) {
+  const { context, storage, reader, summary, header, live } = opened;
+  const { createdMs: atMs, size } = summary;
+  const { isDryRun } = input;
   // A bucket with another ID got its settings from the restore of the cluster's state.
-  if (live?.id === record.id)
+  if (live?.id === header.record.id)
     await confirmExposure(context, input, { source: live, target: live, atMs });
+
   const { counts, items, ...hooks } = createTally(context, isDryRun, (_, done) => done / size);
-  const keepsAcls = !hasPolicy || bucket.settings.has("policy");
-  const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, ...hooks };
+  const keepsAcls = !header.hasPolicy || source.settings.has("policy");
+  const { signal } = context.caller;
+  const request = { ...rebuild, bucket: source, keepsAcls, isDryRun, signal, ...hooks };
   const measure = () => measureRebuilds(storage, reader, [request]);
   const bound = await boundCopies(context, size);
   await requirePathSpace(context, { kind: "bucket", input, bound, measure });
-  await createIfMissing();
+
+  const bucket = mustCreateSource(opened, input) ? await createSource(opened, source) : source;
   await rebuildBucket(storage, reader, { ...request, bucket });
   return { ...counts, usedMs: atMs, items, notes: keepsAcls ? [] : [PRIVATE_NOTE] };
+}
+
+function mustCreateSource({ live }: OpenedBackup, { name, to, isDryRun }: BackupRestoreInput) {
+  const isDestination = to === undefined || to.name === name;
+  return live === undefined && isDestination && !isDryRun;
+}
+
+async function createSource({ context, storage, header }: OpenedBackup, source: Bucket) {
+  const { author } = context.caller;
+  await storage.buckets.create({ ...source, author, bucketsMax: Infinity }, header.record);
+  const created = await storage.buckets.get(source);
+  // Another user may have taken the name since it was found to be free.
+  if (created.owner !== source.owner) throw conflict("The bucket");
+  return created;
 }
 
 export function readBucketHeader({ tree }: TreeReader) {
