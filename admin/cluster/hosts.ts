@@ -409,7 +409,7 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
     const agent = joined.has(host.name) ? agents.get(host.name) : undefined;
     const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring, machine }) : [];
     const isAgentDown = failedDaemons.includes(AGENT_DAEMON);
-    let agentState: AgentState = "notJoined";
+    let agentState: AgentState = "notProbed";
     if (agent !== undefined) agentState = isAgentDown ? "down" : "up";
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
     const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
@@ -436,11 +436,13 @@ function formatHeldAddresses(data: Uint8Array = new Uint8Array()): string | unde
   return listHeld(report).join(", ") || undefined;
 }
 
-type AgentState = "up" | "down" | "notJoined";
+/** Only the agent of a joined host is probed. Another host may have an agent too, as in `kelp up`. */
+type AgentState = "up" | "down" | "notProbed";
 
 function deriveState(osds: readonly OsdDfRow[], agent: AgentState): HostReport["state"] {
   if (osds.length === 0) return agent === "down" ? "down" : "up";
-  if (agent !== "up" && osds.every(({ isUp }) => !isUp)) return "down";
+  const isResponding = agent === "up" || osds.some(({ isUp }) => isUp);
+  if (!isResponding) return "down";
   if (osds.some(({ isUp }) => !isUp)) return "degraded";
   if (osds.some(({ reweight }) => reweight > 0)) return "up";
   return osds.some(({ pgCount }) => pgCount > 0) ? "draining" : "drained";

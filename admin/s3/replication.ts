@@ -68,6 +68,7 @@ const EXPIRY = { id: "expire-old-versions", noncurrentDays: 30, removesDeleteMar
 const ALL_OBJECTS = { isEnabled: true, filter: { prefix: "", tags: [] }, hasLegacyPrefix: false };
 
 type Backlog = Pick<ReplicationView, "pendingVersions" | "pendingBytes" | "failedVersions">;
+type BacklogLimit = typeof HANDOVER_BACKLOG;
 
 const target = json.string({ maxLength: 400, description: "REMOTE/BUCKET" });
 const common = {
@@ -229,47 +230,61 @@ async function listUntried(context: OperationContext, name: string, among?: Read
 }
 
 /** Waits until the backlog is within `max`, and none of its versions is failing. */
-async function waitForBacklog(
-  context: OperationContext,
-  name: string,
-  max: typeof HANDOVER_BACKLOG,
-) {
-  const { progress, signal } = context.caller;
-  let maxPendingBytes = 1;
-  let lastProblem = "";
-  let progressAtMs = context.clock.nowMs();
+async function waitForBacklog(context: OperationContext, name: string, max: BacklogLimit) {
+  const { clock, caller } = context;
+  const showProgress = createBacklogProgress(context);
+  let stuckSinceMs = clock.nowMs();
   for (;;) {
-    signal?.throwIfAborted();
-    const startedAtMs = context.clock.nowMs();
+    caller.signal?.throwIfAborted();
+    const polledAtMs = clock.nowMs();
     const view = await describeReplication(context, name);
-    const isReplicating = view.target !== undefined;
-    // The successor has already taken over.
-    if (!isReplicating && (view.role === "retiring" || view.role === "replica")) return;
-    const isNearlyDone = view.pendingVersions - view.failedVersions <= max.versions;
-    let backlog: Backlog = view;
-    if (isNearlyDone && view.failedVersions > 0) {
-      const copyable = await countCopyable(context, name);
-      if (copyable !== undefined) backlog = copyable;
-    }
-    const { pendingVersions, pendingBytes, failedVersions } = backlog;
-    const { problem = "" } = view;
-    const areOnlyFailuresLeft = isNearlyDone && failedVersions > 0;
-    if (!areOnlyFailuresLeft) progressAtMs = startedAtMs;
-    if (!isReplicating || startedAtMs - progressAtMs > FAILURE_TIMEOUT_MS) {
+    if (hasHandedOver(view)) return;
+
+    // Failed SSE-C versions do not block a failback, so the queue is counted again without them.
+    const copyable = isStuck(view, max) ? await countCopyable(context, name) : undefined;
+    const backlog = copyable ?? view;
+    if (!isStuck(backlog, max)) stuckSinceMs = polledAtMs;
+    const hasStopped = view.target === undefined;
+    if (hasStopped || polledAtMs - stuckSinceMs > FAILURE_TIMEOUT_MS) {
       const hint = `See kelp bucket replicate ${name}, and then repeat this command.`;
       throw errorWithHint("FAILED", `some versions of bucket ${name} were not copied`, hint);
     }
-    const isSmall = pendingVersions <= max.versions && pendingBytes <= max.bytes;
-    const isFlowing = failedVersions === 0 && (problem === "" || pendingVersions === 0);
-    if (isSmall && isFlowing && !view.isCounting) return;
-    if (problem !== "" && problem !== lastProblem) progress?.printLine(`Waiting: ${problem}`);
-    lastProblem = problem;
-    maxPendingBytes = Math.max(maxPendingBytes, pendingBytes);
-    const label = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)} left`;
-    progress?.showFraction("Copying", 1 - pendingBytes / maxPendingBytes, label);
+    if (isDrained(view, backlog, max)) return;
+
+    showProgress(backlog, view.problem);
     // Each poll reads every shard, so a large bucket is polled less often.
-    await sleep(context.clock, POLL_INTERVAL_MS + 4 * (context.clock.nowMs() - startedAtMs));
+    await sleep(clock, POLL_INTERVAL_MS + 4 * (clock.nowMs() - polledAtMs));
   }
+}
+
+/** Whether the successor has already taken over. */
+function hasHandedOver({ target, role }: ReplicationView): boolean {
+  return target === undefined && (role === "retiring" || role === "replica");
+}
+
+/** Whether some versions have failed, and the others are within the limit. */
+function isStuck({ pendingVersions, failedVersions }: Backlog, max: BacklogLimit): boolean {
+  return failedVersions > 0 && pendingVersions - failedVersions <= max.versions;
+}
+
+function isDrained({ isCounting, problem }: ReplicationView, backlog: Backlog, max: BacklogLimit) {
+  if (isCounting) return false;
+  if (backlog.failedVersions > 0) return false;
+  if (problem && backlog.pendingVersions > 0) return false;
+  return backlog.pendingVersions <= max.versions && backlog.pendingBytes <= max.bytes;
+}
+
+/** Returns a function that shows the backlog as a share of its peak, and prints each new problem. */
+function createBacklogProgress({ caller: { progress } }: OperationContext) {
+  let peakBytes = 1;
+  let lastProblem: string | undefined;
+  return ({ pendingVersions, pendingBytes }: Backlog, problem: string | undefined): void => {
+    if (problem && problem !== lastProblem) progress?.printLine(`Waiting: ${problem}`);
+    lastProblem = problem;
+    peakBytes = Math.max(peakBytes, pendingBytes);
+    const label = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)} left`;
+    progress?.showFraction("Copying", 1 - pendingBytes / peakBytes, label);
+  };
 }
 
 async function* iteratePending(context: OperationContext, name: string) {

@@ -267,34 +267,45 @@ function describeRoom(explained: readonly HealthCheck[], { health, usable, toler
 
 const joinSentences = (...texts: (string | undefined)[]) => texts.filter(Boolean).join(" ");
 
+/** `explained` has the checks that belong to `cause`, and `causes` has those of all incidents. */
 function buildIncident(
   cause: Cause,
-  checks: readonly HealthCheck[],
+  explained: readonly HealthCheck[],
   status: Status,
   causes: readonly Cause[],
-) {
-  const { id, headline } = cause;
-  const errors = checks.filter(({ severity }) => severity === "HEALTH_ERR");
-  const urgent = errors[0] ?? findCheck(checks, "OBJECT_UNFOUND");
+): Omit<Incident, "details" | "safety"> {
+  const error = explained.find(({ severity }) => severity === "HEALTH_ERR");
+  // An unfound object is only a warning, but is never a normal part of planned work.
+  const urgent = error ?? findCheck(explained, "OBJECT_UNFOUND");
   const isExpected = cause.isExpected && !urgent;
-  const obstacle = findObstacle({ ...cause, isExpected }, checks, status, causes);
-  const work = obstacle?.activity ?? cause.activity ?? describeWork(checks, status);
-  // Every cause passes through here, so none can say NO_ACTION beside an obstacle (invariant C29).
-  const needed: Advice | undefined = urgent ? { nextStep: TOPICS.recovery } : obstacle;
-  const replacesAdvice = cause.nextStep === NO_ACTION && needed !== undefined;
-  const { nextStep, command } = replacesAdvice ? needed : cause;
+  const obstacle = findObstacle({ ...cause, isExpected }, explained, status, causes);
   const hasOwnObstacle = obstacle !== undefined && !obstacle.isElsewhere;
+
+  const work = obstacle?.activity ?? cause.activity ?? describeWork(explained, status);
+  const activity = joinSentences(work, describeRoom(explained, status));
+  const advice = chooseAdvice(cause, urgent, obstacle);
   return {
-    id,
-    severity: errors.length > 0 ? "HEALTH_ERR" : "HEALTH_WARN",
-    headline,
-    activity: joinSentences(work, describeRoom(checks, status)) || undefined,
-    nextStep,
-    command: command ?? urgent?.command,
-    codes: checks.map(({ code }) => code),
-    isMuted: isIncidentMuted(cause, checks),
+    id: cause.id,
+    severity: error === undefined ? "HEALTH_WARN" : "HEALTH_ERR",
+    headline: cause.headline,
+    activity: activity === "" ? undefined : activity,
+    nextStep: advice.nextStep,
+    command: advice.command ?? urgent?.command,
+    codes: explained.map(({ code }) => code),
+    isMuted: isIncidentMuted(cause, explained),
     isExpected: isExpected && !hasOwnObstacle,
-  } as const;
+  };
+}
+
+/** No incident says NO_ACTION while it has an urgent check or an obstacle (invariant C29). */
+function chooseAdvice(
+  cause: Cause,
+  urgent: HealthCheck | undefined,
+  obstacle: Obstacle | undefined,
+): Advice {
+  if (cause.nextStep !== NO_ACTION) return cause;
+  if (urgent !== undefined) return { nextStep: TOPICS.recovery };
+  return obstacle ?? cause;
 }
 
 /** Every check must be muted, except for the routine consequences of an offline OSD. */

@@ -316,8 +316,8 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     name: "controller/no-action-despite-obstacle",
     invariant: "C29: no incident says that no action is needed while its repair is blocked.",
     file: "admin/view/incidents.ts",
-    find: "{ nextStep: TOPICS.recovery } : obstacle;",
-    replace: "{ nextStep: TOPICS.recovery } : undefined;",
+    find: "return obstacle ?? cause;",
+    replace: "return cause;",
     killedBy: { test: "test/admin/view/incidents.test.ts", title: "while its repair is blocked" },
   },
   {
