@@ -162,19 +162,20 @@ export function readLayout(directory: string): Layout | undefined {
   const text = readIfPresent(path);
   if (text === undefined) {
     const oldPath = join(directory, OUTDATED_LAYOUT_FILE);
-    if (existsSync(oldPath) && isKelpDirectory(directory)) throw outdatedLayoutError(oldPath);
+    if (existsSync(oldPath) && isKelpDirectory(directory))
+      throw outdatedLayoutError(oldPath, OUTDATED_REASON);
     return undefined;
   }
   const parsed = parseLayout(text);
   if (parsed.type === "valid") return parsed.layout;
   if (!isKelpDirectory(directory))
     throw configError(`${path} was not created by Kelp; use another directory`);
-  if (parsed.type === "outdated") throw outdatedLayoutError(path);
+  if (parsed.type === "outdated") throw outdatedLayoutError(path, parsed.reason);
   throw configError(`cannot use ${path}: ${parsed.reason}. ${RESTORE_ADVICE}`);
 }
 
-function outdatedLayoutError(path: string): ClusterError {
-  return new ClusterError("DATA_OUTDATED", `cannot use ${path}: ${OUTDATED_REASON}`);
+function outdatedLayoutError(path: string, reason: string): ClusterError {
+  return new ClusterError("DATA_OUTDATED", `cannot use ${path}: ${reason}`);
 }
 
 function readIfPresent(path: string): string | undefined {

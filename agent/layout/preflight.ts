@@ -26,7 +26,7 @@ const LAST_OSD_PORT = 7_300;
  */
 const MIN_RANDOM_PORT = 20_000;
 const MAX_RANDOM_PORT = 32_767;
-const MAX_ATTEMPTS = 1_000;
+const MAX_RETRIES = 1_000;
 /** Covers the time until a daemon listens. */
 const CLAIM_MS = 60_000;
 
@@ -42,21 +42,32 @@ export async function assignPorts(
   const assigned = new Set<number>();
   for (const [listener, from] of Object.entries(preferred)) {
     const isRandom = from === 0;
-    let port = isRandom ? randomPort() : from;
-    for (let attemptsLeft = MAX_ATTEMPTS; ; attemptsLeft--) {
-      let isUsable = port === from ? !assigned.has(port) : !reserved.has(port);
-      if (isUsable && isRandom) isUsable = await claim(port);
-      if (isUsable) isUsable = await isFree(port);
-      if (isUsable) break;
-      if (attemptsLeft === 0) throw new ClusterError("UNREACHABLE", `no free port on ${LOOPBACK}`);
-      port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
-    }
+    const isTaken = (port: number) => (port === from ? assigned.has(port) : reserved.has(port));
+    const port = await findPort(isRandom ? randomPort() : from, async (candidate) => {
+      if (isTaken(candidate)) return false;
+      if (isRandom) {
+        const isClaimed = await claim(candidate);
+        if (!isClaimed) return false;
+      }
+      return await isFree(candidate);
+    });
     reserved.add(port);
     assigned.add(port);
     ports[listener] = port;
     if (!isRandom && port !== from) reassignments.push({ listener, from, to: port });
   }
   return { ports, reassignments };
+}
+
+/** Returns the first port from `first` upwards for which `tryPort` succeeds. */
+async function findPort(first: number, tryPort: (port: number) => Promise<boolean>) {
+  let port = first;
+  for (let retries = 0; retries <= MAX_RETRIES; retries++) {
+    const hasSucceeded = await tryPort(port);
+    if (hasSucceeded) return port;
+    port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
+  }
+  throw new ClusterError("UNREACHABLE", `no free port on ${LOOPBACK}`);
 }
 
 /** Holds the UDP port of the same number, so that a cluster that starts meanwhile chooses another. */
