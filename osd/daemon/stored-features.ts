@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import {
   type FeatureMap,
   predatesBaseline,
@@ -23,13 +24,23 @@ const CHILD_OPTIONS = { timeout: 30_000, killSignal: "SIGKILL" } as const;
 export async function refuseUnfinishedUpgrade(directories: readonly string[]): Promise<void> {
   let refusal: Error | undefined;
   for (const directory of directories) {
-    // After an error, the OSD is running, has no store yet, or will report its damage itself.
-    const map = await readStoredMap(directory).catch(() => undefined);
+    const map = await readStoredMap(directory).catch(ignoreUnreadableStore);
     if (map === undefined || map.epoch === 0) continue;
     if (!predatesBaseline(map)) return;
     refusal ??= unfinishedUpgradeError(directory, map);
   }
   if (refusal !== undefined) throw refusal;
+}
+
+/**
+ * If a store cannot be read, its OSD is running, has no store yet, or will report its damage itself.
+ * A child process that did not start says nothing about the store, so the check fails.
+ */
+function ignoreUnreadableStore(cause: NodeJS.ErrnoException): undefined {
+  if (!cause.syscall?.startsWith("spawn")) return undefined;
+  const problem = `cannot start ${process.execPath} to check the OSDs for an unfinished upgrade: ${cause.code}`;
+  const hint = "Check that the OSDs' user may run it, and the limits on processes and memory.";
+  throw errorWithHint("FAILED", problem, hint);
 }
 
 /**

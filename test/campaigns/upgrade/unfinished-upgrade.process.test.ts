@@ -64,6 +64,16 @@ test("a table that makes LevelDB abort does not keep the other OSDs of its host 
   await expect(refuseUnfinishedUpgrade([damaged])).resolves.toBeUndefined();
 });
 
+test("the check fails if its child process cannot start", async () => {
+  const stale = osdDirectory(unpack(), 0);
+  const { execPath } = process;
+  onTestFinished(() => {
+    process.execPath = execPath;
+  });
+  process.execPath = join(temporaryDirectory(), "missing");
+  await expect(refuseUnfinishedUpgrade([stale])).rejects.toMatchObject({ code: "FAILED" });
+});
+
 test("kelp osd fsck checks the OSD, but refuses to repair it", () => {
   const osd = osdDirectory(unpack(), 0);
   const original = hashTree(osd);
