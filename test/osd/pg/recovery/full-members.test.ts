@@ -11,13 +11,17 @@ const REMOVE = [{ type: "remove" }] as const;
 const NAMES = ["a", "b", "c", "d", "e", "f"];
 const DATA = "x".repeat(1_000);
 
+interface SceneOptions extends PgClusterOptions {
+  /** Trims the log first, so that a new member needs backfill. */
+  readonly trimsLog?: boolean;
+}
+
 /** Returns once the member at `position` has restarted and lacks NAMES. Recovery is paused. */
-async function missWrites(position: number, options: PgClusterOptions = {}) {
+async function missWrites(position: number, { trimsLog, ...options }: SceneOptions = {}) {
   const cluster = await PgCluster.start({ osds: 3, ...options });
   const full = cluster.acting[position] as OsdId;
   await cluster.put("stored", DATA);
-  // With a trimmed log, a new member needs backfill.
-  if (options.logEntries !== undefined) await cluster.overflowLog();
+  if (trimsLog) await cluster.overflowLog();
   cluster.stop(full);
   await cluster.putAll(NAMES, DATA);
   const setFlags = (...flags: "norecover"[]) =>
@@ -98,7 +102,8 @@ describe("a primary at its failsafe limit that lacks objects", () => {
   });
 
   test("hands the PG over without waiting for a backfill", async () => {
-    const { cluster, full, resumeRecovery } = await missWrites(0, { osds: 4, logEntries: 50 });
+    const options = { osds: 4, logEntries: 50, trimsLog: true };
+    const { cluster, full, resumeRecovery } = await missWrites(0, options);
     const [target] = [...cluster.osds.keys()].filter((osd) => !cluster.acting.includes(osd));
     await cluster.osd(full).setFreeBytes(-1);
     cluster.shouldDrop = ({ type }) => type === "scan";
