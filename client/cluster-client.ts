@@ -474,11 +474,10 @@ export class ClusterClient {
   ): Promise<Extract<ClientMessage, { readonly type: Type }>> {
     const response = await this.#pgRequests.request(pg, buildRequest, timeoutMs);
     if (response.type === type) return response as Extract<ClientMessage, { readonly type: Type }>;
-    const what =
-      response.type === "failed"
-        ? response.detail
-        : `unexpected ${response.type} response from OSD`;
-    throw new ClusterError("REMOTE_FAILED", what);
+    if (response.type !== "failed")
+      throw new ClusterError("REMOTE_FAILED", `unexpected ${response.type} response from OSD`);
+    const code = response.code === "FULL" ? "STORE_FULL" : "REMOTE_FAILED";
+    throw new ClusterError(code, response.detail);
   }
 
   #requireMap(): OsdMap {

@@ -1,11 +1,12 @@
 /** Operations that the controller or a PG's primary executes. */
 import { AssertionError } from "../../cluster/base/assert.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { type Command, commandCodec } from "../../cluster/message/command.ts";
-import { PG_COMMANDS } from "../../cluster/message/osd-op.ts";
+import { PG_COMMANDS, type PgCommand } from "../../cluster/message/osd-op.ts";
 import { pgIdCodec } from "../../cluster/message/osd-report.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { openOsds } from "../core/context.ts";
@@ -73,10 +74,21 @@ export const commandPg = defineOperation({
   async run(context, { pg, command }) {
     const { timeoutMs = OSD_TIMEOUT_MS } = context.session;
     checkPg(await context.map(), pg);
-    return { text: await (await openOsds(context)).commandPg(pg, command, timeoutMs) };
+    const osds = await openOsds(context);
+    try {
+      return { text: await osds.commandPg(pg, command, timeoutMs) };
+    } catch (error) {
+      // A revert that runs out of space may already have discarded the writes to other objects.
+      if (isClusterError(error, "STORE_FULL")) await context.audit(describePgCommand(pg, command));
+      throw error;
+    }
   },
-  audit: ({ pg, command }) => `requested ${command} of PG ${formatPgId(pg)}`,
+  audit: ({ pg, command }) => describePgCommand(pg, command),
 });
+
+function describePgCommand(pg: PgId, command: PgCommand): string {
+  return `requested ${command} of PG ${formatPgId(pg)}`;
+}
 
 /** Converts a JSON command. Encoding it checks the ID ranges, which the JSON schema omits. */
 function toCommand(input: Command): Command {

@@ -197,7 +197,10 @@ export const CLIENT_MESSAGES = {
 
   /** Returns the primary's view of a PG as JSON (`kelp pg info`). */
   describePg: { id: 0x0402, body: messageBody({ pg: pgIdCodec, epoch: epochCodec }) },
-  /** Runs an operator command on a PG. */
+  /**
+   * Runs an operator command on a PG. The response is `pgCommandDone`, `retarget`, or `failed` with
+   * FULL if only some of the unfound objects could be reverted.
+   */
   pgCommand: {
     id: 0x0403,
     body: messageBody({ pg: pgIdCodec, epoch: epochCodec, command: oneOf(...PG_COMMANDS) }),
@@ -229,7 +232,7 @@ export const CLIENT_MESSAGES = {
       results: list(stepResult, { max: MAX_OPERATION_STEPS }),
     }),
   },
-  /** Nothing was changed. */
+  /** Nothing was changed, except possibly by a `pgCommand`. */
   failed: { id: 0x0411, body: versioned(1, failure) },
   /** Sent to the wrong OSD: the client must fetch a map of at least this epoch and resend. */
   retarget: { id: 0x0412, body: messageBody({ epoch: epochCodec }) },

@@ -48,7 +48,7 @@ import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { listCurrentCopies, mayNeedOldData } from "./recovery/copies.ts";
 import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
 import { ReplicatedBackend } from "./recovery/replicated-backend.ts";
-import { markUnfoundLost, rollBackCreate } from "./recovery/unfound.ts";
+import { giveUpUnfound, rollBackCreate } from "./recovery/unfound.ts";
 import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
 import type { LostLog } from "./state/pg-damage.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "./state/pg-info.ts";
@@ -248,18 +248,17 @@ export class Primary {
     return await services.operations.list(range, limit);
   }
 
-  /** Executes an operator command and returns a message for the operator. Throws IntervalEnded. */
+  /**
+   * Executes an operator command and returns a message for the operator. Throws IntervalEnded or
+   * NoRoomToRevert.
+   */
   async runCommand(command: PgCommand): Promise<string> {
     const services = await this.#whenActive();
     const { name } = this.#context.local;
     if (command === "revert-unfound" || command === "delete-unfound") {
       const shouldRevert = command === "revert-unfound";
       await services.scrubScheduler.markCorruptUnfound();
-      const { reverted, deleted, full } = await markUnfoundLost(services, shouldRevert);
-      const summary = `PG ${name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
-      if (full === 0) return summary;
-      const { self } = this.#context.host;
-      return `${summary}. osd.${self} has no room to revert ${full} more; free space on it, and run the command again`;
+      return await giveUpUnfound(services, shouldRevert);
     }
     services.scrubScheduler.request({
       isDeep: command !== "scrub",
@@ -524,12 +523,13 @@ export class Primary {
       // Unfound objects do not block backfill. In a replicated PG they prevent a change of acting
       // set, because a current member may hold the last copy of an older version.
       if (recovery.hasWork) return false;
-      // Clients are waiting for the handover, and backfill may take hours.
-      if (chooseHandover(services) !== undefined) return false;
     }
     const targets = peers.filter((peer) => !peer.isComplete);
     if (targets.length === 0) return isRecovered();
     assert(!this.isClean, "a clean PG must have no backfill targets");
+    // Clients are waiting for the handover, and backfill may take hours. The caller decides again
+    // when the round ends, because this OSD can also fill up during the backfill.
+    if (chooseHandover(services) !== undefined) return false;
     const priority = backfillPriority(this.interval.mapping, this.#countCompleteCopies(peers));
     // norebalance defers backfill only if the PG is not degraded.
     if (flags.has("nobackfill") || (flags.has("norebalance") && priority === 0)) return false;

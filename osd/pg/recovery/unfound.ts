@@ -21,17 +21,33 @@ import type { MissingObject } from "../state/missing-set.ts";
 import { openReadable } from "./push-builder.ts";
 import type { ActiveContext } from "./recovery.ts";
 
-export interface LostCounts {
+interface LostCounts {
   readonly reverted: number;
   readonly deleted: number;
   /** Objects that stay unfound, because the primary has no room for their older version. */
   readonly full: number;
 }
 
-export async function markUnfoundLost(
+/** Some objects stay unfound for lack of space. The others have been reverted or deleted. */
+export class NoRoomToRevert extends Error {
+  override readonly name = "NoRoomToRevert";
+}
+
+/** Returns a summary for the operator. Throws NoRoomToRevert. */
+export async function giveUpUnfound(
   context: ActiveContext,
   shouldRevert: boolean,
-): Promise<LostCounts> {
+): Promise<string> {
+  const { host, local } = context;
+  const { reverted, deleted, full } = await markUnfoundLost(context, shouldRevert);
+  const summary = `PG ${local.name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
+  if (full === 0) return summary;
+  throw new NoRoomToRevert(
+    `${summary}. osd.${host.self} has no room to revert ${full} more; free space on it, and run the command again`,
+  );
+}
+
+async function markUnfoundLost(context: ActiveContext, shouldRevert: boolean): Promise<LostCounts> {
   const { recovery, locks, local, writeBlocker } = context;
   const counts = { reverted: 0, deleted: 0, full: 0 };
   for (const name of [...recovery.unfound]) {

@@ -348,4 +348,28 @@ export const SPACE_MUTANTS: readonly Mutant[] = [
     replace: "isUrgent(mapping) && (await",
     killedBy: { test: SPACE_TEST, title: "no redundancy left" },
   },
+  {
+    name: "space/reset-copy-counts-as-sized",
+    invariant: "O27: a copy with an empty log does not know its PG's size until it is activated.",
+    file: "osd/daemon/backfill-space.ts",
+    find: "pg.replica?.isActive === true",
+    replace: "true",
+    killedBy: { test: "test/osd/daemon/backfill-space.test.ts", title: "has been reset" },
+  },
+  {
+    name: "space/peered-pg-never-sized",
+    invariant: "O27: a PG that has too few members to become active still learns its size.",
+    file: "osd/daemon/backfill-space.ts",
+    find: 'pg.primary.phase !== "peering"',
+    replace: 'pg.primary.phase === "active"',
+    killedBy: { test: "test/osd/daemon/backfill-space.test.ts", title: "too few members" },
+  },
+  {
+    name: "space/unfinished-revert-succeeds",
+    invariant: "D10: a revert that leaves objects unfound for lack of space fails.",
+    file: "osd/pg/recovery/unfound.ts",
+    find: "if (full === 0) return summary;",
+    replace: "if (full >= 0) return summary;",
+    killedBy: { test: UNFOUND_TEST, title: "full at first" },
+  },
 ];

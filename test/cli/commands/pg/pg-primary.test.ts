@@ -1,5 +1,7 @@
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
+import { Primary } from "../../../../osd/pg/primary.ts";
+import { NoRoomToRevert } from "../../../../osd/pg/recovery/unfound.ts";
 import { OsdFixture } from "../../../osd/daemon/osd-fixture.ts";
 
 let fixture: OsdFixture;
@@ -43,4 +45,13 @@ test("give-up-unfound requires confirmation", async () => {
   expect(rejected.err).toContain("--yes");
   const done = await fixture.cluster.out(...["pg", "give-up-unfound", "1.0", "--yes"]);
   expect(done).toContain("0 objects reverted to an older version");
+});
+
+test("give-up-unfound fails with STORE_FULL if a revert does not fit, and is still audited", async () => {
+  const runCommand = vi.spyOn(Primary.prototype, "runCommand");
+  runCommand.mockRejectedValueOnce(new NoRoomToRevert("no room"));
+  onTestFinished(() => runCommand.mockRestore());
+  const result = await fixture.cluster.run("pg", "give-up-unfound", "1.1", "--yes");
+  expect(result).toMatchObject({ exitCode: 1, err: expect.stringContaining("STORE_FULL") });
+  expect(await fixture.cluster.out("log")).toContain("revert-unfound of PG 1.1");
 });

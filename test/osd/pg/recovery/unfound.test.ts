@@ -128,7 +128,13 @@ test.each([false, true])(
     const primary = cluster.osd(cluster.acting[0] as OsdId);
     if (isFull) {
       await primary.setFreeBytes(-1);
-      await cluster.runCommand("revert-unfound");
+      const { pg, map, acting } = cluster;
+      const command = "revert-unfound";
+      const message = { type: "pgCommand", pg, epoch: map.epoch, command } as const;
+      const request = { message, payload: EMPTY_BYTES };
+      const pending = cluster.request(peerName("client.a"), acting[0] as OsdId, request, 60_000);
+      const response = await cluster.waitFor(pending);
+      expect(response?.message).toMatchObject({ type: "failed", code: "FULL" });
       expect(cluster.primary?.unfound).toEqual(["a"]);
       await primary.setFreeBytes(1e6);
     }
