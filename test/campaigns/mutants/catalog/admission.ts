@@ -79,4 +79,24 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
       title: "leave watch memory",
     },
   },
+  {
+    name: "admission/flood-reads-at-full-rate",
+    invariant: "R11: the reads of a flood take more slots while another principal is active.",
+    file: "gateway/http/work-slots.ts",
+    find: "return FLOOD_READ;",
+    replace: "return CLAIMS.read;",
+    killedBy: { test: "test/gateway/http/work-slots.test.ts", title: "claims slots for work" },
+  },
+  {
+    name: "admission/unsent-response-uncharged",
+    invariant:
+      "R11: an unread response beyond its request's reservation is charged to the connection.",
+    file: "gateway/http/request-memory.ts",
+    find: "if (unsentBytes <= floorBytes)",
+    replace: "if (floorBytes > 0)",
+    killedBy: {
+      test: "test/gateway/http/request-memory.test.ts",
+      title: "charges an unsent response",
+    },
+  },
 ];

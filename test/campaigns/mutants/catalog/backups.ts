@@ -116,4 +116,24 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
     replace: "nextSequence()",
     killedBy: { test: "test/gateway/jobs/notifier.test.ts", title: "after a rollback" },
   },
+  {
+    name: "backup/unrecorded-object-trusted",
+    invariant: "P11: An object whose ETag no index has is reused only after a download.",
+    file: "admin/repository/chunk-plan.ts",
+    find: 'isRecorded && facts.verify !== "all"',
+    replace: 'facts.verify !== "all"',
+    killedBy: { test: "test/admin/repository/chunk-plan.test.ts", title: "an interrupted upload" },
+  },
+  {
+    name: "backup/retired-name-reused",
+    invariant:
+      "P33: A backup does not upload to a name from before the retirement of a shared series.",
+    file: "admin/repository/chunk-plan.ts",
+    find: "numberOf(name) > holder.baseId",
+    replace: "numberOf(name) > 0",
+    killedBy: {
+      test: "test/admin/repository/chunk-plan.test.ts",
+      title: "a name from before a retirement",
+    },
+  },
 ];

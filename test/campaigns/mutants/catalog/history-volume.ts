@@ -231,4 +231,32 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     replace: "budgetBytes ?? 0",
     killedBy: { test: "test/admin/history/budget-schedule.test.ts", title: "can only raise" },
   },
+  {
+    name: "history-volume/backup-replaces-proven-snapshot",
+    invariant:
+      "H15: A backup is preferred only beyond the time up to which the snapshot is proven.",
+    file: "admin/restore/choose-sources.ts",
+    find: "backupMs <= provenMs",
+    replace: "backupMs <= point.atMs",
+    killedBy: {
+      test: "test/admin/restore/choose-sources.test.ts",
+      title: "a backup within the idle span",
+    },
+  },
+  {
+    name: "history-volume/newer-backup-ignored",
+    invariant: "H15: A restore prefers a backup that is newer than the snapshot.",
+    file: "admin/restore/choose-sources.ts",
+    find: "return provenMs >= Math.min(requestedMs, point.nowMs);",
+    replace: "return provenMs >= Math.min(requestedMs, point.atMs);",
+    killedBy: { test: "test/admin/restore/choose-sources.test.ts", title: "a recent backup" },
+  },
+  {
+    name: "history-volume/long-gap-unconfirmed",
+    invariant: "H15: A gap that a working schedule does not leave needs a confirmation.",
+    file: "admin/restore/choose-sources.ts",
+    find: "gapMs > normalGapMs",
+    replace: "gapMs > 2 * normalGapMs",
+    killedBy: { test: "test/admin/restore/choose-sources.test.ts", title: "skipped snapshots" },
+  },
 ];

@@ -172,4 +172,32 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
       title: "an API admin cannot use a directory",
     },
   },
+  {
+    name: "join/silent-monitors-adopted",
+    invariant:
+      "A host without the cluster key saves new monitor addresses only if one of them listens.",
+    file: "agent/host/monitor-plan.ts",
+    find: "facts.listening.length === 0",
+    replace: "facts.listening.length < 0",
+    killedBy: {
+      test: "test/agent/host/monitor-plan.test.ts",
+      title: "ignores monitors that do not listen",
+    },
+  },
+  {
+    name: "join/new-monitor-keeps-old-store",
+    invariant: "A monitor that joins the ensemble starts with an empty store.",
+    file: "agent/host/monitor-plan.ts",
+    find: '["removeController", "deleteMonitorStore", "saveEnsemble"]',
+    replace: '["removeController", "saveEnsemble"]',
+    killedBy: { test: "test/agent/host/monitor-plan.test.ts", title: "a new monitor" },
+  },
+  {
+    name: "join/member-loses-store",
+    invariant: "A change of peers does not delete the store of a running monitor.",
+    file: "agent/host/monitor-plan.ts",
+    find: 'if (hasMonitor && wantsMonitor) return ["saveEnsemble"];',
+    replace: 'if (hasMonitor && wantsMonitor) return ["deleteMonitorStore", "saveEnsemble"];',
+    killedBy: { test: "test/agent/host/monitor-plan.test.ts", title: "new peers" },
+  },
 ];

@@ -76,4 +76,20 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
       title: "outlive their retention",
     },
   },
+  {
+    name: "loss/backup-precedes-replica",
+    invariant: "L31: Without versioning, an older backup does not take a key that the replica has.",
+    file: "admin/check/refill-sources.ts",
+    find: ": [replica, backups]",
+    replace: ": [backups, replica]",
+    killedBy: { test: "test/admin/check/refill-sources.test.ts", title: "with a replica" },
+  },
+  {
+    name: "loss/partial-replica-ends-loss",
+    invariant: "L31: Only a replica of all objects ends the record of a loss.",
+    file: "admin/check/refill-sources.ts",
+    find: '{ type: "replica", ...replica }',
+    replace: '{ type: "replica", ...replica, hasAllObjects: true }',
+    killedBy: { test: "test/admin/check/refill-sources.test.ts", title: "with a replica" },
+  },
 ];
