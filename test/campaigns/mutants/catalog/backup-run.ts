@@ -86,7 +86,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     invariant: "P30: The number of open backups is bounded.",
     file: "admin/backup/run-order.ts",
     find: "MAX_OPEN_TASKS - open.length",
-    replace: "MAX_OPEN_TASKS",
+    replace: "MAX_OPEN_TASKS - 0 * open.length",
     killedBy: { test: ORDER, title: "open backups are bounded" },
   },
   {
