@@ -124,7 +124,8 @@ describe("invariants", () => {
   test("exist wherever code, tests, mutants and documents cite them", () => {
     // An ID is a word in prose, or starts the title of a test or mutant.
     // L2, X64 and X25519 are not IDs.
-    const citation = /(?<=[\s([])(?!L2\b|X64|X25519)[A-HK-PRSX][1-9]\d*\b|(?<=")[A-Z]\d+(?=[:,] | and )/g;
+    const citation =
+      /(?<=[\s([])(?!L2\b|X64|X25519)[A-HK-PRSX][1-9]\d*\b|(?<=")[A-Z]\d+(?=[:,] | and )/g;
     const cited = [...tree]
       .filter(([path]) => /\.(?:tsx?|md)$/.test(path))
       .flatMap(([path, text]) => (text.match(citation) ?? []).map((id) => ({ path, id })));
