@@ -1,5 +1,11 @@
 /**
- * Decides what to tell one destination, and when (invariant A12). This is a pure state machine.
+ * Decides what to tell one alert destination, and when (invariant A12). This is a state machine
+ * without I/O; dispatcher.ts sends the messages.
+ *
+ * - An *incident* groups the health checks that have one cause, such as a failed disk.
+ * - The *delivery record* lists the incidents that the destination has been told are open.
+ * - A *notice* is one item of a message, such as the opening or the end of an incident.
+ * - A *hold* is how long a change must last before it is reported.
  *
  * A message is the difference between the current incidents and the delivery record, so there is no
  * queue that could grow during an outage of the receiver. All times are sums of observed intervals,
@@ -11,8 +17,9 @@ import { map, optional, record, str, type TypeOf, u8, u53 } from "../../cluster/
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { type Incident, NO_ACTION, textList } from "../view/incidents.ts";
 
+/** How long an incident must be open, or worse than reported, before a message is due. */
 export const OPEN_HOLD_MS = 45_000;
-/** Doubles each time that an incident returns, up to the maximum. */
+/** How long an incident must be absent to count as ended. It doubles with each recurrence. */
 export const END_HOLD_MS = MINUTE_MS;
 const MAX_END_HOLD_MS = HOUR_MS;
 /** A message also includes the changes that would be due within this time. */
@@ -21,7 +28,7 @@ const BATCH_MS = 15_000;
 const FLAP_WINDOW_MS = 2 * HOUR_MS;
 /** A longer interval between observations is a stall, and counts only this much. */
 const MAX_STEP_MS = 25_000;
-/** Further incidents wait until others have ended. */
+/** Maximum entries in a delivery record. Further incidents wait until others have ended. */
 const MAX_INCIDENTS = 256;
 
 const deliveryEntry = record({
@@ -38,6 +45,7 @@ export const deliveryRecord = versioned(
     entries: map(str, deliveryEntry, { max: MAX_INCIDENTS }),
     /** How long incidents have been open since the last message. */
     quietMs: u53,
+    /** Why an attempt to send has failed. Only `markDelivered` clears it. */
     lastError: optional(str),
   }),
 );
@@ -48,7 +56,10 @@ export interface Observation {
   readonly incidents: readonly Incident[];
   /** An incomplete observation is ignored. */
   readonly isComplete: boolean;
-  /** The health checks that the observer cannot have raised yet. */
+  /**
+   * The health checks that the observer cannot have raised yet, as after a failover. Their absence
+   * ends no incident.
+   */
   readonly pendingCodes: readonly string[];
 }
 
@@ -58,9 +69,14 @@ export type Notice =
   | (Pick<Incident, "id" | "headline" | "severity"> & { readonly event: "announced" });
 
 interface Timing {
-  /** The total time at each level or above. Absences shorter than the end hold do not reset it. */
+  /**
+   * For each level, the total time at that level or above. Absences shorter than the end hold do
+   * not reset it.
+   */
   activeMs: number[];
+  /** How long the incident has been absent without interruption. */
   absentMs: number;
+  /** How often it has been reported as resolved while flapping. Each time doubles the end hold. */
   endCount: number;
 }
 
@@ -73,7 +89,10 @@ function levelOf({ severity, codes }: Incident): number {
   return 1 + stage + (severity === "HEALTH_ERR" ? STAGES.length + 1 : 0);
 }
 
-/** A warning without a health check is an outage whose data has been rebuilt. */
+/**
+ * Whether the incident is repeated daily. A warning without a health check is not: it is an outage
+ * whose data has been rebuilt.
+ */
 const needsReminder = ({ severity, codes }: Incident): boolean =>
   severity === "HEALTH_ERR" || codes.length > 0;
 
@@ -110,6 +129,7 @@ export class AlertState {
     this.record = stored;
   }
 
+  /** Advances the timers of all incidents. The time before an incomplete observation is lost. */
   observe(observation: Observation, nowMs: number): void {
     const { incidents, isComplete } = observation;
     const previousMs = this.#observedAtMs ?? nowMs;
@@ -119,15 +139,15 @@ export class AlertState {
     const { entries, quietMs, lastError } = this.record;
     this.#active = incidents
       .filter(needsOperator)
-      // A message that tells a destination of its own failure would be outdated on arrival.
+      // Do not tell a failing destination of ALERT_FAILED: it would be outdated on arrival.
       .filter(({ codes }) => !(lastError && codes.includes("ALERT_FAILED")));
     for (const incident of this.#active) {
-      const timing = this.#timingOf(incident.id);
+      const timing = this.#ensureTiming(incident.id);
       const advance = (_: unknown, level: number) => (timing.activeMs[level] ?? 0) + elapsedMs;
       timing.activeMs = Array.from({ length: levelOf(incident) + 1 }, advance);
     }
     for (const id of new Set([...entries.keys(), ...this.#timings.keys()])) {
-      const timing = this.#timingOf(id);
+      const timing = this.#ensureTiming(id);
       const isOpen = mayBeOpen(id, entries.get(id)?.codes ?? [], observation);
       timing.absentMs = isOpen ? 0 : timing.absentMs + elapsedMs;
       if (timing.absentMs >= endHoldOf(timing)) timing.activeMs = [];
@@ -136,6 +156,7 @@ export class AlertState {
     if (entries.size > 0) this.record = { ...this.record, quietMs: quietMs + elapsedMs };
   }
 
+  /** Whether a change has outlasted its hold, or the daily reminder is due. */
   get isDue(): boolean {
     const isReminderDue = this.record.quietMs >= DAY_MS;
     return this.listNotices(0).some(
@@ -143,7 +164,10 @@ export class AlertState {
     );
   }
 
-  /** Returns the content of the next message, which always includes the ongoing incidents. */
+  /**
+   * Returns the content of the next message, which always includes the ongoing incidents. It also
+   * includes the changes whose hold ends within `earlyMs`.
+   */
   listNotices(earlyMs = BATCH_MS): Notice[] {
     const { entries } = this.record;
     const notices: Notice[] = [];
@@ -151,7 +175,7 @@ export class AlertState {
     for (const incident of this.#active) {
       const entry = entries.get(incident.id);
       const sentLevel = entry?.level ?? 0;
-      const aboveSentLevelMs = this.#timingOf(incident.id).activeMs[sentLevel + 1] ?? 0;
+      const aboveSentLevelMs = this.#ensureTiming(incident.id).activeMs[sentLevel + 1] ?? 0;
       const isHeld = aboveSentLevelMs + earlyMs < OPEN_HOLD_MS;
       if (entry === undefined) {
         if (isHeld || room <= 0) continue;
@@ -161,7 +185,7 @@ export class AlertState {
       else notices.push({ ...incident, event: isHeld ? "ongoing" : "worsened" });
     }
     for (const [id, { headline }] of entries) {
-      const timing = this.#timingOf(id);
+      const timing = this.#ensureTiming(id);
       if (timing.absentMs + earlyMs >= endHoldOf(timing))
         notices.push({ id, headline, event: "resolved" });
     }
@@ -178,13 +202,14 @@ export class AlertState {
     this.record = { ...this.record, entries };
   }
 
+  /** Records that the receiver has accepted the notices. It also clears `lastError`. */
   markDelivered(notices: readonly Notice[]): void {
     const entries = new Map(this.record.entries);
     for (const notice of notices) {
       const { id, headline } = notice;
       if (notice.event === "resolved") {
         entries.delete(id);
-        const endCount = this.#timingOf(id).endCount + 1;
+        const endCount = this.#ensureTiming(id).endCount + 1;
         this.#timings.set(id, { activeMs: [], absentMs: 0, endCount });
       } else if (notice.event === "opened" || notice.event === "worsened") {
         entries.set(id, { headline, codes: notice.codes, level: levelOf(notice) });
@@ -193,7 +218,7 @@ export class AlertState {
     this.record = { entries, quietMs: 0 };
   }
 
-  #timingOf(id: string): Timing {
+  #ensureTiming(id: string): Timing {
     const timing = this.#timings.get(id) ?? { activeMs: [], absentMs: 0, endCount: 0 };
     this.#timings.set(id, timing);
     return timing;

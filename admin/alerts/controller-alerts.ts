@@ -1,4 +1,7 @@
-/** Sends the incidents of the active controller, which keeps its delivery records in znodes. */
+/**
+ * Runs the alert dispatcher (dispatcher.ts) on the active controller. The delivery records are
+ * znodes, so the next controller continues where this one stopped (invariant A12).
+ */
 import { markAnnounced, readAnnouncements } from "../../cluster/coordination/announcements.ts";
 import {
   ALERT_DELIVERY_PATH,
@@ -25,7 +28,7 @@ export function startAlerts(
     reportsMissed: true,
     async observe() {
       const view = await options.observe();
-      // A controller that is cut off from the quorum keeps running, with an outdated map.
+      // Ignore what a controller observes while it is cut off from the quorum: its map is outdated.
       return client.status === "connected" ? view : { ...view, isComplete: false };
     },
     announcements: {
@@ -51,8 +54,10 @@ export function startAlerts(
     failureCode: "ALERT_FAILED",
     graceMs: 10_000,
     async run() {
+      // Only sets the watch, which runs this job again when the destinations change.
       await client.exists(ALERT_DESTINATIONS_PATH, { watch });
-      // If the record is damaged, the known destinations keep running and are told so.
+      // This throws if the list is damaged. The known destinations then keep running, and learn of
+      // the damage through the health check ALERT_FAILED.
       const destinations = await readDestinations(options);
       setDestinations(destinations);
       // Delete the delivery records of removed destinations.

@@ -1,4 +1,7 @@
-/** The destinations of alerts. A URL holds the kind, address and credentials of each. */
+/**
+ * Parses and describes the *destinations* to which alerts are sent. The operator gives each as one
+ * URL with its kind, address and credentials, such as `slack+https://SERVER/PATH`.
+ */
 import { unescape as decodeComponent } from "node:querystring";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
@@ -8,7 +11,7 @@ import { findUrlProblem, isWebhookName } from "../../gateway/webhooks/webhook.ts
 
 /** With the largest CAs, this many fit in one znode. */
 export const MAX_DESTINATIONS = 10;
-/** Encoded by position. */
+/** The stored form is the position in this list, so add new kinds only at the end. */
 export const ALERT_KINDS = ["mail", "slack", "ntfy", "webhook", "heartbeat"] as const;
 
 const KINDS_BY_HOST = new Map<string, Destination["kind"]>([
@@ -21,14 +24,14 @@ const MAIL_ADDRESS = /^[\w.'+=-]{1,64}@[\w.-]{1,253}$/;
 const MAX_CREDENTIAL_LENGTH = 1_024;
 
 export const alertDestination = record({
-  /** Never reused, so that a replacement is told about the open incidents. */
+  /** Names the delivery record. A replacement gets a new ID, and so is told of open incidents. */
   id: str,
   name: str,
   kind: oneOf(...ALERT_KINDS),
-  /** Without the kind's prefix and the credentials. Its path and query often contain a token. */
+  /** The URL without the kind's prefix and the credentials. Its path and query may hold a token. */
   url: secret,
   user: optional(str),
-  /** Without a user, it is a bearer token. */
+  /** The password of `user`, or a bearer token if there is no user. */
   password: optional(secret),
   /** PEM certificates that replace the default CAs. */
   ca: optional(str),
@@ -41,7 +44,10 @@ interface DestinationInput extends Pick<Destination, "id" | "name" | "ca"> {
   readonly password?: string | undefined;
 }
 
-/** Throws a usage error, which quotes no input because any of it could be a misplaced secret. */
+/**
+ * Throws a usage error for invalid input. The error must not quote the input, any part of which
+ * could be a misplaced secret.
+ */
 export function parseDestination({ id, name, ca, ...input }: DestinationInput): Destination {
   if (!isWebhookName(name))
     throw usageError("invalid name: use up to 64 letters, digits, hyphens and underscores");

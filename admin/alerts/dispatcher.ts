@@ -1,4 +1,11 @@
-/** Runs a state machine for each destination. Each has its own job, so that none delays another. */
+/**
+ * Sends alerts. Each destination has its own job and state machine (alert-state.ts), so that a slow
+ * receiver delays no other. The systemd journal is treated as one more destination.
+ *
+ * A destination gets messages about *incidents*, which open and end, and *announcements*, which
+ * report single events such as a new admin (invariant A14). A destination of the kind "heartbeat"
+ * gets neither: it is pinged regularly, so that an external service notices when the pings stop.
+ */
 import { isDeepStrictEqual } from "node:util";
 import { type Clock, exponentialBackoffMs } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
@@ -31,11 +38,14 @@ const ANNOUNCEMENTS_PER_MESSAGE = 3;
 const HEARTBEAT_INTERVAL_MS = MINUTE_MS;
 const FIRST_RETRY_MS = 10_000;
 const MAX_RETRY_MS = 5 * MINUTE_MS;
-/** The time since the last message is stored in these steps. */
+/** `quietMs` is rounded down to this step when it is saved, so that it rarely causes a write. */
 const QUIET_STEP_MS = 10 * MINUTE_MS;
 
 const DAMAGE = "The record of sent alerts was damaged, so some may be missing or repeated";
-/** No incident matches the entry, so the destination is told about the damage once. */
+/**
+ * Replaces a record that cannot be decoded. No incident matches its entry, so the destination is
+ * told about the damage once, as if an incident had been resolved.
+ */
 const DAMAGED_RECORD: DeliveryRecord = {
   entries: new Map([["alert-record", { headline: DAMAGE, codes: [], level: 0 }]]),
   quietMs: 0,
@@ -61,11 +71,16 @@ export interface DispatcherOptions {
   readonly hasJournal: boolean;
   writeJournal(lines: Uint8Array): Promise<void>;
   observe(): Promise<Observation>;
+  /** Reads a destination's delivery record. Resolves with undefined if there is none. */
   load(id: string): Promise<Uint8Array | undefined>;
   save(id: string, record: Uint8Array): Promise<void>;
 }
 
-/** Returns the function that sets the destinations. */
+/**
+ * Starts the journal's job, if there is a journal. Returns a function that takes the current
+ * destinations, and starts and stops jobs to match. It compares only their IDs, so a changed
+ * destination needs a new ID.
+ */
 export function startDispatcher(options: DispatcherOptions) {
   const { jobs, writeJournal, sendMessage } = options;
   const running = new Map<string, ScheduledJob>();
@@ -114,7 +129,7 @@ class DeliveryJob {
       if (this.#maySend()) await this.#deliver(state, signal);
     } else {
       state.observe(observation, clock.nowMs());
-      // Only a delivery can clear the error.
+      // Only a delivery clears `lastError`, so send a message even if there is nothing to report.
       const mustClearError = reportsMissed && state.record.lastError !== undefined;
       const hasMessage = state.isDue || mustClearError;
       if (hasMessage && observation.isComplete && this.#maySend())
@@ -144,6 +159,7 @@ class DeliveryJob {
     const { reportsMissed } = this.#options;
     const notices = state.listNotices();
     if (reportsMissed) state.markPending(notices);
+    // Save before sending, so that a failover cannot lose a pending incident (invariant A12).
     await this.#save(state, signal);
     const isAccepted = await this.#send(state, notices);
     if (isAccepted) state.markDelivered(notices);
@@ -160,7 +176,10 @@ class DeliveryJob {
     if (isAccepted) await announcements.markSent(id, last.number);
   }
 
-  /** Returns whether the receiver accepted the message. */
+  /**
+   * Returns whether the receiver accepted the message, and sets the time of the next attempt. A
+   * failure is stored in `lastError` instead of being thrown.
+   */
   async #send(state: AlertState, notices: readonly Notice[]): Promise<boolean> {
     const { clock, kind, send } = this.#options;
     let pauseMs = kind === "heartbeat" ? HEARTBEAT_INTERVAL_MS : MIN_MESSAGE_GAP_MS;
@@ -177,6 +196,7 @@ class DeliveryJob {
     return this.#failureCount === 0;
   }
 
+  /** Stores the delivery record if it has changed. Throws if the job has been stopped. */
   async #save({ record }: AlertState, signal: AbortSignal): Promise<void> {
     // A controller that has stepped down must not overwrite its successor's record.
     signal.throwIfAborted();

@@ -1,6 +1,7 @@
 /**
  * Writes incidents to the systemd journal. A daemon's own output goes to its log file, so this uses
- * systemd-cat. The active controller publishes the lines in a znode, and all controllers copy them.
+ * systemd-cat. The active controller publishes the lines of its latest message in a znode, and
+ * every controller copies them to the journal of its own host.
  */
 import { execFile } from "node:child_process";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -17,7 +18,7 @@ const PRIORITIES = { HEALTH_ERR: 3, HEALTH_WARN: 4, resolved: 5 };
 const MAX_LINE_LENGTH = 1_000;
 const TIMEOUT_MS = 10_000;
 
-/** systemd sets this variable for the service, whose daemons inherit it. */
+/** Whether the environment is that of a systemd service, whose daemons inherit JOURNAL_STREAM. */
 export const hasJournal = (variables: object = {}): boolean => "JOURNAL_STREAM" in variables;
 
 export function formatJournalLines(notices: readonly Notice[]): Uint8Array {
@@ -40,6 +41,7 @@ export function writeJournal(lines: Uint8Array): Promise<void> {
 export function followJournal(client: ZooKeeperClient, log: Log): void {
   if (!hasJournal(process.env)) return;
   const warn = (error: unknown) => log.warn("cannot write incidents to the journal", { error });
+  // The znode's last `mzxid`: undefined before the first read, and 0 while it does not exist.
   let copiedZxid: number | undefined;
   const reconciler: Reconciler = new Reconciler({
     client,

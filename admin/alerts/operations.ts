@@ -53,7 +53,9 @@ export const createAlert = defineOperation({
     // A name conflict or a full list must throw before the test message is sent.
     add(before);
     await sendTest(added, "Nothing was changed.");
-    // A replacement gets the announcements that its predecessor missed, and a new destination none.
+    // A cursor is the number of the last announcement that a destination has received. A
+    // replacement inherits its predecessor's, and a new destination skips all earlier
+    // announcements. Store it before the destination, whose job starts as soon as that is listed.
     const { entries, cursors } = await readAnnouncements(context.session.client);
     const cursor = old ? cursors.get(old.id) : entries.at(-1)?.number;
     if (cursor) await markAnnounced(context.session.client, added.id, cursor);
@@ -65,7 +67,7 @@ export const createAlert = defineOperation({
   audit: (_, { name, kind, target }) => `set alert destination ${name} to ${kind} ${target}`,
 });
 
-/** API admins cannot do this, or their later changes would go unannounced (invariant A15). */
+/** Closed to the admin API, where an intruder could use it to hide changes (invariant A15). */
 export const removeAlert = defineOperation({
   name: "alert.remove",
   summary: "Remove a destination of alerts, and tell it so",
@@ -108,7 +110,10 @@ function sendTest(destination: Destination, hint: string): Promise<void> {
   });
 }
 
-/** Returns a warning instead of failing, so that a dead destination can be removed. */
+/**
+ * Tells a destination that it was removed or replaced. Resolves with a warning if that fails, so
+ * that a dead destination can be removed, and with undefined otherwise.
+ */
 function sendLastNote({ caller }: OperationContext, old: Destination, verb: string) {
   const note = composeNote(`The alert destination ${old.name} was ${verb} by ${caller.author}.`);
   return sendMessage(old, note).then(

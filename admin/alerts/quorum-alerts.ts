@@ -1,6 +1,7 @@
 /**
- * Reports the loss of quorum, during which no controller is active. Each monitor reads the
- * destinations from its own copy of the znode tree, and keeps its delivery records in files.
+ * Reports the loss of quorum, during which no controller is active to send alerts. Each monitor
+ * runs its own dispatcher (dispatcher.ts) for this one incident. It reads the destinations from its
+ * own copy of the znode tree, and keeps its delivery records in files.
  */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -23,7 +24,10 @@ import { openDestinations } from "./destination-store.ts";
 import { type DispatcherOptions, OBSERVE_INTERVAL_MS, startDispatcher } from "./dispatcher.ts";
 import { hasJournal, writeJournal } from "./journal.ts";
 
-/** After a power cut, some servers take minutes longer to boot than others. */
+/**
+ * How long a starting monitor waits for its first quorum before it reports. After a power cut, some
+ * servers take minutes longer to boot than others.
+ */
 export const STARTUP_GRACE_MS = 5 * MINUTE_MS;
 /** Monitors without a leader exchange pre-votes much more often than this. */
 const PEER_TIMEOUT_MS = 20_000;
@@ -40,12 +44,14 @@ export function startQuorumAlerts(options: Options): { close(): Promise<void> } 
   let graceEndMs = clock.nowMs() + STARTUP_GRACE_MS;
   const jobs = new JobRunner({ clock, log, label: "monitor" });
   const pathOf = (id: string) => join(cfg.dataDir, `kelp.alerts.${id}`);
-  // A failing disk must not prevent the alert.
+  // Only log errors of the record files, so that a failing disk cannot prevent the alert. An
+  // unreadable record counts as missing.
   const warn = (error: unknown) => void log.warn("cannot access a delivery record", { error });
   const setDestinations = startDispatcher({
     ...options,
     jobs,
-    // If this host was cut off from the network, the controller has already reported it.
+    // Do not report an outage that ended before a delivery succeeded. This host was probably cut
+    // off from the network, which the controller has already reported.
     reportsMissed: false,
     hasJournal: hasJournal(process.env),
     writeJournal,
@@ -54,10 +60,12 @@ export function startQuorumAlerts(options: Options): { close(): Promise<void> } 
     save: (id, record) => writeDurableFile(pathOf(id), record).catch(warn),
   });
   const run = async (): Promise<void> => {
+    // The first quorum ends the startup grace period.
     if (state.isServing) graceEndMs = Number.NEGATIVE_INFINITY;
     const { znodes } = state.server.tree;
     const znode = znodes.find(cfg.chroot + ALERT_DESTINATIONS_PATH);
     const data = znode === undefined ? undefined : unpackBytes(znodes.data(znode));
+    // Only the active controller sends heartbeats.
     setDestinations(openDestinations(keyring, data).filter(({ kind }) => kind !== "heartbeat"));
   };
   jobs.start({ name: "quorum alerts", deletesData: false, intervalMs: OBSERVE_INTERVAL_MS, run });
@@ -67,6 +75,8 @@ export function startQuorumAlerts(options: Options): { close(): Promise<void> } 
 function observeQuorum({ cfg, state, clock }: Options, graceEndMs: number): Observation {
   const { self, leader, membership, peers } = state.replica.consensus;
   const { voters } = membership;
+  // Only a voter without a leader reports. Any other monitor that is not serving cannot tell
+  // whether there is a quorum, so its observation is incomplete and ends no incident.
   if (state.isServing || leader !== undefined || !voters.includes(self))
     return { incidents: [], isComplete: state.isServing, pendingCodes: [] };
   const nowMs = clock.nowMs();

@@ -1,4 +1,7 @@
-/** Composes messages, and sends them over SMTP or HTTP. The clients are loaded on first use. */
+/**
+ * Composes alert messages from notices (see alert-state.ts), and sends them over SMTP or HTTP. The
+ * clients for both are loaded on first use.
+ */
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
@@ -16,7 +19,7 @@ const SMTP_PORTS = { relay: 25, submission: 587, tls: 465 };
 /** Discord rejects more than 2,000 characters, and ntfy more than 4,096 bytes. */
 const MAX_CHAT_LENGTH = 1_800;
 const MAX_ERROR_LENGTH = 250;
-/** In the order in which a message lists them. */
+/** The prefix of each event's headline. A message lists its notices in the order of these keys. */
 const PREFIXES = {
   announced: "Notice: ",
   worsened: "Worse: ",
@@ -43,16 +46,20 @@ export function describeNotice(notice: Notice): string[] {
   return lines.map(sanitize);
 }
 
+/**
+ * `notices` must be either all announcements or all incidents. An empty list yields the note that
+ * follows a failed delivery.
+ */
 export function composeMessage(notices: readonly Notice[]): Message {
-  const incidents = Object.keys(PREFIXES).flatMap((event) =>
+  const sorted = Object.keys(PREFIXES).flatMap((event) =>
     notices.filter((notice) => notice.event === event),
   );
-  const sections = incidents.map(describeNotice);
+  const sections = sorted.map(describeNotice);
   const headline = sections[0]?.[0];
   if (headline === undefined) return composeNote("Alerts reach this destination again.");
   const title = notices.length > 1 ? `${headline} (+${notices.length - 1} more)` : headline;
   const text = sections.map((lines) => lines.join("\n")).join("\n\n");
-  if (notices[0]?.event !== "announced") return { title, text, incidents };
+  if (notices[0]?.event !== "announced") return { title, text, incidents: sorted };
   return { title, text, incidents: [], announcements: notices };
 }
 
@@ -86,7 +93,8 @@ async function sendMail(destination: Destination, { title, text }: Message): Pro
   const { user, password, ca } = destination;
   const url = new URL(destination.url.reveal());
   const secure = url.protocol === "smtps:" || Number(url.port) === SMTP_PORTS.tls;
-  // Other mail uses opportunistic TLS (RFC 7435), because relays rarely have a valid certificate.
+  // Require verified TLS if the URL asks for it, a password is sent or a CA is given. Other mail
+  // uses opportunistic TLS (RFC 7435), because relays rarely have a valid certificate.
   const needsTls = secure || password !== undefined || ca !== undefined;
   const startTlsPort = user ? SMTP_PORTS.submission : SMTP_PORTS.relay;
   const defaultPort = secure ? SMTP_PORTS.tls : startTlsPort;
@@ -102,7 +110,7 @@ async function sendMail(destination: Destination, { title, text }: Message): Pro
   const mail = { subject: `[Kelp] ${title}`, text: withSender(text), signal };
   await transport.sendMail({ ...mail, ...readMailAddresses(destination) }).catch((error) => {
     if (signal.aborted) throw new Error(`no response within ${MAIL_TIMEOUT_MS / 1_000} s`);
-    // These responses could quote the encoded password, or the banner of another service.
+    // Replace these messages, which could quote the encoded password or another service's banner.
     if (error.code === "EAUTH") throw new Error("the server rejected the user name or password");
     if (error.code === "EPROTOCOL") throw new Error("the server refused the SMTP session");
     throw error;
@@ -128,7 +136,7 @@ function formatRequest(kind: Destination["kind"], message: Message) {
   const text = withSender(truncate(message.text, MAX_CHAT_LENGTH));
   switch (kind) {
     case "slack":
-      // A name in angle brackets would become a link or a mention.
+      // Escape "<", because Slack turns a name in angle brackets into a link or a mention.
       return { body: JSON.stringify({ text: text.replaceAll("<", "&lt;") }) };
     case "ntfy": {
       const isUrgent = message.incidents.some(
@@ -140,6 +148,7 @@ function formatRequest(kind: Destination["kind"], message: Message) {
     case "webhook":
       return { body: JSON.stringify({ ...message, host: hostname() }) };
     default:
+      // A heartbeat, which carries no message. Mail never reaches this function.
       return { body: JSON.stringify({ host: hostname() }) };
   }
 }

@@ -1,11 +1,13 @@
 /**
  * Authenticates and authorizes admin API requests (invariants A1, A3, A4 and A8).
  *
- * Scripts send an API key with Basic authentication, or sign with an S3 key for the role user.
+ * A script sends a key pair with Basic authentication, or signs with an S3 key. An API key has its
+ * user's role. An S3 key always has the role "user", because gateways know its secret.
+ *
  * A browser's session token has two halves. One is an HttpOnly cookie, which scripts cannot read.
  * Cookies ignore ports, so a gateway on the same host can obtain that half, and a page in a bucket
- * can make the browser send it. The other half is therefore kept in the origin's local storage and
- * sent in a header. The Host check prevents DNS rebinding.
+ * can make the browser send it. The other half, the session's *secret*, is therefore kept in the
+ * origin's local storage and sent in a header. The Host check prevents DNS rebinding.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { hostname } from "node:os";
@@ -32,7 +34,7 @@ import type { AdminContext } from "./context.ts";
  * - "public" checks only the Host header, because the browser may have followed a link from another
  *   site.
  * - "prometheus" requires the bearer token for service discovery, which no other route accepts.
- * - "signed" leaves it to the route to verify the caller.
+ * - "signed" checks nothing, so the route must verify the caller itself (see rgw-routes.ts).
  */
 export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus" | "signed";
 
@@ -44,7 +46,9 @@ export interface Caller extends SignIn {
   readonly author: string;
 }
 
-/** Changes with the caller's role, and differs for a new user that reuses the ID. */
+/**
+ * Returns a key for the caller. It changes with the role, and for a new user that reuses the ID.
+ */
 export const identify = ({ user, role }: Caller) => `${user.id} ${user.createdMs} ${role}`;
 
 declare module "fastify" {
@@ -52,11 +56,15 @@ declare module "fastify" {
     readonly audience?: Audience;
     readonly allowsReadOnly?: boolean;
     readonly allowsProvisioner?: boolean;
-    /** Takes the session's secret from the URL instead of a header. */
+    /**
+     * Takes the session's secret from a ticket in the URL instead of a header (see s3-relay.ts). It
+     * runs before the input is validated. A secret that is not a string matches no session.
+     */
     readonly openTicket?: (request: FastifyRequest) => { readonly secret: unknown };
   }
 }
 
+/** The content security policy that keeps stored data from running in the dashboard's origin. */
 export const DOWNLOAD_POLICY = "default-src 'none'; frame-ancestors 'none'; sandbox";
 const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
 
@@ -78,7 +86,10 @@ export class Access {
     this.#hosts = new Set(names.map((name) => name.toLowerCase()));
   }
 
-  /** Throws unless the request may use its route. Can be repeated to detect a revocation. */
+  /**
+   * Throws unless the request may use its route, and remembers the caller for `findCaller` and
+   * `callerOf`. Call it again to detect a revocation.
+   */
   async authorize(request: FastifyRequest): Promise<void> {
     const { audience = "admin", allowsReadOnly = isRead(request) } = request.routeOptions.config;
     if (audience === "signed") return;
@@ -104,27 +115,35 @@ export class Access {
     if (!isAllowedByRole[caller.role]) throw roleError(caller);
   }
 
-  /** Returns the caller that `authorize` found. */
+  /** Returns the caller that `authorize` found, or undefined if the request is anonymous. */
   findCaller(request: FastifyRequest): Caller | undefined {
     return this.#callers.get(request);
   }
 
+  /** Like `findCaller`, but throws DENIED for an anonymous request. */
   callerOf(request: FastifyRequest): Caller {
     const caller = this.findCaller(request);
     if (caller === undefined) throw accessDenied("Sign in first.");
     return caller;
   }
 
+  /**
+   * Throws if the request has an invalid S3 signature. An unsigned request passes, as an identity
+   * without an access key. The JSON parser in server.ts compares the body with the signed hash.
+   */
   verifySignature(request: FastifyRequest): Identity {
     const context = { nowMs: Date.now(), hostBucket: undefined };
     const httpRequest = toHttpRequest(request.raw, request.originalUrl);
-    // A request with an API key has no signature.
+    // Hide a Basic header from the S3 authenticator, which would reject it as an unknown scheme.
     const { authorization: _, ...unsigned } = httpRequest.headers;
     const headers = readBasic(request) === undefined ? httpRequest.headers : unsigned;
     return this.#authenticator.authenticate({ ...httpRequest, headers }, context);
   }
 
-  /** Without a body, Fastify skips the parser that compares it with the signed hash. */
+  /**
+   * Throws if the signature covers a body that is missing. Without a body, Fastify skips the parser
+   * that compares it with the signed hash.
+   */
   checkMissingBody(request: FastifyRequest): void {
     const { body } = this.verifySignature(request);
     if (body.type === "sha256" && body.sha256 !== EMPTY_SHA256)
@@ -153,24 +172,32 @@ export class Access {
     return this.originOf(request).startsWith("https:");
   }
 
-  /** Accepts an API key or an S3 key, but not an RGW admin key (invariant A17). */
+  /**
+   * Throws DENIED unless the pair is a valid API key or S3 key. An RGW admin key is refused
+   * (invariant A17). Pass the result to `toCaller`, which checks that the user may use the API.
+   */
   checkKeyPair(accessKey: string, secretKey: string): SignIn {
     const { users } = this.#context;
-    const holder = users.byAccessKey(accessKey);
-    const user = holder?.user ?? users.byApiKey(accessKey);
+    const s3Key = users.byAccessKey(accessKey);
+    const user = s3Key?.user ?? users.byApiKey(accessKey);
     const apiKey = user?.apiKeys.find((key) => key.accessKey === accessKey);
-    const expectedHash = holder ? hashSecretKey(holder.secretKey.reveal()) : apiKey?.secretHash;
+    const expectedHash = s3Key ? hashSecretKey(s3Key.secretKey.reveal()) : apiKey?.secretHash;
     if (!user || !expectedHash) throw invalidCredentials();
     const isCorrect = timingSafeEqual(utf8(hashSecretKey(secretKey)), utf8(expectedHash));
     if (!isCorrect) throw invalidCredentials();
     if (apiKey?.rgwSecret !== undefined)
       throw accessDenied("This key works only with RGW's admin API. Use another API key.");
-    return { user, method: holder ? "s3Key" : "apiKey", source: accessKey };
+    return { user, method: s3Key ? "s3Key" : "apiKey", source: accessKey };
   }
 
+  /**
+   * Returns undefined if the request has no key and no valid session. Throws for a wrong key, for a
+   * foreign origin, and while the monitors have no quorum.
+   */
   async #authenticate(request: FastifyRequest): Promise<Caller | undefined> {
     const keyPair = readBasic(request);
     const identity = this.verifySignature(request);
+    // Only a request without a key needs the origin check: browsers add cookies by themselves.
     if (identity.accessKey === undefined && keyPair === undefined) this.#checkOrigin(request);
     this.#context.requireQuorum();
     if (identity.accessKey !== undefined) return this.#findSigner(request, identity);
@@ -199,6 +226,7 @@ export class Access {
     throw accessDenied(`The request must come from ${expected} or carry an API key.`);
   }
 
+  /** Throws unless the signature also covers the query and the body. */
   #findSigner(request: FastifyRequest, { accessKey = "", scheme, body }: Identity) {
     if (scheme !== "v4" || body.type !== "sha256") {
       throw accessDenied("The request must use Signature Version 4 with a signed payload.");

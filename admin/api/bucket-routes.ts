@@ -2,7 +2,8 @@
  * Admin API routes for buckets and objects.
  *
  * The dashboard never holds a secret key. It asks for a URL for each S3 request (see s3-relay.ts).
- * Changes to a bucket itself are operations, so that the security log names the person who is signed in.
+ * A change to a bucket itself is an operation instead, so that the security log names the person
+ * who is signed in.
  */
 import { hostname } from "node:os";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
@@ -49,6 +50,7 @@ const MAX_LOCATED_ERASURE_STRIPES = 50;
 const USER_ROUTE = { audience: "user" } as const;
 export const RELAY_PATH = "/v1/s3/relay";
 
+/** The contents of a relay URL's ticket: the session's secret, and the one request to relay. */
 export type RelayTicket = { readonly secret: unknown; readonly target: views.PresignRequest };
 
 export function createBucketRoutes() {
@@ -130,7 +132,9 @@ export const S3_ROUTES = {
       if (shareSeconds !== undefined && method !== "GET") {
         throw usageError(`A share link must use GET, not ${method}.`);
       }
+      // This also refuses a `target.user` as whom the caller may not act.
       const credentials = selectCredentials(call, target.user, shareSeconds);
+      // A dashboard session gets a relay URL. Share links and scripts get a presigned URL.
       if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
         const ticket: RelayTicket = { secret: request.headers["x-session-secret"], target };
         const key = context.options.keyring.secret("relayTickets");
@@ -139,7 +143,8 @@ export const S3_ROUTES = {
       }
       const [gateway] = listUrls(context.gateways, request.host);
       if (gateway === undefined) throw gatewayError();
-      // A client that uses a host's own address may be unable to resolve or reach the name.
+      // Use the cluster's public name for a share link, or if the caller itself has used it. A
+      // caller that uses a host's own address may be unable to resolve or reach that name.
       const named = shareSeconds ? context.endpoint.current : context.findEndpointAt(request.host);
       const endpoint = named ? s3UrlOf(named) : gateway.url;
       const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
@@ -155,22 +160,31 @@ export const S3_ROUTES = {
   }),
 };
 
-/** Prefers this host's gateway. The choice is stable, so reads see a changed setting at once. */
+/**
+ * Returns the URL at which this process reaches a gateway, preferably that of its own host. The
+ * choice is stable, so that reads see a changed setting at once. Throws if no gateway is running.
+ */
 export function selectGatewayUrl(context: AdminContext): string {
   const { daemons } = context.gateways;
   const all = listUrls({ daemons }).flatMap(({ name }) => daemons.get(name) ?? []);
   const gateway = all.find(({ host }) => host === hostname().split(".")[0]) ?? all[0];
   if (gateway === undefined) throw gatewayError();
-  // A certificate may cover only the public URL. Plain HTTP can bypass a proxy or a published port.
+  // HTTPS keeps the public URL, which may be all that the certificate covers. Plain HTTP uses the
+  // gateway's own address, and so bypasses any proxy or published port.
   const isHttps = httpUrlOf(gateway).startsWith("https:");
   return httpUrlOf(isHttps ? gateway : { ...gateway, publicUrl: undefined });
 }
 
+/**
+ * Returns what is needed to send an S3 request as `userId`, or as the caller if that is undefined.
+ * It includes the client's address and scheme, so that policies see the client and not this host.
+ */
 export function selectS3Access(call: RequestContext, userId: string | undefined): S3Access {
   const { context, access, request } = call;
   const endpoint = selectGatewayUrl(context);
   const proxies = context.endpoint.listProxies(context.config.values.trustedProxies);
   const client = toHttpRequest(request.raw, "/", proxies);
+  // The request is secure only if both hops are: from the client, and to the gateway.
   const isSecure = endpoint.startsWith("https:") && isSecureRequest(client, undefined);
   return {
     endpoint,
@@ -181,8 +195,11 @@ export function selectS3Access(call: RequestContext, userId: string | undefined)
 }
 
 /**
- * An admin may act as another user, since an admin could also add a key to that user. The gateway
- * still applies the user's policy.
+ * Returns S3 credentials of `userId`, or of the caller if that is undefined. `lifetimeS` applies
+ * only to the temporary credentials that a user without a suitable key gets.
+ *
+ * Only an admin may act as another user, since an admin could also add a key to that user. The
+ * gateway still applies the user's policy.
  */
 function selectCredentials(
   { context, access, request }: RequestContext,
@@ -195,7 +212,7 @@ function selectCredentials(
     throw accessDenied("Only an admin can act as another user.");
   const user = isOther ? context.users.byId(userId) : caller.user;
   if (user === undefined) throw new OperationError("NOT_FOUND", `User ${userId} does not exist.`);
-  // Revoking an S3 key must also revoke the URLs that it has requested.
+  // If the caller uses an S3 key, sign with that key, so that revoking it also revokes the URLs.
   const keys =
     caller.method === "s3Key"
       ? user.keys.filter((key) => key.accessKey === caller.source)
@@ -214,6 +231,7 @@ async function listBucketOptions(
     openWebhooks(context).then((store) => store.list()),
   ]);
   const [gateway] = listUrls(context.gateways);
+  // The most specific scope wins. The first gateway's settings stand for those of all gateways.
   const scopes = [`gateway.${gateway?.name}`, "gateway", "global"];
   const readSetting = (name: string): string | undefined => {
     for (const who of scopes) {

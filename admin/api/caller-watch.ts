@@ -1,7 +1,9 @@
 /**
- * Follows the users for whom operations are running (invariant A18), and applies their rate limits.
+ * Stops the running operations of a user who loses access (invariant A18), and applies the user's
+ * rate limits to them.
  *
- * The watch covers the user and the key, but not the session, so signing out stops no operation.
+ * The watch covers the user and its key or OIDC provider, but not the session, so signing out stops
+ * no operation.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -32,7 +34,10 @@ export class CallerWatch {
     this.#rates = new RateLimiter(options.clock);
   }
 
-  /** Call it after each update of the users, so that no brief suspension is missed. */
+  /**
+   * Stops each operation whose caller has lost access. Call it after each update of the users,
+   * because polling could miss a brief suspension.
+   */
   checkAll(): void {
     for (const check of this.#checks) check();
   }
@@ -49,6 +54,11 @@ export class CallerWatch {
     };
   }
 
+  /**
+   * Calls `onRevoked` with DENIED if the caller has lost access, or with FAILED if that could not
+   * be checked for MAX_UNVERIFIED_MS. It can be called before this method returns, and is called
+   * again at each check. Returns the function that ends the watch.
+   */
   #watch(signIn: SignIn, onRevoked: (error: OperationError) => void): () => void {
     const { clock, users, listProviders } = this.#options;
     const deny = (reason: string) => onRevoked(new OperationError("DENIED", reason));
@@ -90,6 +100,7 @@ export class CallerWatch {
     };
   }
 
+  /** Counts `amount` against the user's rate limit, if it has one, and waits out any debt. */
   async #charge(
     userId: string,
     limit: RateLimitName,
@@ -100,7 +111,7 @@ export class CallerWatch {
     const readRate = () => users.byId(userId)?.rateLimit?.[limit];
     const rate = readRate();
     if (!rate) return;
-    // The name includes the rate, so that a debt does not outlive a change of the limit.
+    // The name of the token bucket includes the rate, so that changing the limit clears the debt.
     const bucket = `${rate} ${limit} ${userId}`;
     const dueMs = clock.nowMs() + this.#rates.spend(bucket, amount, rate);
     while (clock.nowMs() < dueMs && readRate() === rate) {

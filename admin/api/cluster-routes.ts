@@ -22,7 +22,7 @@ import * as views from "../view/schemas.ts";
 import type { AdminContext } from "./context.ts";
 import { decimal, defineQuery, defineRoute, describeOperation, serve } from "./routing.ts";
 
-/** Lets the agent's own timeout expire first, because its error is more specific. */
+/** For routes that call a host's agent. Its timeout expires first, and has the better error. */
 const AGENT_ROUTE = { handlerTimeout: 2 * AGENT_TIMEOUT_MS };
 
 const incidentsView = json.object({
@@ -33,6 +33,7 @@ const incidentsView = json.object({
 const osdParameter = decimal("OSD ID.");
 const commandFields = {
   body: views.commandBody,
+  // The field is accepted so that `guardCommand` can refuse it with advice to use the CLI.
   force: json.optional(
     json.enum(["true"], { description: "Refused: only the CLI can force a change." }),
   ),
@@ -69,6 +70,7 @@ export const CLUSTER_ROUTES = {
       if (entry === undefined) throw missing;
       const [id, { pgNum }] = entry;
       if (seed >= pgNum) throw missing;
+      // List the pool's PGs in any state, and take only the one that follows `seed - 1`.
       const filter = { pool: id, states: 0, unknown: false };
       const after = seed === 0 ? undefined : { pool: id, seed: seed - 1 };
       const { rows } = await context.request({ type: "queryPgs", filter, after, limit: 1 }, "pgs");
@@ -95,7 +97,7 @@ export const CLUSTER_ROUTES = {
     async handle({ body, force }, { context, contextOf, request }) {
       const input = { command: body, force: force === "true" };
       const { epoch, text, requestId } = await runOperation(contextOf(request), changeMap, input);
-      return { epoch, text, isChanged: await isRecorded(context, epoch, requestId) };
+      return { epoch, text, isChanged: await hasCreatedEpoch(context, epoch, requestId) };
     },
   }),
   "POST /previews/command": defineRoute({
@@ -118,6 +120,7 @@ export const CLUSTER_ROUTES = {
     async handle({ osd }, { context }) {
       const osds = [requireOsd(await context.map(), Number(osd)).osd];
       const commands = (["osdDown", "osdOut"] as const).map((type) => ({ type, osds }));
+      // `force` is harmless here, because a preview changes nothing.
       return await context.preview({ commands, force: true });
     },
   }),
@@ -158,7 +161,7 @@ export const CLUSTER_ROUTES = {
 };
 
 /** Whether the request created `epoch`. A no-op command returns an existing epoch. */
-async function isRecorded({ zookeeper }: AdminContext, epoch: Epoch, requestId: string) {
+async function hasCreatedEpoch({ zookeeper }: AdminContext, epoch: Epoch, requestId: string) {
   await withRetries(zookeeper, () => zookeeper.sync(PATHS.mapEpoch));
   return (await readEpoch(zookeeper, epoch))?.requests.includes(requestId) ?? false;
 }

@@ -1,4 +1,7 @@
-/** The admin API's session, and its caches of the users and the running daemons. */
+/**
+ * The state that all requests to the admin API share: the coordinator session, and caches of the
+ * users, the configuration and the running daemons.
+ */
 
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
@@ -53,7 +56,11 @@ export interface ContextOptions {
   readonly fail: (error: unknown) => void;
 }
 
-/** Serves queries. Changes run in the context of their caller instead (see `contextOf`). */
+/**
+ * As an `OperationContext`, it represents the process and no user. Use it only for reads that are
+ * the same for every caller. Run operations in the caller's own context, which has its role and
+ * stops if it loses access (see `RouteContext.contextOf`).
+ */
 export class AdminContext extends OperationContext {
   readonly options: ContextOptions;
   readonly zookeeper: ZooKeeperClient;
@@ -96,10 +103,10 @@ export class AdminContext extends OperationContext {
     this.callers = new CallerWatch({ clock: client.clock, users: this.users, listProviders });
     this.signIns = new SignIns(client, keyring, machine);
     this.issuers = openIssuers(client, log);
-    this.gateways = this.#watch("gateway");
-    this.dashboards = this.#watch("dashboard");
+    this.gateways = this.#watchDaemons("gateway");
+    this.dashboards = this.#watchDaemons("dashboard");
     this.#missingMonitors = new MissingMonitors(session);
-    this.agents = this.#watch("agent", () => void this.#missingMonitors.readHostNames());
+    this.agents = this.#watchDaemons("agent", () => void this.#missingMonitors.readHostNames());
     this.endpoint = new ServedEndpoint(keyring, { client, log, onFailure: fail });
     this.#firstReads.push(
       this.#watchConfig(),
@@ -108,6 +115,7 @@ export class AdminContext extends OperationContext {
     );
   }
 
+  /** Resolves when every cache has been filled once. It waits for as long as there is no quorum. */
   async loaded(): Promise<void> {
     await Promise.all([this.users.loaded(), ...this.#firstReads]);
   }
@@ -118,7 +126,7 @@ export class AdminContext extends OperationContext {
     return current?.dashboardUrl === `https://${host}` ? current : undefined;
   }
 
-  /** Fails at once instead of letting a request wait for the coordinator. */
+  /** Throws if the coordinator is unreachable, instead of letting a request wait for it. */
   requireQuorum(): void {
     if (this.zookeeper.status === "connected") return;
     // Sessions cannot be verified without a quorum, so this error is all that the dashboard gets.
@@ -129,6 +137,7 @@ export class AdminContext extends OperationContext {
     throw new OperationError("FAILED", message, { reason: "NoQuorum" });
   }
 
+  /** Keeps `config` up to date. Resolves after the first read. */
   #watchConfig(): Promise<void> {
     const { log, fail: onFailure } = this.options;
     const source = { client: this.zookeeper, daemon: peerName("gateway.admin"), log, onFailure };
@@ -138,7 +147,10 @@ export class AdminContext extends OperationContext {
     });
   }
 
-  #watch(kind: DaemonKind, onUpdate?: () => void): RegistrationWatch {
+  /**
+   * Starts to watch the running daemons of one kind, and makes `loaded` wait for the first read.
+   */
+  #watchDaemons(kind: DaemonKind, onUpdate?: () => void): RegistrationWatch {
     const { log, fail: onFailure } = this.options;
     let onRead = (): void => {};
     this.#firstReads.push(new Promise((resolve) => (onRead = resolve)));
@@ -150,6 +162,7 @@ export class AdminContext extends OperationContext {
   }
 }
 
+/** Resolves after STARTUP_TIMEOUT_MS at the latest, even if the caches are still empty. */
 export async function openContext(options: ContextOptions): Promise<AdminContext> {
   const context = new AdminContext(options);
   await Promise.race([context.loaded(), delay(STARTUP_TIMEOUT_MS)]);

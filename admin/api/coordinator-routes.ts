@@ -104,7 +104,7 @@ export const COORDINATOR_ROUTES = {
     input: {},
     output: targetGroups,
     async handle(_, { context }) {
-      // On an error, Prometheus keeps its previous targets.
+      // Fail instead of returning a partial list: on an error, Prometheus keeps its old targets.
       context.requireQuorum();
       const { zookeeper } = context;
       const map = await readLatestMap(zookeeper);
@@ -117,6 +117,7 @@ export const COORDINATOR_ROUTES = {
   }),
 };
 
+/** Whether the epoch changed a section of the map to which `kelp map undo` applies. */
 function isConfiguration({ entries }: EpochRecord): boolean {
   return entries.some(({ section }) => sectionOf(section).isUndoable);
 }
@@ -138,6 +139,7 @@ function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
 async function readZnode(client: ZooKeeperClient, path: string): Promise<views.ZnodeView> {
   const problem = validatePath(path);
   if (problem !== undefined) throw usageError(`invalid znode path: ${problem}`);
+  // Wrap the result, to tell a refused read (no `lookup`) from a missing znode (no `stat`).
   const lookup = await ignoreError(
     "NOAUTH",
     client.exists(path).then((stat) => ({ stat })),
@@ -147,6 +149,7 @@ async function readZnode(client: ZooKeeperClient, path: string): Promise<views.Z
   }
   const { stat } = lookup;
   if (stat === undefined) throw new OperationError("NOT_FOUND", `znode ${path} does not exist`);
+  // Omit any part that the ACL hides, or that is gone because the znode has just been deleted.
   const read = <T>(result: Promise<T>) => ignoreError("NOAUTH", ignoreError("NONODE", result));
   const [node, acl, listing] = await Promise.all([
     read(client.getData(path)),

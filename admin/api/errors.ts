@@ -29,6 +29,10 @@ const RESPONSES: Readonly<Record<OperationErrorCode, readonly [status: number, c
   FAILED: [503],
 };
 
+/**
+ * An error's `reason`, if it has one, becomes the code in the response. An unexpected error becomes
+ * a 500 that hides its message, so the caller should log it.
+ */
 export function toErrorResponse(
   error: Error & { readonly statusCode?: number | undefined },
 ): Failure & { readonly status: number } {
@@ -40,6 +44,7 @@ export function toErrorResponse(
   if (isClusterError(error, "CONFIG_INVALID")) return { status: 400, code: "INVALID", message };
   if (isClusterError(error)) return { status: 503, code: error.code, message: error.explain() };
   if (isZooKeeperError(error)) return { status: 503, code: error.code, message };
+  // The empty string stands for the object key, which is unknown here.
   const s3Error = toS3Error(toServiceError(error, ""));
   if (s3Error !== undefined) {
     const { code, details } = s3Error;

@@ -1,4 +1,12 @@
-/** The routes for file system snapshots. Downloads follow the rules of the S3 relay (invariant A21). */
+/**
+ * The routes for file system snapshots. Downloads follow the rules of the S3 relay (invariant A21).
+ *
+ * A dashboard session needs both a cookie and a secret, which the page normally sends in a header
+ * (see access.ts). A browser that downloads from a link cannot add that header. The page therefore
+ * first asks for a *ticket*, which is the secret encrypted for one file, and puts it in the URL. A
+ * ticket works only together with the session's cookie, and for as long as the session lasts. A
+ * caller with an API key needs no ticket.
+ */
 import { pipeline } from "node:stream/promises";
 import { openJson, sealJson } from "../../gateway/http/dashboard-access.ts";
 import { runOperation } from "../core/operation.ts";
@@ -13,11 +21,11 @@ const IDLE_TIMEOUT_MS = 120_000;
 const { input: fileInput, summary } = fs.readSnapshotFile;
 type FileInput = Shape<typeof fileInput>;
 
-/** A ticket holds a session's secret, and can be decrypted only for one file. */
+/** The additional authenticated data of a ticket, so that it decrypts only for this file. */
 const scopeOf = ({ name, snapshot, path }: FileInput) => JSON.stringify([name, snapshot, path]);
 
 export function createSnapshotRoutes({ options: { keyring }, session }: AdminContext) {
-  // Stuck changes and slow downloads must not block listings.
+  // Each group has its own limit, so that stuck changes and slow downloads cannot block listings.
   const query = { respond: limitOperations() };
   const change = { respond: limitOperations() };
   const creation = { ...change, status: 201 } as const;
@@ -50,8 +58,12 @@ export function createSnapshotRoutes({ options: { keyring }, session }: AdminCon
       config: {
         allowsReadOnly: false,
         openTicket({ query, params }) {
+          // Spread `params` last, as `addRoute` does. Otherwise `?name=` or `?snapshot=` could make
+          // a ticket pass for one file while the handler sends another.
           const input = { ...Object(query), ...Object(params) };
           const keys = keyring.secrets("relayTickets");
+          // The fallback denies access: with a missing or invalid ticket there is no secret, so
+          // `Access` finds no session.
           return openJson(keys, scopeOf(input), `${input.ticket}`) ?? { secret: undefined };
         },
       },
@@ -61,6 +73,7 @@ export function createSnapshotRoutes({ options: { keyring }, session }: AdminCon
   };
 }
 
+/** Streams the file. It takes the response over from Fastify, and so sets all headers itself. */
 function sendFile(input: FileInput, { context, contextOf, request, reply }: RequestContext) {
   return runOperation(contextOf(request), fs.readSnapshotFile, input, async (data, size) => {
     const response = reply.hijack().raw.setTimeout(IDLE_TIMEOUT_MS);

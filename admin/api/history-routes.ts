@@ -1,4 +1,11 @@
-/** The routes for history. A restore runs in the process that received it, and outlasts its request. */
+/**
+ * The routes for history, which is the earlier states of buckets, volumes and file systems, and for
+ * restoring from it.
+ *
+ * A restore runs in the process that received it, and outlasts its request. The client polls `GET
+ * /restores/:id` for the result, which exists only in that process's memory. Listing and cancelling
+ * work on any monitor (see core/running-restores.ts).
+ */
 import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -25,8 +32,10 @@ const MAX_BACKUP_LISTINGS = 8;
 const MAX_TIMELINE_SCANS = 8;
 const MAX_RESTORES = 8;
 const MAX_FINISHED_RESTORES = 256;
+/** How long a request waits for a restore to finish before it returns the progress. */
 const WAIT_MS = 1_000;
 
+/** These routes can reveal the names of objects and files, so the role read-only is refused. */
 const config = { audience: "user", allowsReadOnly: false } as const;
 const output = json.object({
   id: text,
@@ -35,7 +44,10 @@ const output = json.object({
 });
 
 interface RestoreJob {
-  /** The user's ID, creation time and role. An admin's S3 key must not see the admin's restores. */
+  /**
+   * The result of `identify` for the caller that started the restore. Only that caller may poll it.
+   * It includes the role, so that an admin's S3 key cannot see the admin's restores.
+   */
   readonly starter: string;
   readonly fraction: number;
   readonly done: Promise<RestoreView>;
@@ -43,7 +55,7 @@ interface RestoreJob {
 
 export function createHistoryRoutes({ volumes }: AdminContext) {
   const respond = limitOperations();
-  // Rate limits can make the restores of users last for days, which must not block an admin.
+  // Admins have their own slots, because rate limits can make a user's restore last for days.
   const limitUsers = limitOperations(MAX_RESTORES);
   const limitAdmins = limitOperations(MAX_RESTORES);
   const jobs = new Map<string, RestoreJob>();
@@ -53,6 +65,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
     const job = jobs.get(id);
     if (job?.starter !== starter)
       throw new OperationError("NOT_FOUND", "This restore is unknown here. Repeat it to resume.");
+    // Throws if the restore has failed. `report` is undefined while it is running.
     const report = await Promise.race([job.done, delay(WAIT_MS, undefined)]);
     return { id, fraction: report ? 1 : job.fraction, report };
   };

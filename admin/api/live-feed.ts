@@ -41,6 +41,7 @@ interface Stream {
   /** The role user receives only heartbeats. */
   readonly seesCluster: boolean;
   readonly response: ServerResponse;
+  /** The last event of each topic that was written to this stream. */
   readonly sent: Map<Topic, string>;
 }
 
@@ -52,8 +53,10 @@ class LiveFeed {
   readonly #staleTimeout = new AdaptiveTimeout(MIN_STALE_MS, MAX_STALE_MS);
   #isPolling = false;
   #polledAtMs = 0;
+  /** Why the last poll failed, or undefined if it succeeded. */
   #problem: string | undefined;
   #osds = { epoch: 0, readAtMs: 0 };
+  /** The `cversion` of the cluster log's znode when the log was last read. */
   #logVersion: number | undefined;
 
   constructor(context: AdminContext) {
@@ -75,6 +78,7 @@ class LiveFeed {
     if (!response.writableNeedDrain) response.write(formatEvent("heartbeat", { problem }));
   }
 
+  /** Polls until no client that may see the cluster's state is left. */
   async #run(): Promise<void> {
     this.#isPolling = true;
     this.#polledAtMs = performance.now();
@@ -127,10 +131,12 @@ class LiveFeed {
     }
   }
 
+  /** Only stores the event. `#flush` sends it. */
   #publish<Name extends Topic>(topic: Name, value: LiveTopics[Name]): void {
     this.#events.set(topic, formatEvent(topic, value));
   }
 
+  /** Writes the events that the stream lacks. A congested stream waits until the next poll. */
   #flush({ response, seesCluster, sent }: Stream): void {
     if (!seesCluster || response.writableNeedDrain) return;
     for (const [topic, event] of this.#events) {
@@ -140,6 +146,7 @@ class LiveFeed {
   }
 }
 
+/** Takes the response over from Fastify and sends its headers. The caller must end it. */
 export function startEventStream(reply: FastifyReply): ServerResponse {
   const response = reply.hijack().raw;
   response.writeHead(200, {

@@ -22,7 +22,10 @@ export class MissingMonitors {
     this.#session = session;
   }
 
-  /** Call this when the hosts may have changed. Their names cannot be read without a quorum. */
+  /**
+   * Refreshes the cached names, and only logs a failure. Call it whenever the hosts may have
+   * changed, because the names cannot be read once the quorum is lost.
+   */
   async readHostNames(): Promise<void> {
     try {
       const hosts = await readJoinedHosts(this.#session.client);
@@ -51,6 +54,7 @@ export class MissingMonitors {
         const name = this.#hostNames.get(parseAddress(address).host) ?? address;
         return probeMember({ name, address }, PROBE_TIMEOUT_MS, network, client.clock);
       });
+      // A monitor that refuses TLS has responded, so it is not missing.
       const names = (await Promise.all(probes))
         .filter((member) => !isRunning(member) && !isTlsFailure(member.problem))
         .map(({ name }) => name);

@@ -20,6 +20,7 @@ import { admitPerson } from "./oidc-users.ts";
 
 type OidcContext = OperationContext & { readonly issuers: Issuers };
 
+/** Returns the provider's authorization URL, and the seed that the page must keep. */
 export async function startOidcSignIn(
   context: OidcContext,
   name: string,
@@ -39,6 +40,7 @@ export async function startOidcSignIn(
   return { url: checkEndpoint(provider, href).href, seed };
 }
 
+/** Redeems the authorization code and verifies the ID token. It may create or change the user. */
 export async function finishOidcSignIn(
   context: OidcContext,
   { provider: name, seed, query }: OidcResponse,
@@ -50,14 +52,15 @@ export async function finishOidcSignIn(
   const tokens = await oidc
     .authorizationCodeGrant(configuration, new URL(`${redirectUri}?${query}`), checks)
     .catch(rejectSignIn);
-  // openid-client relies on TLS, and does not verify the signature.
+  // Verify the ID token's signature here: openid-client relies on TLS, and does not verify it.
   const claims = await context.issuers.verify(provider, tokens.id_token ?? "", [clientId]);
   // Many providers list groups only in the UserInfo response.
   const hasUserInfo = configuration.serverMetadata().userinfo_endpoint !== undefined;
   const userInfo = hasUserInfo
     ? await oidc.fetchUserInfo(configuration, tokens.access_token, claims.sub).catch(rejectSignIn)
     : {};
-  // A provider can delay its responses until after an admin has stopped trusting it.
+  // Throws if the provider was changed or removed, because a provider can delay its responses until
+  // an admin has stopped trusting it. `SignIns.create` calls it again after storing the session.
   const revalidate = async (): Promise<void> => {
     const current = await readProviders(context.session.client);
     if (current.some((each) => isDeepStrictEqual(each, provider))) return;
@@ -67,6 +70,7 @@ export async function finishOidcSignIn(
     );
   };
   await revalidate();
+  // Spread `claims` last, so that the signed ID token overrides the UserInfo response.
   const user = await admitPerson(context, provider, { ...userInfo, ...claims });
   return { user, method: "oidc", source: name, revalidate };
 }
@@ -93,7 +97,7 @@ async function openClient({ issuers, session }: OidcContext, name: string) {
   const configuration = new oidc.Configuration(metadata, clientId, {}, authentication);
   configuration[oidc.customFetch] = (url, { method, headers, body }) =>
     fetchFromProvider(provider, url, { method, headers, body: body?.toString() });
-  // checkEndpoint limits plain HTTP to loopback.
+  // This is safe because `checkEndpoint` allows plain HTTP only on loopback.
   if (provider.issuer.startsWith("http:")) oidc.allowInsecureRequests(configuration);
   return { oidc, provider, clientId, configuration };
 }

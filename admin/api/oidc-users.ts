@@ -21,6 +21,8 @@ type Claims = Readonly<Record<string, unknown>> & { readonly sub: string };
 type Rights = Pick<User, "role" | "groups">;
 
 /**
+ * Returns the user for the claims, or throws DENIED.
+ *
  * A provider that maps groups to roles creates users, and sets their role and groups at each
  * sign-in. Any other provider admits only the users that an admin has bound, and changes nothing.
  */
@@ -40,6 +42,7 @@ export async function admitPerson(
   const rights = mapClaims(provider, claims);
   if (rights === undefined) {
     if (known !== undefined) {
+      // The person has lost every group that gives access. Demote the user and end its sessions.
       await updateRights(context, known, { role: "user", groups: [] });
       await endSignIns(context.session, ({ userId }) => userId === known.id);
     }
@@ -76,6 +79,7 @@ function mapClaims(provider: Provider, claims: Claims): Rights | undefined {
 
 async function updateRights(context: OperationContext, user: User, rights: Rights): Promise<User> {
   if (user.role === rights.role && user.groups.join() === rights.groups.join()) return user;
+  // Refuse if the user has been unbound, or bound to another identity, since it was read.
   const updated = await openUsers(context).update(user.name, (current) => {
     if (isDeepStrictEqual(current.oidc, user.oidc)) return { ...current, ...rights };
     throw new OperationError("DENIED", `User ${user.name} has just been changed. Sign in again.`);
@@ -97,7 +101,8 @@ async function createPerson(
   }
   const { sub: subject, preferred_username: login, email, name: fullName } = claims;
   const oidc = { issuer: provider.issuer, subject };
-  // The ID depends only on the identity, so only the same person can inherit a removed user's buckets.
+  // The ID depends only on the identity. `reuseId` is therefore safe: only the same person can
+  // inherit a removed user's buckets.
   const digest = hash("sha256", formatIdentity(oidc));
   const id = `oidc-${digest.slice(0, 32)}`;
   const label = findPrefix(/^\w[\w.+-]{0,63}/, login ?? email) ?? "user";

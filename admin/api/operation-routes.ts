@@ -1,4 +1,8 @@
-/** The routes that run operations. Those for map commands and OSDs are in cluster-routes.ts. */
+/**
+ * The routes that run operations (see core/operation.ts). Unless a route has a `config`, its
+ * operation's `allow` list decides who may call it. The routes for map commands and OSDs are in
+ * cluster-routes.ts.
+ */
 import type { VolumeRecord } from "../../block/volume/record.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
@@ -43,6 +47,7 @@ import { listUrls } from "./session-routes.ts";
 
 const DIAGNOSIS_CACHE_MS = 5_000;
 const PROVISIONER_ROUTE = { allowsProvisioner: true };
+/** For routes whose only input is a volume's name. It borrows the schema of `removeVolume`. */
 const VOLUME_ROUTE = { config: PROVISIONER_ROUTE, input: volumes.removeVolume.input };
 const partialName = json.optional(json.string({ maxLength: 128 }));
 
@@ -179,6 +184,7 @@ export function createFileSystemRoutes(context: AdminContext) {
   const respond = limitOperations();
   /** The IDs of the file systems whose objects this process is deleting. */
   const removals = new Set<string>();
+  // Runs the operation, and then deletes the objects in the background, after the response.
   const remove = (run: () => Promise<FileSystemRecord>) =>
     fs.describeResult(context, async (fileSystems) => {
       const record = await run();

@@ -20,12 +20,15 @@ export type Input<R extends RouteName, I> = I &
 /** Omits a constraint that already holds, because intersections of large unions are expensive. */
 type Require<T, Constraint> = [T] extends [Constraint] ? unknown : Constraint;
 
+/** Has the fields of `Given` with their types in `Known`. An unknown field becomes `never`. */
 type Exact<Given, Known> = Given extends string | number | boolean | undefined | ArrayLike<unknown>
   ? Known
   : { [K in keyof Given]: Exact<Given[K], FieldOf<Known, K>> };
 
+/** The type of the field `K` in any member of the union `T`, or `never` if no member has it. */
 type FieldOf<T, K> = T extends unknown ? T[K & keyof T] : never;
 
+/** The names of a path's parameters, such as "user" for "GET /users/:user". */
 type PathParameter<Path> = Path extends `${infer Head}/${infer Tail}`
   ? PathParameter<Head> | PathParameter<Tail>
   : Path extends `:${infer Name}`

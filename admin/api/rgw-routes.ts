@@ -1,6 +1,18 @@
 /**
- * The routes of RGW's admin API. Gateways forward them here, because only a holder of the cluster
- * key can verify their signatures (invariant A3).
+ * The subset of the admin API of Ceph's RADOS Gateway (RGW) that CloudStack uses. A *manager* is
+ * the user whose RGW admin key signs the calls. Gateways forward the calls here, because only a
+ * holder of the cluster key can decrypt that key's secret and verify a signature (invariant A3).
+ *
+ * The client signs with Signature Version 2, which covers the method, the path, the date and some
+ * headers. It covers neither the query parameters of these routes nor the body. A compromised
+ * gateway can therefore replay a call with other arguments, for 15 minutes after its date.
+ * No route may grant more than is safe under such a replay. The current routes reach only the users
+ * that the manager has created, whose S3 keys a gateway has anyway (invariant A17).
+ *
+ * Three parameters are accepted and then ignored:
+ * - `display-name` of `PUT /admin/user`: the user is created from its `uid` alone.
+ * - `stats` of `GET /admin/bucket`: the response always includes the usage.
+ * - `uid` of `PUT /admin/bucket`: the bucket's name alone selects the bucket.
  */
 import type { FastifyPluginAsync, FastifyRequest } from "fastify";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
@@ -26,6 +38,10 @@ interface SignedCall {
   readonly identity: Identity;
 }
 
+/**
+ * Registers the routes. `Access.authorize` checks nothing for their audience, "signed", so add each
+ * route with `add`, which verifies the signature and the manager.
+ */
 export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { context }) => {
   const { users, options } = context;
   const seal = createRgwSeal(options.keyring, context.session.machine);
@@ -91,25 +107,33 @@ export const rgwRoutes: FastifyPluginAsync<RouteContext> = async (scope, { conte
   });
   add("DELETE /admin/bucket", (caller, query, { identity }) => {
     const { bucket = "", "purge-objects": purge } = allowOnly(query, "bucket", "purge-objects");
+    // A signature in a header always has a date. The fallback of 0 would refuse every bucket.
     const input = { bucket, purgesObjects: purge === "true", signedAtMs: identity.signedAtMs ?? 0 };
     const url = new URL(selectGatewayUrl(context));
     return runOperation(caller, rgw.removeManagedBucket, input, url);
   });
 };
 
-/** Ignoring a parameter, such as the capabilities of a new user, would fake a success. */
+/**
+ * Returns `query`, or throws if it has a parameter other than `names`. Silently ignoring one, such
+ * as the capabilities of a new user, would report success for something that was not done.
+ */
 function allowOnly(query: Query, ...names: string[]): Query {
   const other = Object.keys(query).find((name) => !names.includes(name));
   if (other !== undefined) throw usageError(`Kelp does not support the parameter ${other}.`);
   return query;
 }
 
-function readUid(query: Query, ...others: string[]) {
-  const { uid = "" } = allowOnly(query, "uid", ...others);
+/** Throws if the query has a parameter other than `uid` and `ignoredNames`. */
+function readUid(query: Query, ...ignoredNames: string[]) {
+  const { uid = "" } = allowOnly(query, "uid", ...ignoredNames);
   return { uid };
 }
 
-/** The values can be strings. A negative one means no limit. */
+/**
+ * Parses RGW's quota document, whose values can also be strings. A limit that is negative, missing
+ * or disabled becomes undefined, which means no limit.
+ */
 function parseQuota(body: string) {
   try {
     const quota = JSON.parse(body);

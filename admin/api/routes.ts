@@ -20,6 +20,7 @@ import { createSpaceRoutes } from "./space-routes.ts";
 
 export type Routes = ReturnType<typeof createRoutes>;
 
+/** Call it once per server: the routes hold state, such as concurrency limits and caches. */
 export function createRoutes(context: AdminContext) {
   return {
     ...SESSION_ROUTES,

@@ -1,4 +1,10 @@
-/** Declares the routes of the admin API, and registers them with Fastify. */
+/**
+ * Declares the routes of the admin API, and registers them with Fastify.
+ *
+ * Most routes run an *operation*, a management action that the CLI shares (see core/operation.ts).
+ * `serve`, `serveEmpty` and `serveAs` turn an operation into a route. `defineRoute` declares a
+ * route that has its own handler.
+ */
 /// <reference types="@fastify/cookie" />
 /// <reference types="@fastify/rate-limit" />
 import type { FastifyInstance, FastifyReply, FastifyRequest, RouteShorthandOptions } from "fastify";
@@ -15,6 +21,7 @@ import {
 import type { Access } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 
+/** The default number of slots of a `limitOperations` limiter. */
 const MAX_OPERATIONS = 32;
 
 export interface RouteContext {
@@ -39,7 +46,10 @@ export interface Route<F extends Fields = Fields, Result = unknown> {
   readonly input: F;
   readonly output: Schema<Result>;
   readonly status?: 200 | 201 | 202 | 204;
-  /** Who may call the route (see `Audience`), and how often. */
+  /**
+   * Who may call the route (see `Audience`), and how often. It replaces the whole result of
+   * `defaultConfig`, including `allowsProvisioner` and the rate limit.
+   */
   readonly config?: RouteShorthandOptions["config"];
   readonly options?: Pick<RouteShorthandOptions, "handlerTimeout" | "exposeHeadRoute">;
   /** More fields for the route's entry in the OpenAPI document. */
@@ -59,7 +69,11 @@ export function decimal(description: string) {
   return json.matching(/^[0-9]{1,15}$/, { description });
 }
 
-/** Runs a route's operation, and turns its result into the response. */
+/**
+ * Calls `run`, which runs the route's operation, and turns the result into the response. Only `run`
+ * applies the operation's own checks. A responder that returns a cached result skips them, so that
+ * result must be fit for every caller that the route's `config` admits.
+ */
 type Responder<Output, Result> = (run: () => Promise<Output>, userId: string) => Promise<Result>;
 
 export interface ServeOptions extends Pick<Route, "options"> {
@@ -71,7 +85,10 @@ export interface ServeOptions extends Pick<Route, "options"> {
   readonly isCancellable?: boolean;
 }
 
-/** Limit per user, route and monitor, so that an ordinary user cannot flood the coordinator with writes. */
+/**
+ * Returns a rate limit per user, route and monitor, so that an ordinary user cannot flood the
+ * coordinator with writes. Admins are exempt.
+ */
 function limitChanges(access: Access) {
   return {
     max: 60,
@@ -81,18 +98,22 @@ function limitChanges(access: Access) {
   };
 }
 
-/** Bounds the operations in progress, which outlive their HTTP requests while OSDs are unavailable. */
+/**
+ * Returns a limiter with `max` slots for operations in progress, which can outlive their HTTP
+ * requests while OSDs are unavailable. Routes that share a limiter share its slots. The limiter
+ * does not queue: it throws OVERLOADED synchronously.
+ */
 export function limitOperations(max = MAX_OPERATIONS) {
   /** The caller of each running operation. */
   const userIds: string[] = [];
   return <T>(run: () => Promise<T>, userId: string): Promise<T> => {
     const ownCount = userIds.filter((each) => each === userId).length;
-    // One user can take half of the slots that other users do not hold.
+    // A user must hold fewer slots than are free, and so gets half of those that others leave.
     if (ownCount >= max - userIds.length) {
       const message = `${userIds.length} similar requests are in progress. Try again later.`;
       throw new OperationError("OVERLOADED", message);
     }
-    // A call that throws synchronously must not keep a slot.
+    // Call `run` before taking the slot, because a synchronous throw would never release it.
     const result = run();
     userIds.push(userId);
     return result.finally(() => userIds.splice(userIds.indexOf(userId), 1));
@@ -158,7 +179,7 @@ export function describeOperation<F extends Fields, Declared>(
   return { operation, summary, input, output };
 }
 
-/** `name` is a key of the route table. */
+/** Registers a route. `name` is its key in the route table, such as "GET /users/:user". */
 export function addRoute(routes: RouteContext, name: string, route: Route): void {
   const [method = "", path = ""] = name.split(" ");
   const { status = 200 } = route;
@@ -166,7 +187,8 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
   const hasBodyField = body !== undefined;
   const hasQuery = method === "GET" || hasBodyField;
   routes.app.route({
-    // A request without a body stays valid when its route gains an optional field.
+    // Treat a missing body as `{}`, so that such a request stays valid when its route gains an
+    // optional field.
     preValidation: async (request) => {
       if (hasQuery || request.body !== undefined) return;
       routes.access.checkMissingBody(request);
@@ -184,6 +206,7 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
       response: { [status]: route.output },
     },
     async handler(request, reply) {
+      // Spread the path parameters last, so that neither the query nor the body can override them.
       const input = {
         ...Object(hasQuery ? request.query : request.body),
         ...(hasBodyField && { body: request.body }),
@@ -214,13 +237,18 @@ function describeInput(method: string, path: string, input: Fields, hasQuery: bo
   const parts: { params?: unknown; querystring?: unknown; body?: unknown } = {};
   if (pathFields.length > 0) parts.params = json.object(Object.fromEntries(pathFields));
   if (body !== undefined) parts.body = body;
+  // A DELETE declares no query or body. `runOperation` still validates whatever it receives.
   if (method === "DELETE" || otherFields.length === 0) return parts;
   if (hasQuery) parts.querystring = json.object(Object.fromEntries(otherFields));
   else parts.body = json.object(Object.fromEntries(otherFields), noExtraProperties);
   return parts;
 }
 
-/** Fastify's `request.signal` follows the request stream, which closes once the body is read. */
+/**
+ * Returns a signal that aborts when the response closes, whether it is complete or the client has
+ * disconnected. Fastify's `request.signal` will not do: it follows the request stream, which closes
+ * once the body is read.
+ */
 export function abortOnClose({ raw }: FastifyReply): AbortSignal {
   const controller = new AbortController();
   const abort = () => controller.abort(new OperationError("INTERRUPTED", "the request has ended"));

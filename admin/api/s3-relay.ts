@@ -2,8 +2,9 @@
  * Streams the dashboard's S3 requests to a gateway, so that a browser needs to reach and trust only
  * one port (invariant A21).
  *
- * Downloads and media elements cannot send the session's secret in a header. A relay URL therefore
- * has an encrypted ticket with that secret and one S3 request, and works only with the cookie.
+ * Downloads and media elements cannot send the session's secret in a header (see access.ts). A
+ * relay URL therefore has a *ticket*: that secret and one S3 request, encrypted. It works only
+ * together with the session's cookie. `POST /v1/s3/presigned-urls` in bucket-routes.ts issues it.
  */
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
@@ -17,16 +18,20 @@ import { abortOnClose, type RouteContext } from "./routing.ts";
 
 export const MAX_RELAYS_PER_USER = 64;
 const MAX_UPLOAD_MS = 6 * 3_600_000;
+/** Only these headers reach the gateway. Never add the cookie, which is half of the session. */
 const REQUEST_HEADERS =
   /^(?:content-(?:length|type)|if-(?:match|none-match|range)|range|user-agent|x-kelp-bucket-id)$/;
+/** Only these headers reach the browser, so a gateway can neither redirect nor set a cookie. */
 const RESPONSE_HEADERS =
   /^(?:accept-ranges|content-(?:encoding|length|range)|etag|last-modified|x-amz-.*|x-kelp-bucket-id)$/;
 const MEDIA_TYPE = /^(?:image|audio|video)\/[\w.+-]+/;
 
 export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) => {
   const { context, access } = routes;
+  // The user ID of each transfer in progress.
   const usersBySocket = new Map<Duplex, string>();
-  // An upload may outlast the server's request timeout, which Node reports as a client error.
+  // An upload may outlast the server's request timeout, which Node reports as a client error. Wrap
+  // Fastify's listener, so that it ignores this timeout during a transfer.
   const [rejectClient] = scope.server.listeners("clientError");
   scope.server.removeAllListeners("clientError").on("clientError", (error, socket) => {
     const isSlow = "code" in error && error.code === "ERR_HTTP_REQUEST_TIMEOUT";
@@ -38,6 +43,7 @@ export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) =
     if (ticket === undefined) throw accessDenied("This URL is invalid. Reload the dashboard.");
     return ticket;
   };
+  // Leave the body unread, so that the handler can stream it.
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser("*", async () => undefined);
   scope.route({
@@ -50,8 +56,11 @@ export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) =
       const { raw: body, socket } = request;
       const caller = access.callerOf(request);
       const { session, user } = caller;
+      // `Access` compares the ticket with the cookie only for a session, so refuse callers with
+      // keys.
       if (session === undefined) throw accessDenied("Only the dashboard can use this URL.");
-      // Node would forward such a GET body without framing, and so as another request.
+      // Refuse chunked bodies. Node would forward the body of a GET without framing, and the
+      // gateway would parse it as another request.
       if (body.headers["transfer-encoding"]) throw usageError("The body needs a Content-Length.");
       const ownRelays = [...usersBySocket.values()].filter((id) => id === user.id);
       if (ownRelays.length >= MAX_RELAYS_PER_USER)
@@ -59,15 +68,16 @@ export const s3Relay: FastifyPluginAsync<RouteContext> = async (scope, routes) =
       const signal = abortOnClose(reply);
       signal.throwIfAborted();
       usersBySocket.set(socket, user.id);
-      // The gateway checks only the key that signs, which can be another user's (invariant A18).
-      // Like any S3 request, a transfer continues while the monitors are unreachable.
+      // End the transfer if the caller loses access (invariant A18). The gateway checks only the
+      // signing key, which can be another user's. Errors other than DENIED mean that the monitors
+      // are unreachable, and the transfer then continues like any S3 request.
       const stopWatching = context.callers.accountOf(caller).watch(({ code }) => {
         if (code === "DENIED") socket.destroy();
       });
       signal.addEventListener("abort", () => {
         stopWatching();
         usersBySocket.delete(socket);
-        // A browser reads an early error response only after it has sent the whole body.
+        // Discard the rest of the body: a browser reads an early error only after sending it all.
         body.unpipe().resume();
       });
       const { target } = openTicket(request);
@@ -91,6 +101,7 @@ function toSafeHeaders(response: IncomingMessage, method: string) {
   const safeType = MEDIA_TYPE.exec(type)?.[0] ?? "application/octet-stream";
   return {
     ...pickHeaders(response, RESPONSE_HEADERS),
+    // A HEAD response has no body to execute, so it can report the object's real type.
     "content-type": method === "HEAD" ? type : safeType,
     "content-disposition": disposition?.startsWith("attachment;") ? disposition : "attachment",
     "content-security-policy": DOWNLOAD_POLICY,

@@ -1,4 +1,9 @@
-/** The HTTP server of the admin API, which also serves the dashboard's files. */
+/**
+ * The HTTP server of the admin API, which also serves the dashboard's files.
+ *
+ * A hook authorizes every request before its body is read. A route without an `audience` in its
+ * config is therefore closed to anonymous callers and ordinary users (see access.ts).
+ */
 
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
@@ -47,6 +52,7 @@ const TIMEOUT_POLL_MS = 2_000;
 const HANDLER_TIMEOUT_MS = 45_000;
 const DASHBOARD_DIRECTORY = fileURLToPath(locateInstalledFile("dist/dashboard"));
 
+/** Builds the server, but does not listen: daemon/main.ts passes it accepted sockets. */
 export async function createAdminApp(context: AdminContext): Promise<FastifyInstance> {
   const app = fastify({
     http: { headersTimeout: REQUEST_TIMEOUT_MS, connectionsCheckingInterval: TIMEOUT_POLL_MS },
@@ -57,7 +63,8 @@ export async function createAdminApp(context: AdminContext): Promise<FastifyInst
   const { log } = context.options;
   const { endpoint } = context;
   acceptHttps(app.server, { ...context.options, endpoint, handshakeMs: REQUEST_TIMEOUT_MS });
-  // Fastify's trustProxy would also accept X-Forwarded-Host, and entries that are not addresses.
+  // Set `request.ip` to the client behind any trusted proxies. Do not use Fastify's trustProxy: it
+  // would also accept X-Forwarded-Host, and entries that are not addresses.
   app.addHook("onRequest", (request, _reply, done) => {
     const proxies = endpoint.listProxies(context.config.values.trustedProxies);
     const { remoteAddress } = resolveClient(request.raw, proxies);
@@ -80,6 +87,8 @@ export async function createAdminApp(context: AdminContext): Promise<FastifyInst
       return new OperationContext(context.session, { account, ...caller });
     },
   };
+  // Hooks run in the order in which they are added, so a request waits for its turn before it is
+  // authenticated. `addOpenApi` documents only the routes that are added after it.
   serializePipelinedRequests(routes);
   limitConnections(routes);
   await addSecurity(routes);
@@ -95,6 +104,7 @@ export async function createAdminApp(context: AdminContext): Promise<FastifyInst
 }
 
 async function addSecurity({ app, context, access }: RouteContext): Promise<void> {
+  // The page may connect to the other dashboards, to find one that works if its own fails.
   const listDashboards = ({ headers }: IncomingMessage) =>
     listUrls(context.dashboards, headers.host).map(({ url }) => new URL(url).origin);
   const directives = {
@@ -125,11 +135,13 @@ async function addSecurity({ app, context, access }: RouteContext): Promise<void
   });
 }
 
+/** Sets up the parsing and validation of JSON bodies, and the responses to errors. */
 function addJson({ app, context, access }: RouteContext): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser("*", async (request: FastifyRequest, source: Readable) => {
     const { headers, body: payload } = access.verifySignature(request);
     const options = { headers, payload, maxBytes: MAX_BODY_BYTES, clock: realClock };
+    // If the request is signed, this also compares the body with the signed hash.
     const bytes = await readDocument(source, options);
     // The key, the session or the role may have been revoked while the body was arriving.
     await access.authorize(request);
@@ -139,6 +151,7 @@ function addJson({ app, context, access }: RouteContext): void {
     const problem = findProblem(schema, value, httpPart);
     return problem === undefined ? true : { error: usageError(problem) };
   });
+  // Responses are not filtered by their schema, so a handler must not return any secret field.
   app.setSerializerCompiler(() => JSON.stringify);
   app.setErrorHandler(async (error: Error, { method, routeOptions }, reply) => {
     const { status, ...body } = toErrorResponse(error);
@@ -248,7 +261,11 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
   security: [{ apiKey: [] }, { signature: [] }],
 };
 
-/** The connection limit also bounds the memory of request bodies, which are small or streamed. */
+/**
+ * Limits the connections, and shares them and the event loop fairly between clients. A connection
+ * counts towards its address until a request on it is authenticated, and then towards the user. The
+ * limit also bounds the memory of request bodies, which are small or streamed.
+ */
 function limitConnections({ app, access }: RouteContext): void {
   const table = new ConnectionTable<Socket>({
     capacity: MAX_CONNECTIONS,
@@ -277,6 +294,7 @@ function limitConnections({ app, access }: RouteContext): void {
 function serializePipelinedRequests({ app }: RouteContext): void {
   const queueLengths = new WeakMap<Socket, number>();
   app.addHook("onRequest", async ({ socket }, reply) => {
+    // Node gives a response its socket once the earlier responses on the connection have finished.
     if (reply.raw.socket !== null) return;
     const length = (queueLengths.get(socket) ?? 0) + 1;
     queueLengths.set(socket, length);

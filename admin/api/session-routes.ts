@@ -1,4 +1,7 @@
-/** Signing in to the dashboard and out of it. */
+/**
+ * Signing in to the dashboard and out of it. A session's token consists of a cookie and a secret
+ * that the page stores; access.ts explains why.
+ */
 import { hostname } from "node:os";
 import type { FastifyInstance } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -21,7 +24,10 @@ import { defineRoute, NO_CONTENT, type RequestContext } from "./routing.ts";
 /** Limit of sign-in attempts per client address and monitor. */
 const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
 
-/** Daemons register their own URLs, which end up in links and in the content security policy. */
+/**
+ * Daemons register their own URLs, which end up in links and in the content security policy. A URL
+ * that does not match is dropped, so that a compromised daemon cannot inject anything there.
+ */
 const DAEMON_URL = /^(?:https?|nbds?):\/\/[\w.:[\]-]+(?:\/[\w.~%/-]*)?$/;
 
 /** The path keeps browsers from sending the cookie with S3 requests: no bucket is named "v1". */
@@ -66,7 +72,7 @@ export const SESSION_ROUTES = {
     async handle(credentials, call) {
       const { context, access, request, reply } = call;
       const isSecure = access.isSecure(request);
-      const caller = toCaller(request, await checkCredentials(call, credentials));
+      const caller = toCaller(request, await redeemCredentials(call, credentials));
       if (caller.role === "provisioner")
         throw accessDenied(
           `User ${caller.user.name} is a provisioner, which cannot use the dashboard.`,
@@ -86,6 +92,7 @@ export const SESSION_ROUTES = {
     input: {},
     ...NO_CONTENT,
     async handle(_, { context, access, request, reply }) {
+      // A caller with a key has no session. The empty token matches none, so nothing is removed.
       await context.signIns.remove("session", access.callerOf(request).session ?? "");
       reply.clearCookie(access.cookieName, cookieOptions(false));
     },
@@ -100,7 +107,10 @@ export const SESSION_ROUTES = {
   }),
 };
 
-/** The redirect URI. It passes the provider's response to the page, which has the attempt's seed. */
+/**
+ * Adds the OIDC redirect URI. It only passes the provider's response on to the page, because only
+ * the page has the seed that is needed to finish the sign-in (see oidc-sign-in.ts).
+ */
 export function addOidcCallback(app: FastifyInstance): void {
   const schema = { hide: true, params: json.object({ provider: providerName }) };
   app.get<{ Params: { provider: string }; Querystring: Record<string, string> }>(
@@ -111,7 +121,11 @@ export function addOidcCallback(app: FastifyInstance): void {
   );
 }
 
-async function checkCredentials(
+/**
+ * Returns who is signing in, or throws. A link is deleted, so that it works only once. An OIDC
+ * response may create or change the user.
+ */
+async function redeemCredentials(
   { context, access, request }: RequestContext,
   { token, oidc, accessKey = "", secretKey = "" }: SignInRequest,
 ): Promise<SignIn> {
@@ -147,7 +161,8 @@ async function describeSession(
   const endpoint = context.endpoint.current;
   const [gateway] = listUrls(context.gateways, host);
   const agents = [...context.agents.daemons];
-  // The agent of a joined host has the host's name as its UUID.
+  // A joined host was set up by `kelp bootstrap` or `kelp join`, as opposed to `kelp up`. Its agent
+  // has the host's name as its UUID.
   const hasJoinedHosts = agents.some(([name, { uuid }]) => name === uuid);
   const deployment = hasJoinedHosts ? { needsDisk: true } : { isLocal: true };
   return {

@@ -1,4 +1,7 @@
-/** The routes for the account of space. A scan lasts as long as its response, and keeps no state. */
+/**
+ * The routes that show what uses the disk space. `GET /space` returns a breakdown that is cheap to
+ * compute. `GET /space/scan` runs a scan, which lasts as long as its response and keeps no state.
+ */
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { runOperation } from "../core/operation.ts";
@@ -20,6 +23,7 @@ export function createSpaceRoutes() {
   const accounts = new PromiseCache<SpaceAccount>(realClock, ACCOUNT_CACHE);
   const limitScan = limitOperations(MAX_SCANS);
   return {
+    // All callers share one cached result, so the key is constant.
     "GET /space": serve(getSpace, { respond: (run) => accounts.get("", run) }),
     "GET /space/scan": defineRoute({
       ...describeOperation(scanSpace),
@@ -30,7 +34,7 @@ export function createSpaceRoutes() {
       async handle(input, { request, reply, contextOf }) {
         const state = { fraction: 0 };
         const context = contextOf(request, abortOnClose(reply)).withProgress(state);
-        // The stream starts with its first event, so that an early error has its HTTP status.
+        // Start the stream only with its first event, so that an early error has its HTTP status.
         const send = (topic: string, value: object): void => {
           const response = reply.sent ? reply.raw : startEventStream(reply);
           response.write(formatEvent(topic, value));

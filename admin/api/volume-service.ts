@@ -1,4 +1,11 @@
-/** The admin API's view of the volumes, and the bounds on what its requests can start. */
+/**
+ * Lists and measures volumes for the admin API, and tracks its changes to them, so that the process
+ * can release its volume locks before it exits.
+ *
+ * A change can leave *pending work*, such as flattening a clone, which continues in the background
+ * (see volume-work.ts). A method's `context` is that of the caller, and limits a provisioner to its
+ * own volumes (invariant A8).
+ */
 import { hasPendingWork, type VolumeRecord } from "../../block/volume/record.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -17,6 +24,7 @@ const MAX_RUNNING_MEASUREMENTS = 2;
 export class VolumeService {
   readonly #context: OperationContext;
   readonly #work: VolumeWorkQueue;
+  /** The admitted operations in progress, for which `drain` waits. */
   readonly #changes = new Set<Promise<unknown>>();
   /** Running and waiting measurements, by volume ID and revision. */
   readonly #measurements = new Map<string, Promise<VolumeUsage>>();
@@ -51,6 +59,7 @@ export class VolumeService {
   async measure(context: OperationContext, name: string): Promise<VolumeUsage> {
     const { catalog } = await this.#open(context);
     const volume = await catalog.require({ name });
+    // The lookup above has checked that the caller may see the volume, so sharing leaks nothing.
     const key = `${volume.id} ${volume.revision}`;
     let measurement = this.#measurements.get(key);
     if (measurement === undefined) {
@@ -68,7 +77,10 @@ export class VolumeService {
     return await measurement;
   }
 
-  /** Runs an operation that may take a volume's lock. */
+  /**
+   * Runs an operation that may take a volume's lock, and makes `drain` wait for it. Throws
+   * INTERRUPTED once `drain` has been called. It does not limit concurrency.
+   */
   async admit<T>(operation: () => Promise<T>): Promise<T> {
     if (this.#isDraining) throw new OperationError("INTERRUPTED", "The daemon is shutting down.");
     const running = this.#open().then((volumes) => {
@@ -86,6 +98,7 @@ export class VolumeService {
     return this.#toEntry(volume, await this.#readMap());
   }
 
+  /** Queues the volume's pending work, if it has any. Throws OVERLOADED if the queue is full. */
   async resume(context: OperationContext, name: string): Promise<VolumeEntry> {
     const { catalog } = await this.#open(context);
     const volume = await catalog.require({ name });
@@ -102,6 +115,7 @@ export class VolumeService {
     await Promise.allSettled([this.#work.stop(), ...this.#changes]);
   }
 
+  /** Without `context`, the result includes the volumes of all owners. */
   async #open(context = this.#context): Promise<Volumes> {
     return (await openVolumes(context)).volumes;
   }

@@ -1,5 +1,6 @@
 /**
- * Finishes the pending work of volumes in the background.
+ * Finishes the *pending work* of volumes in the background: flattening a clone, and deleting the
+ * objects and hidden snapshots that are no longer used.
  *
  * The queue is not durable and need not be: the work and its position are in the volume's record,
  * so any process can continue it.
@@ -14,7 +15,10 @@ export const MAX_RUNNING_JOBS = 4;
 export const MAX_JOBS = 256;
 
 interface Job {
-  /** Set by each request. A running job may already have read the record for the last time. */
+  /**
+   * Set by each `add`, and makes the job run again. A running job may already have read the
+   * volume's record for the last time, and would then miss the new work.
+   */
   isRequested: boolean;
   done?: Promise<void>;
 }
@@ -34,7 +38,9 @@ export class VolumeWorkQueue {
     this.#log = log;
   }
 
-  /** Returns false if the queue is full. */
+  /**
+   * Queues a job for the volume, or makes its job run again. Returns false if the queue is full.
+   */
   add({ name, id }: VolumeRef): boolean {
     const existing = this.#jobs.get(id);
     if (existing === undefined && this.#jobs.size >= MAX_JOBS) return false;

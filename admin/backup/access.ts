@@ -1,4 +1,10 @@
-/** The key and status of off-site backups, and access to their repository. */
+/**
+ * Operations on the key and status of off-site backups, and the functions that open their storage.
+ *
+ * The *plan* is the znode with the backup settings and the encrypted backup key. Its *target* is
+ * REMOTE/BUCKET[/PREFIX], where a *remote* is a named S3 server with its credentials. A *store*
+ * reads and writes the target's raw objects, and a *repository* adds the encryption.
+ */
 import { equalBytes, trimTrailing } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
@@ -42,11 +48,13 @@ export const disableBackups = defineOperation({
       await updatePlan(client, (plan) => {
         if (plan === undefined) throw notEnabledError();
         guardBackupLocks(context, plan);
+        // Throws CONFIG_INVALID if the key cannot be decrypted, so that the plan is discarded.
         openBackupKey(keyring, plan);
         return { ...plan, isEnabled: false, changedMs: Math.floor(client.clock.wallMs()) };
       });
     } catch (error) {
       if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+      // The plan is damaged. Deleting it also deletes the cluster's copy of the backup key.
       requireCli(context, "discard a damaged backup schedule");
       await deleteIfExists(client, BACKUP_PLAN_PATH);
     }
@@ -140,13 +148,16 @@ export async function requirePlan({ session }: OperationContext): Promise<Plan> 
   return plan;
 }
 
-/** Returns the target without trailing slashes. */
+/** Returns the target without trailing slashes. Throws unless it names a bucket. */
 export function checkTarget(target: string): string {
   if (target !== "" && parseRemotePath(target).bucket !== "") return trimTrailing(target, "/");
   throw usageError("give the location of the backups as REMOTE/BUCKET; see kelp remote ls");
 }
 
-/** A user who may replicate to the bucket could overwrite the backups. */
+/**
+ * Throws if a grant of the remote lets a user or group replicate to the target's bucket. That user
+ * could overwrite the backups.
+ */
 export async function checkUnshared(context: OperationContext, target: string): Promise<void> {
   const { remote, bucket } = parseRemotePath(target);
   const grant = (await requireRemote(context, remote)).grants.find((each) =>
@@ -160,14 +171,21 @@ export async function checkUnshared(context: OperationContext, target: string): 
   );
 }
 
-/** Gateways can replace a remote, and so could divert the backups (invariant P22). */
+/**
+ * Throws if the backups are locked and the remote's URL is not the one in the plan. Gateways can
+ * replace a remote's record, and so could divert the backups (invariant P22).
+ */
 export function checkLockedUrl({ lockedUrl, target }: Plan, { client }: S3Store): void {
   if (lockedUrl === undefined || lockedUrl === client.url.href) return;
   const problem = `${target} has moved from ${lockedUrl} to ${client.url.href}`;
   throw refusalError(problem, "If you have moved it, confirm that with kelp backup enable.");
 }
 
-/** `from` and `key` default to this cluster's. With `atMs`, later changes on the remote are ignored. */
+/**
+ * Opens a repository for listings and restores. `from` and `key` default to this cluster's. With
+ * `atMs`, the repository ignores later changes on the remote, but the `store` that `body` receives
+ * still shows them. Unlike a backup run, this does not call `checkLockedUrl`.
+ */
 export async function withRepository<T>(
   context: OperationContext,
   input: {
@@ -179,6 +197,7 @@ export async function withRepository<T>(
   body: (repository: Repository, store: S3Store) => Promise<T>,
 ): Promise<T> {
   const { client, keyring } = context.session;
+  // With both given, do not read the plan, so that a damaged one cannot prevent a restore.
   const plan = input.from && input.key ? undefined : await readPlan(client);
   const { from = plan?.target, atMs } = input;
   let key: Uint8Array | undefined;
@@ -192,6 +211,7 @@ export async function withRepository<T>(
   });
 }
 
+/** Connects to the target for the duration of `body`. The caller's signal aborts its requests. */
 export async function withStore<T>(
   context: OperationContext,
   target: string,

@@ -1,4 +1,8 @@
-/** Lists one subject's backups with their restore commands. It reveals nothing of their contents. */
+/**
+ * Lists the backups that the remote keeps of one bucket, volume or file system, each with the
+ * command that restores a copy of it. API admins may call this, so it must reveal nothing of the
+ * backups' contents.
+ */
 import { shellQuote } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { type RandomSource, randomHex } from "../../cluster/runtime/machine.ts";
@@ -18,7 +22,10 @@ import { checkLockedUrl, requirePlan, withStore } from "./access.ts";
 import { parseSeriesName } from "./subjects.ts";
 
 const TIMEOUT_MS = 15_000;
-/** Each slice of a long backup has a manifest too, and locked ones outlast their retention. */
+/**
+ * Far more than the backups that a series keeps: each slice of a long backup has a manifest too,
+ * and locked manifests outlast their retention.
+ */
 export const MAX_LISTED_MANIFESTS = 20_000;
 const NO_INVENTORY = "the remote has no inventory; if a run has finished, see kelp backup ls";
 
@@ -45,6 +52,10 @@ export const listKeptBackups = defineOperation({
   audit: "read-only",
 });
 
+/**
+ * Returns the complete backups of the series `name`, newest first. A backup has no `command` if no
+ * value of --at selects it.
+ */
 export async function readKeptBackups(store: Scanner, repository: Repository, name: string) {
   const { histories, hasInventory } = await readHistories(repository, [name]);
   const history = histories[0] as History;
@@ -56,6 +67,7 @@ export async function readKeptBackups(store: Scanner, repository: Repository, na
   const backups = kept
     .filter(({ kind }) => kind === "complete")
     .map(({ id, createdMs, size, doubt }) => {
+      // A pin names the last complete backup before a loss, or has no ID if there was none.
       const isPinned = pins.some((pin) => pin.id === id);
       const followsLoss = pins.some((pin) => id > (pin.id ?? 0));
       const atMs = times.get(id);
@@ -72,9 +84,11 @@ export async function readKeptBackups(store: Scanner, repository: Repository, na
 }
 
 /**
- * A restore uses the highest ID that the remote dates before --at (invariant P23), so a backup's own
- * time would select its predecessor. A backup can be selected only if it is dated before all its
- * successors.
+ * Returns, by backup ID, a value of --at that selects the backup.
+ *
+ * A restore uses the highest ID whose manifest the remote dates before --at (invariant P23). A
+ * backup's `createdMs` precedes its manifest, and so would select the previous backup. A backup is
+ * left out unless its manifest is dated before those of all higher IDs.
  */
 async function listSelectingTimes(store: Scanner, directory: string) {
   const manifests: { id: number; modifiedMs: number }[] = [];
@@ -91,7 +105,10 @@ async function listSelectingTimes(store: Scanner, directory: string) {
   return times;
 }
 
-/** The copy has a random name, or another user could create that bucket first and get the data. */
+/**
+ * Returns the command that restores a backup into a new copy. The copy's name must be
+ * unpredictable, or another user could create that bucket first and get the data.
+ */
 export function composeCommand(series: string, atMs: number, random: RandomSource): string {
   const source = parseSeriesName(series);
   const { tenant, name } = parseBucketName(source.name);

@@ -1,4 +1,17 @@
-/** Lists and restores off-site backups. */
+/**
+ * Lists and restores off-site backups.
+ *
+ * `kelp backup restore` *rebuilds* a cluster: it adds the state and the data that are missing.
+ * `kelp restore` uses `restorePath` instead, which can also overwrite live data.
+ *
+ * - The *state* is the users, keys and settings of the cluster (see state/).
+ * - A *subject* is a bucket, volume or file system. A *series* is all backups of one subject or of
+ *   the state, and a `History` lists the backups that a series keeps.
+ * - The *inventory* is an object on the remote with the time of each series' newest backup. It
+ *   reveals a backup that has disappeared (invariant P11).
+ * - A *pin* in a manifest shows that the cluster had lost data before the backup was made, and
+ *   names the last backup before that loss (invariant P26).
+ */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { checkName } from "../../block/volume/record.ts";
 import { withDeadline } from "../../cluster/base/clock.ts";
@@ -62,7 +75,9 @@ const restoreInput = {
   allowDamage: optionalFlag,
 };
 type RestoreInput = Shape<typeof restoreInput>;
+/** `advice` suggests a value of --at for use after a break-in, or is empty. */
 type FoundHistories = { histories: History[]; lacksInventory: boolean; advice: string };
+/** `error` is a failure from `planClones`, which `selectSource` throws again. */
 type PlannedHistory = History & Pick<BackupRestoreInput, "parent"> & { readonly error?: unknown };
 type NamedBackup = KeptBackup & { readonly name: string };
 
@@ -87,7 +102,7 @@ export const listBackups = defineOperation({
       ),
       problems: histories.flatMap((history) => [
         ...history.damaged.map((id) => `${describeSeries(history.name)}: backup ${id} is damaged`),
-        ...(history.expectedMs ? describeLoss(history) : []),
+        ...(history.expectedMs ? describeMissingBackup(history) : []),
       ]),
     })),
   audit: "read-only",
@@ -104,7 +119,10 @@ export const restoreBackup = defineOperation({
   audit: (_, { restored }) => `finished restoring ${restored.length} off-site backups`,
 });
 
-/** Returns the time of the backup that `restorePath` would use, or 0. Throws if it is flawed. */
+/**
+ * Returns the time of the backup that `restorePath` would use, or 0 if there is none from `atMs` or
+ * earlier. Throws if that backup is damaged, suspect or incomplete, or if the remote is slow.
+ */
 export function findBackupTime(
   context: OperationContext,
   kind: HistoryKind,
@@ -143,7 +161,7 @@ export async function restorePath(
     const report = await provider.restore(history.series, manifest, input);
     const { id, doubt } = describeBackup(history, manifest);
     const source = `The source is off-site backup ${id}${doubt ? `, which is ${doubt}` : ""}.`;
-    const notes = [source, ...describeLoss(history), ...report.notes];
+    const notes = [source, ...describeMissingBackup(history), ...report.notes];
     return { ...report, notes, precedesLosses: pin === undefined };
   });
 }
@@ -172,8 +190,11 @@ class RestoreRun {
   readonly #context: OperationContext;
   readonly #input: RestoreInput;
   readonly #isDryRun: boolean;
+  /** The caller has selected a single subject. */
   readonly #isNamed: boolean;
-  /** The restore of a single subject reads the state only to identify its users. */
+  /**
+   * False for the restore of a single subject, which reads the state only to identify its users.
+   */
   readonly #mergesState: boolean;
   readonly #report = {
     restored: [] as NamedBackup[],
@@ -185,7 +206,7 @@ class RestoreRun {
     problems: [] as string[],
   };
   readonly #failedNames = new Set<string>();
-  /** The outcome for the cluster state. */
+  /** The outcome for the cluster state. Undefined if the state was not selected, or has failed. */
   #merge: Awaited<ReturnType<typeof restoreState>> | undefined;
 
   constructor(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
@@ -220,24 +241,28 @@ class RestoreRun {
     const planned = this.#isNamed ? histories : await planClones(context, this.#input, histories);
     if (this.#mergesState) await requireTotalSpace(context, this.#input, planned);
     if (!this.#isDryRun) await context.audit("started restoring off-site backups");
+    // The histories are sorted by name, which puts the state ("@state") first. The subjects depend
+    // on that, because they need `#merge` for their owners.
     for (const history of planned) {
       const { name } = history;
-      this.#problemsOf(name).push(...describeLoss(history));
+      this.#problemsOf(name).push(...describeMissingBackup(history));
       try {
         if (name === STATE) await this.#mergeState(history, histories);
         else await this.#restoreSubject(history);
       } catch (error) {
         this.#failedNames.add(name);
-        this.#addProblem(name, describeFailure(context, error));
+        this.#addProblem(name, describeOrRethrow(context, error));
       }
     }
     if (problems.length > 0 && advice) notes.push(advice);
   }
 
+  /** Sets `#merge`. Unless `#mergesState` is set, this is a dry run that only maps the users. */
   async #mergeState(history: History, all: readonly History[]): Promise<void> {
     const { id } = this.#input;
     const manifest = await selectState(history, id, this.#mergesState);
     const data = await readArchive(history.series, manifest);
+    // A file system with a complete backup is created when its files are restored, not here.
     const deferred = all
       .filter(({ name }) => kindOfSeries(name) === "fs")
       .filter(({ backups }) => findFinished(backups, id)?.kind === "complete")
@@ -251,6 +276,7 @@ class RestoreRun {
     const { restored, existing, deleted } = this.#report;
     const { volume, manifest } = await selectSource(this.#context, this.#input, history);
     if (manifest === undefined) {
+      // The subject did not exist at the selected time. Report its last backup, if it has one.
       const maxId = this.#input.id ?? Infinity;
       const last = history.backups.findLast(({ kind, id }) => kind === "complete" && id <= maxId);
       if (last) deleted.push({ name: history.name, ...last });
@@ -261,6 +287,8 @@ class RestoreRun {
       this.#addProblem(history.name, "its owner and keys need the cluster state");
       return;
     }
+    // A volume with `transfer` is an unfinished import, which the restore resumes. For a file
+    // system, `exists` is never true: its provider decides.
     const exists =
       kind === "bucket" ? this.#merge?.survivors.includes(name) : volume && !volume.transfer;
     if (exists && !this.#isNamed) {
@@ -314,21 +342,31 @@ class RestoreRun {
     this.#problemsOf(name).push(`${describeSeries(name)}: ${problem}`);
   }
 
-  /** The problems of a state that is only read are mere notes. */
+  /**
+   * Returns the list to which the problems of a series are added. If the state is only read, its
+   * problems are notes, and so do not fail the restore.
+   */
   #problemsOf(name: string): string[] {
     const isOptional = name === STATE && !this.#mergesState;
     return isOptional ? this.#report.notes : this.#report.problems;
   }
 }
 
-/** Throws if the error must end the whole restore. */
-function describeFailure({ caller }: OperationContext, error: unknown): string {
+/**
+ * Returns the message for one failed series. Throws if the whole restore must end, because it was
+ * cancelled or the user has not confirmed a warning.
+ */
+function describeOrRethrow({ caller }: OperationContext, error: unknown): string {
   caller.signal?.throwIfAborted();
   if (isOperationError(error, "UNCONFIRMED")) throw error;
   const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
   return flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : "");
 }
 
+/**
+ * Returns the manifest to restore, which is undefined if the subject did not exist at the selected
+ * time. `volume` is the local volume with the destination's name, if the subject is a volume.
+ */
 async function selectSource(
   context: OperationContext,
   input: RestoreInput,
@@ -343,7 +381,11 @@ async function selectSource(
   return { volume, manifest };
 }
 
-/** Gives each volume that shares data a parent, and moves it behind that parent. */
+/**
+ * Chooses a parent for each volume that shares data with another, so that it is restored as a clone
+ * (invariant P34). Returns all histories in the order of their restores: first the ones that share
+ * no data, in their given order, and then the others, each parent before its clones.
+ */
 async function planClones(context: OperationContext, input: RestoreInput, all: History[]) {
   const volumes = all.filter(({ name }) => kindOfSeries(name) === "volume");
   const errors = new Map<History, unknown>();
@@ -352,7 +394,8 @@ async function planClones(context: OperationContext, input: RestoreInput, all: H
       const { manifest } = await selectSource(context, input, history);
       return manifest?.shared ? [{ series: history.series, manifest }] : [];
     } catch (error) {
-      // The error fails this volume's restore, which could otherwise turn a clone into a full copy.
+      // Keep the error, so that this volume's restore fails too. If a second read succeeded, the
+      // volume would have no parent, and a clone would become a full copy.
       errors.set(history, error);
       return [];
     }
@@ -370,6 +413,7 @@ async function planClones(context: OperationContext, input: RestoreInput, all: H
     .sort((left, right) => (ranks.get(left.name) ?? -1) - (ranks.get(right.name) ?? -1));
 }
 
+/** Throws unless all subjects fit into the cluster. The error suggests the largest that fits. */
 async function requireTotalSpace(
   context: OperationContext,
   input: RestoreInput,
@@ -387,10 +431,11 @@ async function requireTotalSpace(
   const parts: { target: string; demand: Demand }[] = [];
   for (const history of all.filter(({ name }) => name !== STATE)) {
     context.caller.signal?.throwIfAborted();
-    // One damaged backup must not stop the others. Its own restore checks again, or reports it.
+    // Ignore an error, because one damaged backup must not stop the others. The restore of that
+    // subject checks the space again, or reports the damage.
     const demand = await estimate(history).catch(() => undefined);
     for (const [pool, bytes] of demand?.pools ?? []) total.add(pool, bytes);
-    // A clone that is restored alone also needs room for its parent's data.
+    // Do not suggest a clone: restored alone, it would also need room for its parent's data.
     if (demand?.bytes && !history.parent)
       parts.push({ target: seriesToTarget(history.name), demand });
   }
@@ -398,7 +443,7 @@ async function requireTotalSpace(
   await requireSpace(context, total, async (fits) => parts.find(({ demand }) => fits(demand)));
 }
 
-/** The state's report calls each new bucket empty, which is wrong once its objects are restored. */
+/** Removes the note "created without objects" from the buckets whose objects have been restored. */
 function omitEmptyNotes(items: RestoreReport["items"], restored: readonly NamedBackup[]) {
   const filled = new Set(restored.map(({ name }) => name));
   return items.map((item) => {
@@ -407,7 +452,11 @@ function omitEmptyNotes(items: RestoreReport["items"], restored: readonly NamedB
   });
 }
 
-/** A pinned backup can be older than every backup of the state, whose users it needs. */
+/**
+ * Selects the newest backup of the state up to `id`. Unless `isExact`, an `id` below all kept
+ * backups selects the oldest one. A subject's pinned backup can be that old, and still needs the
+ * users.
+ */
 async function selectState(history: History, id: number | undefined, isExact: boolean) {
   const oldestId = isExact ? 0 : (history.backups[0]?.id ?? 0);
   return (await selectBackup(history, { id: id && Math.max(id, oldestId) })) as Manifest;
@@ -419,6 +468,7 @@ function* listDoubts({ id, doubt }: KeptBackup, manifest: Manifest): Generator<s
   if (pin) yield AFTER_LOSS + (pin.id ? `; --id ${pin.id} selects an earlier one` : "");
 }
 
+/** Returns a problem for each subject that was skipped because it exists, but has lost data. */
 async function describeSkippedLosses({ session }: OperationContext, skipped: readonly string[]) {
   const losses = await readLosses(session.client);
   return skipped
@@ -437,11 +487,16 @@ function describeBackup({ name, backups }: History, { backup }: Manifest): Named
   return { name, ...backup, doubt: backups.find(({ id }) => id === backup.id)?.doubt };
 }
 
-function describeLoss(history: History): string[] {
+/** Returns a message if the remote lacks a backup that it should have, and otherwise none. */
+function describeMissingBackup(history: History): string[] {
   const loss = findLoss(history);
   return loss === undefined ? [] : [`${describeSeries(history.name)}: ${loss}`];
 }
 
+/**
+ * Opens the repository, and calls `body` with the selected series, sorted by name. Without `atMs`,
+ * it throws if the remote shows signs of tampering (invariant P23).
+ */
 function withHistories<T>(
   context: OperationContext,
   input: Shape<typeof selection>,
@@ -468,7 +523,8 @@ function withHistories<T>(
       names,
       isAll ? all : undefined,
     );
-    // Without versioning, only the last run's inventory exists.
+    // A remote without versioning has only the last run's inventory, so it is normal to find none
+    // for an earlier time.
     const lacksInventory = isAll && !hasInventory && (isLatest || (await store.isVersioned()));
     return await body({ histories, lacksInventory, advice });
   });

@@ -1,4 +1,7 @@
-/** What a backup run needs from the OSDs and the remote. The simulator supplies models of both. */
+/**
+ * What a backup run needs from the OSDs and from the remote, which is the S3 server that stores the
+ * backups. The simulator replaces this environment with models of both.
+ */
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { requireConfirmedMove } from "../../cluster/coordination/host-moves.ts";
 import { LoadMeter } from "../../cluster/coordination/load-meter.ts";
@@ -19,11 +22,15 @@ import { clusterState } from "./state/archive.ts";
 import { exportState } from "./state/export.ts";
 import { listSubjects, type Scope } from "./subjects.ts";
 
-/** The marker of buckets and file systems, in the index pool and on the remote. */
+/**
+ * The name of the timeline marker of buckets and file systems, in the index pool and on the remote.
+ * The marker detects a rollback of the cluster; see repository/rollback-marker.ts.
+ */
 const TREE_TIMELINE = "timeline-trees";
 
 export interface OpenRemote {
   readonly repository: Repository;
+  /** Undefined unless the plan uses S3 object lock. */
   readonly locks: LockingStore | undefined;
 }
 
@@ -34,9 +41,15 @@ export function createRunEnvironment(context: OperationContext) {
     listSubjects: (kind: HistoryKind, scope: Scope, repository?: Repository) =>
       listSubjects(context, kind, scope, repository),
 
+    /**
+     * Opens the remote, creates its bucket if that is missing, and runs `body`. It can also throw
+     * after `body` has succeeded: if the remote fails its probe, or a user may write to its bucket.
+     */
     withRemote: (plan: Plan, body: (remote: OpenRemote) => Promise<void>) =>
       withStore(context, plan.target, async (store) => {
-        // The remote was read from the OSDs, which start only after a pause is stored (invariant N27).
+        // Keep this check after `withStore`, which reads the remote's record from the OSDs. A move
+        // of the cluster stores its pause before the OSDs start, so the check cannot miss the pause
+        // (invariant N27).
         await requireConfirmedMove(context.session.client);
         checkLockedUrl(plan, store);
         await store.ensureBucket({ hasObjectLock: plan.isLocked ?? false });
@@ -55,6 +68,7 @@ export function createRunEnvironment(context: OperationContext) {
         await checkUnshared(context, plan.target);
       }),
 
+    /** Writes a new marker to the index pool and the remote, and returns the timeline's ID. */
     async advanceTreeTimeline(repository: Repository) {
       const { client, pool } = (await openIndex(context)).index;
       const operate: Catalog["operate"] = (steps) =>
@@ -62,9 +76,14 @@ export function createRunEnvironment(context: OperationContext) {
       return await advanceTimeline({ operate }, repository, TREE_TIMELINE);
     },
 
-    /** This client has used the OSDs of a held subject, so its map has any loss (invariant L24). */
+    /**
+     * Returns the cached OSD map of the client that takes the holds on buckets. That client has
+     * used the OSDs of the held bucket, so its map shows any lost PG that affects the bucket
+     * (invariant L24).
+     */
     readHolderMap: async () => (await openIndex(context)).client.map ?? (await context.map()),
 
+    /** Returns a text that changes when the master keys do. */
     async describeMasterKeys() {
       const keys = await openMasterKeys(context);
       return JSON.stringify(await keys.list());

@@ -1,20 +1,36 @@
 /**
- * Decides what a backup run does next (invariant P30).
+ * Decides what a backup run does next (invariant P30). run.ts performs the steps.
  *
- * A *round* holds the subjects that are due, and queues a task for each. Small tasks run concurrently
- * to their end. The others take turns of one slice, and a task stays *open* between its turns.
+ * - A *subject* is a bucket, volume or file system. A *task* is the backup of one subject.
+ * - A *round* queues a task for each subject that is due.
+ * - Small tasks run concurrently to their end. The others take *turns*: one task runs for a limited
+ *   time and then pauses. A task is *open* from its first turn until it ends.
+ * - A *report* publishes the problems of the run so far, while tasks are still queued.
+ * - The *interval* is the time between two scheduled backups of a subject.
  */
 import type { SeriesKind } from "../repository/series.ts";
 
-/** Smaller trees mostly wait for round trips, so several are backed up at once. */
+/**
+ * Buckets and file systems below this size mostly wait for round trips, so several are backed up at
+ * once.
+ */
 const SMALL_BYTES = 16 << 20;
-/** Applies to first and to incremental backups separately. Each open task keeps a snapshot and memory. */
+/**
+ * Maximum open tasks, counted separately for first and for incremental backups. Each open task
+ * keeps a snapshot and memory.
+ */
 export const MAX_OPEN_TASKS = 4;
 /** The last slot is reserved for a task that is this many times smaller than the open ones. */
 const LAST_SLOT_RATIO = 10;
-/** In intervals. Rounds leave this much time for turns, even if some subject is always overdue. */
+/**
+ * Minimum time spent on turns between two rounds, as a fraction of the interval. Without it, a
+ * subject that is always overdue would leave no time for turns.
+ */
 const MIN_ROUND_SPACING = 0.1;
-/** In intervals. Incremental backups that need more time share the turns evenly with first backups. */
+/**
+ * Incremental backups go first until `leadMs` reaches this fraction of the interval. After that,
+ * they share the time evenly with first backups.
+ */
 const MAX_INCREMENTAL_LEAD = 0.5;
 
 export interface QueuedTask {
@@ -47,7 +63,11 @@ export type Step<Task> =
   | { readonly type: "report" }
   | { readonly type: "end" };
 
-/** Volumes are never small, because they advance one timeline marker without coordination. */
+/**
+ * Whether a task runs concurrently with other small ones. A volume is never small: all volumes
+ * update the same timeline marker without coordination (see repository/rollback-marker.ts), so
+ * their backups must not overlap.
+ */
 export function isSmall({ kind, bytes }: Pick<QueuedTask, "kind" | "bytes">): boolean {
   const isTree = kind === "bucket" || kind === "fs";
   return isTree && bytes < SMALL_BYTES;
@@ -73,7 +93,7 @@ export function chooseNext<Task extends QueuedTask>(state: RunState<Task>): Step
   return { type: "turn", task };
 }
 
-/** Returns the first task that is open or may be opened. */
+/** Returns the first task that is open or may be opened. Undefined only if there are no tasks. */
 function findRunnable<Task extends QueuedTask>(tasks: readonly Task[]): Task | undefined {
   const open = tasks.filter(({ isOpen }) => isOpen);
   const freeSlots = MAX_OPEN_TASKS - open.length;

@@ -1,7 +1,9 @@
 /**
- * Starts off-site backups when they are due, and raises their health checks.
+ * Starts runs of the off-site backups when they are due, and raises their health checks. It runs in
+ * the active controller.
  *
- * The schedule follows from the znodes, and so survives a controller failover.
+ * Whether a run is due follows from two znodes: the *plan*, which has the operator's settings, and
+ * the *progress*, which the runs write. The schedule therefore survives a controller failover.
  */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isMoveUnconfirmed } from "../../cluster/coordination/host-moves.ts";
@@ -23,13 +25,18 @@ export interface BackupRun {
 }
 
 export class BackupScheduler {
-  /** The value of the metric: 0 before the first complete run, and undefined while disabled. */
+  /**
+   * For the metrics: every subject that has had its first backup has a tested one from this time or
+   * later. 0 before the first complete run, and undefined while backups are disabled.
+   */
   protectedMs: number | undefined;
   readonly #context: LeaderJobContext;
   readonly #startRun: () => BackupRun;
   readonly #job: ScheduledJob;
   readonly #wake = (): void => this.#job.wake();
+  /** While idle, the job does not poll. Only the watch on the plan wakes it. */
   #isIdle = true;
+  /** The last run that this scheduler started, and the `changedMs` of the plan at that time. */
   #last: { readonly run: BackupRun; readonly planMs: number; readonly startMs: number } | undefined;
 
   constructor(context: LeaderJobContext, startRun: () => BackupRun) {
@@ -47,6 +54,7 @@ export class BackupScheduler {
     });
   }
 
+  /** Asks the current run to end, and clears the metric. It does not stop the schedule. */
   cancelBackup(): void {
     this.protectedMs = undefined;
     this.#last?.run.stop();
@@ -59,7 +67,9 @@ export class BackupScheduler {
     const plan = stat && (await readPlan(client));
     if (!plan) return this.cancelBackup();
     const progress = await readProgress(client);
+    // A run clears its activity when it ends, so an activity without a lock means that it died.
     const isAbandoned = progress.activity && !(await currentLeader(client, BACKUP_LOCK_PATH));
+    // A cluster that has moved may be a copy, and must not write to the original's backups.
     const isPaused = await isMoveUnconfirmed(client);
     if (signal.aborted) return;
     const { isEnabled } = plan;
@@ -69,7 +79,7 @@ export class BackupScheduler {
         alerts.raise("BACKUP_STALE", problem);
       if (!plan.isKeySaved) alerts.raise("BACKUP_KEY_UNSAVED", plan.target);
     }
-    // The run of a disabled plan only releases snapshots and holds.
+    // A disabled plan can be due too. Its run only releases snapshots and holds.
     const isDue =
       isAbandoned ||
       progress.planMs !== plan.changedMs ||

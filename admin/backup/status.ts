@@ -1,4 +1,10 @@
-/** Reports what would survive the loss of the cluster. Contacts no remote. */
+/**
+ * Reports what would survive the loss of the cluster. Contacts no remote.
+ *
+ * The cluster state and each bucket, volume and file system get a *rating*: one of
+ * PROTECTION_STATES, with the reason and the age of the off-site copy. That copy is a backup or,
+ * for a bucket, a replica. A *proof* is the restore test that follows each backup.
+ */
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
 import {
@@ -38,7 +44,11 @@ const CAPACITY_TIMEOUT_MS = 2_000;
 
 type Rating = Omit<ProtectionItem, "name">;
 
-/** A read can outlive its request while OSDs are down, so later requests join it. */
+/**
+ * Wraps `read` so that concurrent calls in one session share one read. While OSDs are down, a read
+ * outlives its request, and such reads would otherwise pile up. A shared read uses the first
+ * caller's context, so its result must not depend on the caller.
+ */
 function shareInFlight<T>(read: (context: OperationContext) => Promise<T>): typeof read {
   const inFlight = new WeakMap<Session, Promise<T>>();
   return (context) => {
@@ -81,7 +91,8 @@ export async function readProtection(
     const exclusion = isExcluded ? "by the schedule" : undefined;
     return { name, ...rateBackup({ ...result, exclusion }, schedule, nowMs) };
   });
-  // A run that cannot use the remote ends before it records a failure for any subject.
+  // A run that cannot use the remote records one problem, titled with the target, and no error for
+  // any subject. Nothing counts as protected then.
   const failure = problems.find((problem) => problem.startsWith(`${schedule?.target}: `));
   const demote = (item: ProtectionItem): ProtectionItem =>
     failure && item.state === "protected" ? { ...item, state: "behind", detail: failure } : item;
@@ -106,7 +117,10 @@ async function readRestoreSpace(context: OperationContext): Promise<ProtectionVi
   return { bytes, capacityBytes };
 }
 
-/** Returns undefined if there is no backup, or if an earlier build has made one of the newest. */
+/**
+ * Returns the bytes that a restore of all newest backups would store. Returns undefined if there is
+ * no backup, or if one of them is from an earlier build, which did not record its size.
+ */
 export function sumRestoreBytes(results: Iterable<Result | undefined>): number | undefined {
   const shared = new Map<string, number>();
   let total: number | undefined;
@@ -115,7 +129,8 @@ export function sumRestoreBytes(results: Iterable<Result | undefined>): number |
     if (result.space === undefined) return undefined;
     total = (total ?? 0) + result.space.ownBytes;
     for (const [name, bytes] of result.space.shared) {
-      // A shared series counts once, with the size that its largest user needs.
+      // Clones keep their common data in a shared series. Count each such series once, with the
+      // size that its largest user needs.
       const countedBytes = shared.get(name) ?? 0;
       if (bytes <= countedBytes) continue;
       total += bytes - countedBytes;
@@ -125,6 +140,7 @@ export function sumRestoreBytes(results: Iterable<Result | undefined>): number |
   return total;
 }
 
+/** Returns the stored plus the free bytes of the cluster, or undefined if that is unknown. */
 async function readCapacity(context: OperationContext): Promise<number | undefined> {
   const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
   const freeBytes = await estimateFreeBytes(context);
@@ -132,7 +148,10 @@ async function readCapacity(context: OperationContext): Promise<number | undefin
   return Math.floor(rows.reduce((sum, { storedBytes }) => sum + storedBytes, freeBytes));
 }
 
-/** A listing that fails becomes one unknown item, so that it does not look like an empty one. */
+/**
+ * Counts the items of one kind, and returns the most urgent ones. `listing` is undefined if it has
+ * failed. It then becomes one unknown item, so that it does not look like an empty listing.
+ */
 function summarize<const Kind>(kind: Kind, listing: ProtectionItem[] | undefined, error = "") {
   const all = listing ?? [{ name: "*", state: "unknown", detail: error }];
   const rank = ({ state }: ProtectionItem) => PROTECTION_STATES.indexOf(state);
@@ -141,6 +160,10 @@ function summarize<const Kind>(kind: Kind, listing: ProtectionItem[] | undefined
   return { kind, total: all.length, atRisk, items };
 }
 
+/**
+ * Rates a subject by its backups. `schedule` is undefined if backups are off or do not cover this
+ * kind of subject. The first condition that applies decides.
+ */
 export function rateBackup(
   { newestMs, provenMs, error, exclusion }: Partial<Result> & { exclusion?: string | undefined },
   schedule: BackupStatusView["schedule"],
@@ -163,7 +186,8 @@ async function rateSubjects(context: OperationContext, kind: "bucket" | "fs") {
   const plan = await readPlan(client);
   const results = await readResults(client, plan);
   const schedule = plan?.isEnabled && plan.coversAll ? toScheduleView(plan) : undefined;
-  // Finding the excluded buckets lists the index of each that has no backup.
+  // Without a schedule, buckets are rated only by their replicas. Skip the listing, which reads the
+  // index of every bucket that has no backup.
   if (kind === "bucket" && !schedule) return [];
   const lacksState = kind === "bucket" && results.get(STATE)?.error !== undefined;
   const stateError = lacksState ? "the backup of its owner and keys has failed" : undefined;
@@ -177,6 +201,7 @@ async function rateSubjects(context: OperationContext, kind: "bucket" | "fs") {
   });
 }
 
+/** Rates each bucket by its backup or its replica. There are none before the S3 pools exist. */
 async function listBuckets(context: OperationContext): Promise<ProtectionItem[]> {
   if ((await readRecordedPools(context.session.client)) === undefined) return [];
   const { buckets, index } = await openIndex(context);
@@ -188,7 +213,7 @@ async function listBuckets(context: OperationContext): Promise<ProtectionItem[]>
     const name = formatBucketName(bucket);
     const backup = backups.get(name);
     const replica = rateBucket(bucket, reports.get(bucket.id), nowMs);
-    // No restore has been tested from a replica.
+    // A replica is never shown as protected, because no restore has been tested from it.
     const state = replica.state === "protected" ? "replicated" : replica.state;
     items.push(backup && showsBackup(backup, replica) ? backup : { name, ...replica, state });
   }
@@ -202,19 +227,22 @@ function showsBackup(backup: Rating, replica: Rating): boolean {
   return backup.state === "protected" || backup.state === "behind";
 }
 
+/** Rates a bucket by its replication alone. `report` is the replicating gateway's last status. */
 export function rateBucket(
   bucket: Pick<StoredBucket, "settings">,
   report: ReplicationReport | undefined,
   nowMs: number,
 ): Rating {
   const replication = readReplication(bucket);
+  // `report.versions` counts the versions that the bucket has yet to send.
   if (readSite(bucket)?.role === "replica" && !report?.versions)
     return { state: "replica", detail: "the source shows its lag" };
   if (!replication?.rules.length) return { state: "unprotected", detail: "no backup or replica" };
   if (report?.epoch !== replication.epoch || Math.abs(nowMs - report.checkedAtMs) > STALE_STATUS_MS)
     return { state: "unknown", detail: "no recent status from a gateway" };
   const { problem, failed, versions, backfilledAtMs, oldestMs = report.checkedAtMs } = report;
-  // The versions that a backfill or a scrub has queued are older than the queue suggests.
+  // A backfill or scrub queues old versions under a new time. While any of those is pending, the
+  // age of the copy is unknown.
   const requeuedAtMs = Math.max(backfilledAtMs ?? 0, report.scrub?.lostAtMs ?? 0);
   const isFirstCopy = backfilledAtMs === undefined || (versions > 0 && oldestMs <= requeuedAtMs);
   const ageMs = isFirstCopy ? undefined : Math.max(0, nowMs - oldestMs);

@@ -1,6 +1,14 @@
 /**
  * `kelp check`: runs the checkers of all services, and records the outcome for `kelp health`.
  * Findings are passed on as they appear, so memory use does not depend on their number.
+ *
+ * A "subject" is a bucket, volume, file system, catalog or the key store (see client/damage.ts). A
+ * check changes no data, but updates three records:
+ *
+ * - Each service's damage list names the subjects that are damaged.
+ * - The loss list names data that may be gone even after a repair (invariant L30).
+ * - The map lists the PGs that were declared lost. A complete check that leaves nothing to repair
+ *   marks them as checked, and forgets them if it finds no damage at all (invariant L14).
  */
 import { CheckClient, type CheckClientOptions } from "../../client/check-client.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
@@ -90,6 +98,7 @@ function isWholeCluster({ pg, subject }: CheckOptions): boolean {
   return pg === undefined && subject === undefined;
 }
 
+/** Whether other subjects depend on this one. The key store counts as a catalog. */
 export function isCatalog({ kind }: Subject): boolean {
   return kind === "catalog" || kind === "key-store";
 }
@@ -99,6 +108,7 @@ export interface Outcome extends FindingCounts {
   message?: string;
 }
 
+/** `isReported` means that the subject was in the damage list before its service was checked. */
 type SubjectCheck = (checker: Checker, subject: Subject, isReported: boolean) => Promise<Outcome>;
 
 /** One pass over the subjects. Its client remembers unavailable PGs and corrupt objects. */
@@ -113,7 +123,10 @@ export class CheckPass {
   readonly #access: CheckAccess;
   readonly #options: CheckOptions;
   #progress = { activity: "Checking", itemCount: 0 };
-  /** A later repair needs to know the lost PGs, or it would take lost data for holes. */
+  /**
+   * Whether a finding needs a repair. The lost PGs must then stay in the map, or the repair would
+   * take lost data for holes.
+   */
   #isRepairPending = false;
   readonly #recordedLosses = new Map<string, Promise<void>>();
 
@@ -136,8 +149,9 @@ export class CheckPass {
       isSelected: pg && isSelected,
       isLost: (pool, object) => isInLostPg(map, pool, object),
       wasLost: (pool, object) => wasInLostPg(map, pool, object),
-      readBackup: (address) => this.#readBackup(address),
+      readBackup: (address) => this.#salvageCatalogBackup(address),
       recordLoss: this.#recordLoss,
+      // Without a checkpoint, every subject is checked from its start.
       resume: (_, check) => check(),
       yieldTurn: async () => {
         await new Promise<void>((resolve) => zookeeper.clock.soon(resolve));
@@ -156,7 +170,8 @@ export class CheckPass {
   }
 
   readonly #recordLoss: CheckContext["recordLoss"] = async (subject, message, location) => {
-    // A partial check neither repairs data nor clears PG_LOST.
+    // A partial check records nothing. It neither repairs data nor clears the lost PGs, so the
+    // evidence stays for a full check.
     if (!isWholeCluster(this.#options)) return;
     const { zookeeper } = this.#access;
     const range = location?.type === "key-range" ? location : undefined;
@@ -168,8 +183,14 @@ export class CheckPass {
     await this.#recordedLosses.get(id);
   };
 
-  /** A damaged backup must not block the repair, because it is replaced only afterwards (invariant L13). */
-  async #readBackup(address: ObjectAddress) {
+  /**
+   * Returns the readable entries of the coordinator's copy of a catalog. Records a loss if that
+   * copy is damaged and the catalog itself is lost or missing.
+   *
+   * A damaged copy must not fail the repair, because it is replaced only afterwards
+   * (invariant L13).
+   */
+  async #salvageCatalogBackup(address: ObjectAddress) {
     const stored = await loadBackup(this.#access.zookeeper, address);
     if (!stored.isDamaged) return salvageBackup(stored);
     const isBackupNeeded = await this.#isLostOrMissing(address);
@@ -191,7 +212,10 @@ export class CheckPass {
     if (startedMs !== undefined) this.#options.onResume(startedMs);
   }
 
-  /** Checks every subject with `check`, and updates the health checks. */
+  /**
+   * Checks every subject with `check`, and updates the damage lists. A complete check of the whole
+   * cluster also deletes the checkpoint, and clears the lost PGs unless a repair is pending.
+   */
   async run(
     check: SubjectCheck = (checker, subject) => this.checkSubject(checker, subject),
   ): Promise<CheckSummary> {
@@ -219,6 +243,7 @@ export class CheckPass {
     return { ...counts, isComplete, lostPgs: lost.map(formatPgId), losses };
   }
 
+  /** Yields the subjects to check. A failed listing is reported as a finding, and ends early. */
   async *listSubjects(role: ServiceRole, checker: Checker): AsyncGenerator<Subject> {
     try {
       const { subject } = this.#options;
@@ -228,6 +253,10 @@ export class CheckPass {
     }
   }
 
+  /**
+   * Checks one subject, and returns its counts. A failure becomes a finding. Damage in a catalog
+   * deletes the checkpoint.
+   */
   readonly checkSubject = async (
     checker: Checker,
     subject: Subject,
@@ -252,23 +281,31 @@ export class CheckPass {
     return outcome;
   };
 
+  /** Starts a new line of progress. Throws if the check was cancelled. */
   startActivity(activity: string): void {
     this.context.signal.throwIfAborted();
     this.#progress = { activity, itemCount: 0 };
     this.context.onProgress(0);
   }
 
-  /** Any failure leaves the subject unverified, but must not hide the damage of other subjects. */
+  /**
+   * Turns an error into an "unavailable" finding, so that one failure does not hide the damage of
+   * other subjects. Throws instead if the check was cancelled.
+   */
   toFinding(subject: Subject, error: unknown): Finding {
     this.context.signal.throwIfAborted();
     const message = messageOf(error);
     return { subject, location: { type: "all" }, state: "unavailable", message };
   }
 
+  /**
+   * Checks a service's subjects. Adds the damaged ones to its list, and removes the resolved ones.
+   */
   async #checkService(role: ServiceRole, checker: Checker, check: SubjectCheck): Promise<void> {
     const update = (change: Parameters<typeof updateDamageList>[2]) =>
       updateDamageList(this.#access.zookeeper, role, change);
-    // An entry that is added later may describe damage that this pass has missed.
+    // Read the list, with an update that changes nothing. Only these entries can be resolved: one
+    // that is added later may describe damage that this pass has missed.
     const listedAtStart = await update((entries) => entries);
     const unseen = new Set(listedAtStart.map(({ subject }) => subject));
     const resolved = new Set<string>();
@@ -295,12 +332,16 @@ export class CheckPass {
     // A subject that a complete listing lacks has been removed.
     if (isListingComplete) for (const name of unseen) resolved.add(name);
     await update((entries) => [
+      // The list keeps the first entry of each subject, so this pass's messages go first.
       ...damaged.slice(0, MAX_DAMAGE_ENTRIES),
       ...entries.filter(({ subject }) => !resolved.has(subject)),
     ]);
   }
 
-  /** Checkers detect reverted metadata in pool listings, which skip unavailable PGs without a finding. */
+  /**
+   * Whether this pass could overlook metadata that has reverted to an outdated replica after a
+   * loss. Checkers detect that in pool listings, which skip unavailable PGs without a finding.
+   */
   #mayMissReverts(): boolean {
     const { lostPgs, checkedLostPgs } = this.map;
     return lostPgs.size + checkedLostPgs.size > 0 && this.client.hasUnavailablePg;
@@ -320,6 +361,7 @@ export class CheckPass {
   }
 }
 
+/** Returns a subject's name in the loss list. Pins of backups match it (see repository/pins.ts). */
 function formatLossTarget({ kind, name }: Subject): string {
   if (kind === "volume") return `volume:${name}`;
   if (kind === "file-system") return `fs:${name}`;
@@ -331,6 +373,7 @@ export function createCounts(): FindingCounts {
   return { damaged: 0, unavailable: 0, degraded: 0, dependent: 0, repairable: 0 };
 }
 
+/** Whether the lost PGs must stay in the map until this finding has been repaired. */
 function needsRepair({ state, subject, location, repair, isRepairBlocked }: Finding): boolean {
   // A missing stripe stays recognizable without the list of lost PGs.
   if (location.type === "key" && !isRepairBlocked) return false;

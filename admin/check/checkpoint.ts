@@ -1,6 +1,9 @@
 /**
- * Lets an interrupted check skip the data that it has found intact (invariant L17). The checkpoint
- * is one znode, which only the cluster key and admin credentials can read and write.
+ * Lets an interrupted `kelp check` skip the data that it has found intact (invariant L17).
+ *
+ * The checkpoint records how far each "subject" (a bucket, volume or file system) was checked
+ * without a finding. It is one znode, which only the cluster key and admin credentials can read and
+ * write.
  */
 
 import type { CheckClient } from "../../client/check-client.ts";
@@ -33,7 +36,10 @@ const SAVE_INTERVAL_MS = 30_000;
 const MAX_AGE_MS = 14 * 24 * 3_600_000;
 const MAX_CHECKPOINT_BYTES = 256 << 10;
 
-/** A subject is intact before `position`, or entirely if there is none. */
+/**
+ * A subject is intact before `position`, or entirely if there is none. `key` has its name and ID,
+ * so that a new subject with the same name inherits nothing.
+ */
 const progress = record({ key: str, position: optional(bytes), elapsedMs: f64 });
 const checkerCheckpoint = versioned(
   1,
@@ -56,7 +62,10 @@ export class Checkpoint {
     this.#savedAtMs = zookeeper.clock.nowMs();
   }
 
-  /** Returns the start time of the interrupted check, if there is one that can be resumed. */
+  /**
+   * Loads the saved progress, and returns the start time of the interrupted check. Returns
+   * undefined, and loads nothing, if there is no checkpoint or it can no longer be trusted.
+   */
   async load(client: CheckClient): Promise<number | undefined> {
     const node = await this.#request(async () => {
       await this.#zookeeper.sync(CHECK_PATH);
@@ -66,13 +75,17 @@ export class Checkpoint {
     if (saved === undefined) return undefined;
     if (saved.digest !== digestLosses(this.#map)) return undefined;
     if (Math.abs(this.#startedMs - saved.startedMs) > MAX_AGE_MS) return undefined;
-    if (await this.#hasDefects(client)) return undefined;
+    if (await this.#scanPgsForDefects(client)) return undefined;
     for (const subject of saved.subjects) this.#subjects.set(subject.key, subject);
     this.#startedMs = saved.startedMs;
     return saved.startedMs;
   }
 
-  /** Returns `CheckContext.resume` for a subject. Its position stops at the first finding. */
+  /**
+   * Returns `CheckContext.resume` for a subject, which records its progress and saves it from time
+   * to time. The position advances only while `isIntact` is true, so a resumed check repeats every
+   * finding.
+   */
   track(name: string, isIntact: () => boolean): CheckContext["resume"] {
     const { clock } = this.#zookeeper;
     return async (id, check) => {
@@ -88,10 +101,12 @@ export class Checkpoint {
         if (clock.nowMs() - this.#savedAtMs >= SAVE_INTERVAL_MS) await this.#save();
       };
       await check(saved?.position, advance);
+      // Without a position, this marks the subject as finished.
       await advance();
     };
   }
 
+  /** Forgets all progress so far. Later progress is saved again. */
   async discard(): Promise<void> {
     this.#subjects.clear();
     await this.#request(() => this.#zookeeper.delete(CHECK_PATH));
@@ -115,9 +130,13 @@ export class Checkpoint {
     this.#savedAtMs = this.#zookeeper.clock.nowMs();
   }
 
-  /** Damage reports have no timestamp, so any may postdate the checkpoint. A full list may omit some. */
+  /**
+   * Whether a subject may be in a damage list, and so must be checked in full. Reports have no
+   * timestamp, so any may postdate the checkpoint. A full list may omit the subject.
+   */
   async #isReported(name: string): Promise<boolean> {
     for (const role of SERVICE_ROLES) {
+      // An update that changes nothing reads the list.
       const entries = await updateDamageList(this.#zookeeper, role, (same) => same);
       if (entries.length >= MAX_DAMAGE_ENTRIES) return true;
       if (entries.some(({ subject }) => subject === name)) return true;
@@ -125,8 +144,11 @@ export class Checkpoint {
     return false;
   }
 
-  /** An object that scrub or recovery could not repair may belong to any subject. */
-  async #hasDefects(client: CheckClient): Promise<boolean> {
+  /**
+   * Returns whether a PG of the services has an object that scrub or recovery could not repair,
+   * which may belong to any subject. Sets `hasUnavailablePg` if a PG does not respond.
+   */
+  async #scanPgsForDefects(client: CheckClient): Promise<boolean> {
     for (const [pool, { pgNum }] of this.#map.pools) {
       const application = this.#map.poolSettings.get(pool)?.application ?? "";
       if (!Object.values(APPLICATION_BY_ROLE).includes(application)) continue;
@@ -143,13 +165,16 @@ export class Checkpoint {
     return false;
   }
 
-  /** A check with a server's credential runs without a checkpoint. */
+  /**
+   * Returns undefined if the znode is missing or access is denied. A check with a server's
+   * credential thus runs without a checkpoint.
+   */
   #request<T>(send: () => Promise<T>): Promise<T | undefined> {
     return ignoreError("NOAUTH", ignoreError("NONODE", withRetries(this.#zookeeper, send)));
   }
 }
 
-/** The digest changes when a PG is declared lost or a pool is deleted. */
+/** Returns a digest that changes when a PG is declared lost, or a pool is created or deleted. */
 function digestLosses({ pools, lostPgs, checkedLostPgs }: OsdMap): bigint {
   const epochs = [...pgEntries(lostPgs), ...pgEntries(checkedLostPgs)].map(
     ([, { epoch }]) => epoch,

@@ -1,4 +1,8 @@
-/** Finds the replicas and backups from which `kelp check --repair` can fetch object data. */
+/**
+ * Finds other copies of damaged S3 objects, from which `kelp check --repair` can fetch their data.
+ * It tries the remote that the operator has named, the bucket's replica on another site, and the
+ * off-site backup, in that order.
+ */
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { sanitize } from "../../cluster/base/format.ts";
@@ -23,12 +27,14 @@ type CopySource = { readonly type: "remote" | "backup"; readonly name: string };
 
 /** `from` is REMOTE/BUCKET, or a remote whose buckets have the same names as the damaged ones. */
 export async function openCopies(context: OperationContext, from?: string): Promise<ObjectCopies> {
-  // A server's credential may not read the plan, and a damaged plan must not prevent a check.
+  // Go on without the backup plan if it is unreadable. A server's credential may not read it, and a
+  // damaged plan must not prevent a check.
   let warning: string | undefined;
   const plan = await readPlan(context.session.client).catch((error: unknown) => {
     warning = `Cannot tell whether a backup has the damaged data: ${messageOf(error)}`;
   });
   const slots = new Semaphore(MAX_CONCURRENT_REPAIRS);
+  // A source that has not responded once is skipped for all later objects.
   const unreachable = new Set<string>();
   const listSources = (bucket: StoredBucket): CopySource[] => {
     // The warning is printed once, when the sources are first needed.
@@ -39,11 +45,13 @@ export async function openCopies(context: OperationContext, from?: string): Prom
     const replication = readReplication(bucket);
     if (replication)
       sources.push({ type: "remote", name: `${replication.remote.name}/${replication.bucket}` });
+    // A plan without `coversAll` backs up no buckets.
     if (plan?.coversAll) sources.push({ type: "backup", name: "the backup" });
     return sources;
   };
   return {
     listNames: (bucket) => listSources(bucket).map(({ name }) => name),
+    // This only prints a source's failure. It also resolves if no source could repair the object.
     async repair(bucket, damaged, signal) {
       const { storage: gateway, buckets } = await openObjects(context);
       const repair = { gateway, bucket: await buckets.get(bucket), signal, ...damaged };

@@ -42,7 +42,7 @@ export const checkData = defineOperation({
   audit: "read-only",
 });
 
-/** Also records the start and the end of each repair. */
+/** Besides the audit record below, repair.ts writes one before and after each subject's repair. */
 export const repairData = defineOperation({
   name: "data.repair",
   summary: "Salvage what survived of damaged data",
@@ -76,6 +76,7 @@ async function openCheckers(context: OperationContext, from?: string, fileSystem
   return { zookeeper, client, controller: context, checkers } satisfies CheckAccess;
 }
 
+/** Throws unless the PG exists, in a pool of buckets, volumes or file systems. */
 function requireServicePg(map: OsdMap, pg: PgId): void {
   checkPg(map, pg);
   const { name, application = "" } = map.poolSettings.get(pg.pool) ?? {};

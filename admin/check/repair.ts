@@ -1,6 +1,9 @@
 /**
- * `kelp check --repair` (invariant L14). The first pass checks each subject and repairs it if its
- * damage is certain. The second pass reports what remains.
+ * `kelp check --repair` (invariant L14). See check.ts for the terms.
+ *
+ * The first pass checks each subject, and repairs it if its damage is certain, which requires that
+ * none of its data is unavailable. The second pass reports what remains, and updates the damage
+ * lists and the lost PGs. An ephemeral znode excludes a second repair.
  */
 
 import {
@@ -54,7 +57,7 @@ export async function repairCluster(
     if (held === undefined) return await repairCluster(access, options);
     return { type: "busy", holder: Buffer.from(held.data).toString() };
   }
-  // A disconnected session can expire unnoticed, which would release the lock.
+  // Stop at the first disconnection: the session could expire unnoticed, which releases the lock.
   const disconnected = new AbortController();
   const stopListening = zookeeper.onStatus(({ status }) => {
     const message = "the repair lost its connection to the coordinator; run it again";
@@ -65,6 +68,7 @@ export async function repairCluster(
     return { type: "done", summary: await new Repair(access, { ...options, signal }).run() };
   } finally {
     stopListening();
+    // After a disconnection, do not delete the lock: it may belong to another repair by now.
     if (!disconnected.signal.aborted) await zookeeper.delete(REPAIR_LOCK_PATH);
   }
 }
@@ -102,16 +106,18 @@ class Repair {
   async run() {
     await this.#pass.loadCheckpoint();
     for (const [role, checker] of this.#access.checkers) await this.#repairService(role, checker);
+    // Use the first pass's map, so that losses that were declared since then are not cleared.
     const pass = new CheckPass(this.#access, this.#options, this.#pass.map);
     pass.checkpoint = this.#pass.checkpoint;
     const summary = await pass.run(async (checker, subject, isReported) => {
       const result = this.#results.get(formatSubject(subject));
-      // A damage report may be newer than the first pass.
+      // Skip a subject that was intact, unless it has a damage report, which may be newer than the
+      // first pass.
       if (result?.type === "intact" && !isReported) return createCounts();
       if (result?.type === "failed") pass.context.report(result.finding);
       if (result?.type !== "repaired") return await pass.checkSubject(checker, subject);
-      // A repair has accounted for the lost PGs. A later check would not know that, so the result
-      // for a repaired subject is kept out of the checkpoint.
+      // The repair has dealt with the lost PGs, so check the subject as if there were none. A later
+      // check would not know that, so bypass the checkpoint with the default `resume`.
       const overrides = { isLost: () => false, resume: pass.context.resume };
       return await pass.checkSubject(checker, subject, overrides);
     });
@@ -123,23 +129,29 @@ class Repair {
     const plans: RepairPlan[] = [];
     for await (const subject of this.#pass.listSubjects(role, checker)) {
       if (this.#results.has(formatSubject(subject))) continue;
-      const plan = await this.#plan(checker, subject);
+      const plan = await this.#checkAndPlan(checker, subject);
       if (plan === undefined) continue;
       plans.push(plan);
+      // Repair a catalog before checking the subjects that depend on it.
       if (isCatalog(subject)) break;
     }
     for (const plan of plans) {
-      const result = await this.#execute(checker, plan);
+      const result = await this.#repairSubject(checker, plan);
       this.#results.set(formatSubject(plan.subject), result);
     }
-    // A restored catalog lists more subjects.
+    // A restored catalog lists more subjects. The recursion ends because subjects that have a
+    // result are skipped.
     if (plans.some(({ subject }) => isCatalog(subject))) await this.#repairService(role, checker);
   }
 
-  /** Checks a subject and records the result. Returns a plan if the subject can be repaired. */
-  async #plan(checker: Checker, subject: Subject): Promise<RepairPlan | undefined> {
+  /**
+   * Checks a subject and records the result. Rebuilds the lookup hints of an intact subject.
+   * Returns a plan if the subject is damaged and can be repaired.
+   */
+  async #checkAndPlan(checker: Checker, subject: Subject): Promise<RepairPlan | undefined> {
     const pass = this.#pass;
     const unconfirmed = new Map<string, PgId>();
+    // Watch the checker's requests, to learn which PGs must be scrubbed before a repair.
     const operate: CheckContext["client"]["operate"] = async ({ pool, object }, ...rest) => {
       const result = await pass.client.operate({ pool, object }, ...rest);
       const isAbsent = result.type === "failed" && result.failure.code === "NOT_FOUND";
@@ -166,7 +178,7 @@ class Repair {
     return canRepair ? { subject, message, unconfirmed } : undefined;
   }
 
-  async #execute(
+  async #repairSubject(
     checker: Checker,
     { subject, message, unconfirmed }: RepairPlan,
   ): Promise<SubjectResult> {
@@ -179,7 +191,7 @@ class Repair {
       pass.startActivity(`Repairing ${name}`);
       await controller.audit(`started to repair ${name}: ${message}`);
       await pass.checkpoint?.discard();
-      // Clients may be waiting for the repair.
+      // Repair at full speed, because clients may be waiting for it.
       pass.client.isPaced = false;
       await checker.repair(subject, { ...pass.context, report: () => {} });
     } catch (error) {
@@ -198,8 +210,9 @@ class Repair {
   }
 
   /**
-   * Only the primary has reported an object as absent. If a replica still has it, a scrub restores
-   * it or lists it as inconsistent.
+   * Scrubs a PG in which an object is absent, and waits for the end. So far only the primary has
+   * reported that. If a replica still has the object, the scrub restores it or lists it as
+   * inconsistent. Throws if the PG lacks an OSD.
    */
   async #scrub(pg: PgId): Promise<void> {
     const { client, zookeeper } = this.#access;
@@ -218,7 +231,7 @@ class Repair {
             `cannot compare the replicas of PG ${name}, which is ${state}; try again once it has all its OSDs`,
           );
         }
-        // A pending request may be for a deep scrub, which a new request would replace.
+        // Do not replace a pending request, which may be for a deep scrub.
         if (!isScrubRequested) await client.commandPg(pg, "scrub");
         requestedIn = intervalSince;
       }

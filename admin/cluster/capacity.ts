@@ -31,21 +31,27 @@ export const getCapacity = defineOperation({
       );
     const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
     const row = rows.find((each) => each.name === name);
+    // A default pool has no row until its first use creates it.
     const freeBytes = row === undefined ? await estimateFreeBytes(context) : row.maxAvailBytes;
     if (freeBytes === undefined)
       throw new OperationError("FAILED", "no OSD has reported its free space yet; try again later");
     const { storedBytes = 0, quotaBytes = 0 } = row ?? {};
+    // A quota of 0 means no quota.
     const totalBytes = Math.floor(Math.min(storedBytes + freeBytes, quotaBytes || Infinity));
     return { totalBytes, availableBytes: Math.max(0, Math.floor(totalBytes - storedBytes)) };
   },
   audit: "read-only",
 });
 
-/** A default pool is created on first use, with the replication that the main pool usually has. */
+/**
+ * Estimates the usable free space of a default pool that does not exist yet. Returns undefined if
+ * no OSD has reported its size.
+ */
 export async function estimateFreeBytes(context: OperationContext): Promise<number | undefined> {
   const { usable, totalBytes, usedBytes } = (
     await context.request({ type: "queryStatus" }, "status")
   ).status;
+  // `usable` describes the main pool. Its figure applies to the new pool only if it is replicated.
   if (usable !== undefined && usable.erasure === undefined) return usable.bytes;
   return totalBytes === 0 ? undefined : (totalBytes - usedBytes) / ASSUMED_REPLICAS;
 }

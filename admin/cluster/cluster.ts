@@ -1,4 +1,7 @@
-/** Operations that the controller or a PG's primary executes. */
+/**
+ * Operations that only forward a command: map changes and mutes of health checks go to the
+ * controller, which maintains the cluster map, and PG commands go to the PG's primary.
+ */
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
@@ -21,7 +24,10 @@ export const OSD_TIMEOUT_MS = 30_000;
 
 const code = json.matching(/^[A-Z_]{1,64}$/);
 
-/** The controller limits each daemon role to the few commands that its daemon needs. */
+/**
+ * Runs any map command. `allow` is wide because two other checks narrow it: `guardCommand` limits
+ * API admins, and the controller limits each daemon role to the few commands that it needs.
+ */
 export const changeMap = defineOperation({
   name: "map.change",
   summary: "Change the cluster map",
@@ -78,7 +84,8 @@ export const commandPg = defineOperation({
     try {
       return { text: await osds.commandPg(pg, command, timeoutMs) };
     } catch (error) {
-      // A revert that runs out of space may already have discarded the writes to other objects.
+      // Audit this failure too: a revert of unfound objects that runs out of space may already have
+      // discarded the writes to other objects.
       if (isClusterError(error, "STORE_FULL")) await context.audit(describePgCommand(pg, command));
       throw error;
     }

@@ -1,4 +1,7 @@
-/** Lists the disks of all hosts, as their agents report them. */
+/**
+ * Lists the disks of all hosts. Each host's agent, the process that runs its daemons, reports them.
+ * The reports are not trusted: their text is sanitized, and they are checked against the map.
+ */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import {
   type AgentEndpoint,
@@ -38,7 +41,10 @@ export const listDisks = defineOperation({
   audit: "read-only",
 });
 
-/** `silentHosts` have an agent that did not respond, so the state of their disks is unknown. */
+/**
+ * Asks every agent for its disks. `silentHosts` are the hosts whose agent did not respond. Their
+ * disks are missing from `reports`, and must not be assumed to work.
+ */
 export async function queryAllDisks({ session }: OperationContext, map: OsdMap) {
   const silentHosts = new Set<string>();
   const queries = [...(await readAgents(session.client))].map(async ([host, agent]) => {
@@ -53,7 +59,10 @@ export async function queryAllDisks({ session }: OperationContext, map: OsdMap) 
   return { reports: (await Promise.all(queries)).flat(), silentHosts };
 }
 
-/** With `osd`, the agent probes that OSD's disks first. Returns undefined without a response. */
+/**
+ * Returns the agent's disks, or undefined if it does not respond with a report. With `osd`, the
+ * agent probes and reports only that OSD's disks, and the longer default timeout applies.
+ */
 export async function queryDisks(
   agent: AgentEndpoint,
   osd?: OsdId,
@@ -62,6 +71,7 @@ export async function queryDisks(
   return readDiskReports(await requestAgent(agent, { type: "queryDisks", osd }, timeoutMs));
 }
 
+/** Sanitizes the text of an agent's disk reports. Returns undefined for any other response. */
 export function readDiskReports(response: AgentMessage | undefined): DiskReport[] | undefined {
   if (response?.type !== "disks") return undefined;
   return response.disks.map((disk) => ({
@@ -76,7 +86,10 @@ export function readDiskReports(response: AgentMessage | undefined): DiskReport[
   }));
 }
 
-/** Drops the reports about purged OSDs and about those of other hosts. */
+/**
+ * Keeps the reports about the OSDs that the map places on `host`. A disk that holds the wrong store
+ * gets the state "unmounted", because the OSD's own disk is not mounted there.
+ */
 export function selectOwnDisks(map: OsdMap, host: string, disks: readonly DiskReport[]) {
   return disks
     .filter(({ osd }) => map.osds.get(osd)?.host === host)

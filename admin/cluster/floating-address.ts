@@ -1,4 +1,9 @@
-/** Checks a floating address before it is set, and finds the host that holds it. */
+/**
+ * Checks a floating address before it is set, and finds the host that holds it.
+ *
+ * A *floating address* is a virtual IP address, written IP/PREFIX, that fails over between hosts.
+ * The *candidates* are the hosts that may hold it: those with the monitor and gateway roles.
+ */
 import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
@@ -49,6 +54,7 @@ async function whyCannotHold(agent: AgentEndpoint, address: string): Promise<str
   return response?.type === "agentError" ? response.message : "the agent is down";
 }
 
+/** Returns the status of each candidate, or undefined if no floating address is set. */
 export async function readCandidates(
   { client }: Pick<Session, "client">,
   address: string | undefined,

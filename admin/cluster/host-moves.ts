@@ -1,4 +1,9 @@
-/** Operations on the addresses of joined hosts. */
+/**
+ * Operations on *moves*, which are changes of the IP addresses of joined hosts.
+ *
+ * A cluster that appears at new addresses may be a copy of one that still runs. Such a move is
+ * *unconfirmed*, and pauses backups and replication until an operator confirms it (invariant N27).
+ */
 import {
   commitMoves,
   describeMoves,

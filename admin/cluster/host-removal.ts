@@ -1,6 +1,10 @@
 /**
  * Permanently removes a host that is drained or dead. Nothing is deleted until its
  * OSDs are safe to destroy. The host record is deleted last, so an interrupted run can be repeated.
+ *
+ * A *joined* host was added with `kelp join`, and has a host record. Any other host is known only
+ * from the map. The *agent* is the process that runs a host's daemons. Only hosts with the monitor
+ * role hold the *cluster key*, the cluster's root secret.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -75,11 +79,13 @@ async function planRemoval(
   { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy }: RemovalOptions,
 ): Promise<RemovalPlan> {
   const { client } = context.session;
+  // The removal may take away the monitor that this session is connected to.
   client.followEnsemble();
   const hosts = await readJoinedHosts(client);
   const host = hosts.get(name);
   const osds = [...findHostOsds(await context.map(), name, host).keys()];
-  const exists = host !== undefined || osds.length > 0 || (await hasEmptyBucket(context, name));
+  const exists =
+    host !== undefined || osds.length > 0 || (await hasEmptyCrushBucket(context, name));
   if (!exists) {
     throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
   }
@@ -95,7 +101,7 @@ async function planRemoval(
   return { host, agent, result: { host: name, osds, keepsKey } };
 }
 
-async function hasEmptyBucket(context: OperationContext, name: string): Promise<boolean> {
+async function hasEmptyCrushBucket(context: OperationContext, name: string): Promise<boolean> {
   const { crush } = await context.map();
   return listEmptyHosts(crush).includes(name);
 }
@@ -142,7 +148,7 @@ async function remove(context: OperationContext, name: string, options: RemovalO
     if (agent !== undefined) context.caller.progress?.printLine(text);
   }
   if (agent !== undefined) await stopStrayOsds(context, agent);
-  if (await hasEmptyBucket(context, name))
+  if (await hasEmptyCrushBucket(context, name))
     await context.execute({ type: "crushRemove", item: name });
   if ((await context.map()).maintenance.has(name)) {
     await context.execute({ type: "maintenanceExit", host: name });
@@ -193,6 +199,10 @@ async function requireDataElsewhere(
   });
 }
 
+/**
+ * Throws unless the OSDs are all marked out or are safe to destroy. A drain may still be running:
+ * `remove` waits for it.
+ */
 async function requireDrained(context: OperationContext, name: string, osds: readonly OsdId[]) {
   const { reweights } = await context.map();
   if (osds.every((osd) => reweights.get(osd)?.weight === 0)) return;
@@ -233,6 +243,7 @@ async function stopStrayOsds(context: OperationContext, agent: AgentEndpoint): P
   }
 }
 
+/** Tells the agent to stop and delete its keys, revokes its credentials, and deletes the record. */
 async function forgetHost(
   context: OperationContext,
   name: string,

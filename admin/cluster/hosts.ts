@@ -1,6 +1,10 @@
 /**
  * Operations on hosts. A host is known by the name that its OSDs and its agent report. Monitors
  * report no host name, so they are matched by address.
+ *
+ * The *agent* is the process that runs a host's daemons. A *joined* host was added with
+ * `kelp join`, and has a record that lists its roles. A *server* is a gateway, a block server or an
+ * NFS server. The OSDs of a host in *maintenance* are not marked out while they are down.
  */
 import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
@@ -77,6 +81,7 @@ export const listHosts = defineOperation({
   audit: "read-only",
 });
 
+/** For each server, true adds it, false removes it, and undefined leaves it as it is. */
 const serverChanges = {
   host: text,
   gateway: optionalFlag,
@@ -127,6 +132,7 @@ export const setHostServers = defineOperation({
   audit: (_, { changes }) => changes.join(", ") || undefined,
 });
 
+/** Adds the role to the host's record, or removes it, according to `isWanted`. */
 function recordRole({ client }: Session, hostName: string, { role, isWanted }: ServerChange) {
   return updateHost(client, hostName, (host) => ({
     ...host,
@@ -171,11 +177,12 @@ async function planServers(
     const hasRole = host.roles.includes(role);
     const daemon = response.daemons.find((each) => each.name === name);
     const hasCredential = (await readCredential(client, name)) !== undefined;
+    // An interrupted change can leave any subset of the role, the credential and the daemon.
     const isInstalled = hasRole || daemon !== undefined;
     const isRunning = hasRole && hasCredential && daemon?.isRunning === true;
     if (isWanted && isRunning && listen === undefined) continue;
     if (!isWanted && !isInstalled) continue;
-    // The credential belongs to a server that this host's agent does not run.
+    // Do not replace the credential: it belongs to a server that this host's agent does not run.
     if (hasCredential && !isInstalled)
       throw errorWithHint(
         "EXISTS",
@@ -188,7 +195,10 @@ async function planServers(
   return { address: host.address, agent, changes };
 }
 
-/** The host may be down. `waitUntilDrained` waits until its OSDs are safe to destroy. */
+/**
+ * Marks the host's OSDs out, and returns without waiting. The host may be down. A caller can use
+ * `waitUntilDrained` to wait until the OSDs are safe to destroy.
+ */
 export const drainHost = defineOperation({
   name: "host.drain",
   summary: "Start moving all data off a host",
@@ -214,7 +224,10 @@ export const cancelDrain = defineMapChange(
   async (context, { host }) => ({ type: "osdIn", osds: await requireOsds(context, host) }),
 );
 
-/** The controller checks the OSDs, atomically with the change. Hosts in maintenance count as stopped. */
+/**
+ * Only the monitors' quorum is checked here. The controller checks that the OSDs are ok to stop,
+ * atomically with the change. Hosts that are already in maintenance count as stopped.
+ */
 export const enterMaintenance = defineMapChange(
   "host.maintenance.enter",
   "Keep a host's OSDs in while they are down",
@@ -261,7 +274,8 @@ function defineMapChange(
       if (input.force) requireCli(context, "force a change");
       const command = await toCommand(context, input);
       const { epoch, text } = await context.execute(command, input);
-      // Maintenance suppresses the alerts about a host, so an intruder could use it as a mute.
+      // Announce this as a mute: maintenance suppresses the alerts about a host, so an intruder
+      // could use it to hide.
       if (command.type === "maintenanceEnter" && context.caller.role === "apiAdmin")
         await context.announce("mute", `put host ${input.host} in maintenance`);
       return { epoch, text };
@@ -342,7 +356,7 @@ async function createOwnerLookup(
   hosts: ReadonlyMap<string, { readonly addresses: ReadonlySet<string> }>,
   { system }: Machine,
 ): Promise<(address: string) => Promise<string | undefined>> {
-  // A machine without an operating system has no resolver and no network interfaces.
+  // A simulated machine has no `system`, and so no resolver and no network interfaces.
   const resolve = system ? listAliases : async (host: string) => [host];
   const resolved = await Promise.all(
     [...hosts].map(async ([name, { addresses }]) => {
@@ -353,6 +367,7 @@ async function createOwnerLookup(
   return async (address) => {
     const host = hostPartOf(address);
     const wanted = await resolve(host);
+    // A loopback address means this machine, whose other daemons may report an external address.
     if (system && isLoopbackHost(host)) wanted.push(...listLocalIps());
     const owners = resolved.filter(({ aliases }) => aliases.some((each) => wanted.includes(each)));
     return owners.length === 1 ? owners[0]?.name : undefined;
@@ -370,7 +385,10 @@ function listLocalIps(): string[] {
   return entries.filter(({ internal }) => !internal).map(({ address }) => address);
 }
 
-/** Unlike `parseAddress`, accepts any text that a daemon may have reported. */
+/**
+ * Returns the host of `host:port`, without IPv6 brackets. Of a comma-separated list, it uses the
+ * first address. Unlike `parseAddress`, it accepts any text that a daemon may have reported.
+ */
 function hostPartOf(address: string): string {
   const [first = ""] = address.split(",");
   return first.slice(0, first.lastIndexOf(":")).replace(/^\[(.*)\]$/, "$1") || "unknown";
@@ -412,6 +430,7 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
     let agentState: AgentState = "notProbed";
     if (agent !== undefined) agentState = isAgentDown ? "down" : "up";
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
+    // An OSD "is heard" once it has reported statistics.
     const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
     const isInMaintenance = map.maintenance.has(host.name);
     return {
@@ -482,11 +501,15 @@ export async function requireOkToStop(context: OperationContext, name: string): 
   if (!host.osds.some((osd) => map.osds.get(osd)?.up)) return;
   const osds = listHostOsds(map, new Set([name, ...map.maintenance]));
   const result = await context.execute({ type: "osdOkToStop", osds });
+  // An OSD can be ok to stop although some pools stay only readable without it.
   const pools: string[] | undefined = JSON.parse(result.json ?? "{}").readOnlyPools;
   if (pools) throw new OperationError("REJECTED", `writes to pool ${formatList(pools)} would fail`);
 }
 
-/** Returns the reason that stopping the host's monitors would end the quorum, or undefined. */
+/**
+ * Returns the reason that stopping the host's monitors would end the quorum, or undefined if it
+ * would not. The monitors of hosts in maintenance count as stopped.
+ */
 export async function whyMonitorsCannotStop(
   session: Session,
   map: OsdMap,
@@ -510,6 +533,7 @@ export async function whyMonitorsCannotStop(
   const remainingCount = others.filter(({ report }) =>
     VOTING_MODES.includes(report?.mode ?? ""),
   ).length;
+  // Voters that are missing from `monitors` cannot be probed, so they count as down.
   const voterCount = voters.length + unlistedCount;
   if (2 * remainingCount > voterCount) return undefined;
   const remaining = `${remainingCount} of ${formatQuantity(voterCount, "monitor")}`;

@@ -1,4 +1,7 @@
-/** Runs an operator's map command, and announces any loss of protection (invariant A15). */
+/**
+ * Runs an operator's map command. If the command reduces the protection of a pool, this *announces*
+ * it, which means notifying the alert destinations (invariant A15).
+ */
 
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -13,14 +16,21 @@ import { samplePgs } from "../../controller/commands/pool-hazards.ts";
 import type { OperationContext, Session } from "../core/context.ts";
 import { guardCommand } from "../core/safeguards.ts";
 
+/** Takes the replace lock for an API admin, so do not call this under `withReplaceLock`. */
 export async function applyMapChange(context: OperationContext, command: Command, force?: boolean) {
   const apply = () => checkAndApply(context, command, force);
   if (context.caller.role !== "apiAdmin") return await apply();
-  // Two changes that are each allowed could together lower the redundancy (invariant A5).
+  // Serialize the check and the change: two changes that are each allowed could together lower the
+  // redundancy (invariant A5).
   return await withReplaceLock(context.session, apply);
 }
 
-/** Serializes the changes that rely on which OSDs exist and run. Throws BUSY instead of waiting. */
+/**
+ * Runs `work` under the cluster-wide *replace lock*, which serializes the changes that rely on
+ * which OSDs exist and run. Throws BUSY instead of waiting. The lock is not reentrant.
+ *
+ * `work` must not return undefined, because `tryWithLock` uses that to report a busy lock.
+ */
 export async function withReplaceLock<T extends object | string>(
   { client, machine }: Pick<Session, "client" | "machine">,
   work: () => Promise<T>,
@@ -53,7 +63,11 @@ function losesProtection(before: OsdMap, after: OsdMap, pool: PoolId): boolean {
   return oldMeasures.some((old, index) => (newMeasures[index] ?? 0) < old);
 }
 
-/** Returns measures for which higher is safer. The placement reflects rules, weights and CRUSH edits. */
+/**
+ * Returns measures for which higher is safer, or none if the pool does not exist. The last two are
+ * the fewest hosts and the fewest OSDs of any sampled PG. They reveal changes of rules, weights and
+ * the CRUSH map.
+ */
 function measureProtection(map: OsdMap, pool: PoolId): number[] {
   const settings = map.poolSettings.get(pool);
   if (settings === undefined) return [];

@@ -1,4 +1,7 @@
-/** Changes the members of the ensemble with a `reconfig` request. */
+/**
+ * Adds and removes monitors. The monitors speak ZooKeeper's protocol and form its *ensemble*, whose
+ * members are changed with a `reconfig` request.
+ */
 
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { sleep } from "../../cluster/base/clock.ts";
@@ -87,7 +90,7 @@ async function reconfigure(
 ): Promise<MembershipChange> {
   const { client } = context.session;
   const { joiningServers, leavingServers } = edits;
-  // The change may remove every server in the connect string.
+  // Track the current members, because the change may remove every server in the connect string.
   client.followEnsemble();
   let wasSent = false;
   // Set once a request has lost its response.
@@ -97,10 +100,13 @@ async function reconfigure(
     await client.sync("/");
     const config = await client.getConfig();
     const current = parseEnsembleConfig(decodeUtf8Lossy(config));
+    // Do not check again after a request was sent: it may already have removed the leaving members.
     if (!wasSent) checkMembers(current, edits);
     // The server makes the same checks, but its error code does not say which one failed.
     const servers = editServers(current, edits);
     if ("problem" in servers) throw usageError(servers.problem);
+    // Stop if the members are already as requested. Both sides get version 0, so that only the
+    // server lines are compared.
     if (formatEnsembleConfig(servers, 0) === formatEnsembleConfig(current, 0)) return config;
     joining = findJoiningVoters(current, servers);
     const curConfigId = readEnsembleConfig(config).version;
@@ -115,7 +121,8 @@ async function reconfigure(
   const config = await retry(context, attempt, waitMs).catch((error: unknown) => {
     throw explainFailure(error, { mayBeApplied, joining });
   });
-  // A sync succeeds only under a leader of the new members, so the old ones can then be stopped.
+  // Wait for a sync, which succeeds only under a leader of the new members. The removed monitors
+  // can then be stopped.
   await retry(context, () => client.sync("/"), 0).catch((error: unknown) => {
     if (!isRequestFailure(error)) throw error;
     const problem = "the change is committed, but the new members are not responding";
@@ -125,6 +132,7 @@ async function reconfigure(
   return { config, isChanged: wasSent };
 }
 
+/** Throws if the configuration lists no servers, or if a server to remove is not a member. */
 function checkMembers(current: readonly ServerLine[], { leavingServers }: ServerEdits): void {
   if (current.length === 0) {
     const hint = "Add its own server line to zoo.cfg, create myid, and restart it.";
@@ -183,6 +191,10 @@ function shouldRetry(error: unknown, elapsedMs: number, quorumWaitMs: number): b
   return isTransient && elapsedMs < quorumWaitMs + TRANSIENT_WAIT_MS;
 }
 
+/**
+ * Retries `attempt`. While the new members lack a quorum, it retries for `waitMs`. After a lost
+ * connection or a concurrent change, it retries for TRANSIENT_WAIT_MS longer.
+ */
 async function retry<T>(
   { clock, caller: { progress } }: OperationContext,
   attempt: () => Promise<T>,

@@ -17,6 +17,7 @@ export const STEP_TIMEOUT_MS = 5_000;
 const PROBE_TIMEOUT_MS = 2_500;
 const MAX_CONCURRENT_PROBES = 128;
 
+/** The value of a probe, or the text of its error. */
 export type Attempt<T> =
   | { readonly value: T; readonly error?: undefined }
   | { readonly value?: undefined; readonly error: string };
@@ -64,6 +65,7 @@ export async function probeEndpoint(endpoint: Endpoint, clusterCa: string) {
     (await lookup(host, { all: true })).map(({ address }) => address);
   const [addresses, subdomain] = await Promise.all([
     attempt(realClock, resolve(name)),
+    // Any subdomain will do: this tests the wildcard record that bucket host names need.
     attempt(realClock, resolve(`kelp-doctor.${name}`)),
   ]);
   const verification =
@@ -76,6 +78,7 @@ export async function probeEndpoint(endpoint: Endpoint, clusterCa: string) {
 /** Sends no data. The result's value is "valid", or the code of the verification error. */
 function verifyCertificate(host: string, port: number, clusterCa: string) {
   const ca = [...rootCertificates, clusterCa];
+  // Let the handshake finish even with a bad certificate, so that `verdict` can report the reason.
   const socket = connectTls({ host, servername: host, port, ca, rejectUnauthorized: false });
   socket.on("error", () => {});
   const verdict = () => (socket.authorized ? "valid" : `${socket.authorizationError}`);

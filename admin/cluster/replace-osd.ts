@@ -8,6 +8,11 @@
  *
  * No progress is stored. Each call derives the next step from the map and the agent, so it can be
  * repeated after any interruption. The old data disk of a joined host is never written to.
+ *
+ * The *agent* is the process that runs a host's daemons. A *joined* host was added with
+ * `kelp join`; the hosts of `kelp up` are simulated, and have directories instead of disks. A
+ * *store* is the contents of an OSD's disk, and is identified by its UUID. `OsdInfo.born` is the
+ * epoch in which the store first booted, or 0 if it never has.
  */
 import { createHash } from "node:crypto";
 import { resolve } from "node:path";
@@ -118,6 +123,7 @@ export const replaceOsd = defineOperation({
   async dryRun(context, input) {
     const target = await inspectOsd(context, input);
     const { osd, info } = target;
+    // The preview is only a check: it throws if a PG still needs the down OSD.
     if (!info.up) await context.preview({ commands: [{ type: "osdReplace", osd }] });
     const newDisk = await checkNewDisk(target);
     if (newDisk !== undefined) return newDisk.impact;
@@ -145,6 +151,7 @@ async function inspectOsd(context: OperationContext, input: Input): Promise<Targ
   return { ...input, context, map, osd, info, agent, disks, isJoined, isInService };
 }
 
+/** Performs the next step of the replacement, and describes it. Call under `withReplaceLock`. */
 async function runStep(context: OperationContext, input: Input): Promise<ReplacementView> {
   const target = await inspectOsd(context, input);
   const { osd, info, agent, disks, isJoined, isInService } = target;
@@ -163,14 +170,16 @@ async function runStep(context: OperationContext, input: Input): Promise<Replace
   // There is no new disk yet, so prepare the old one for the swap.
   if (isInService) {
     const outcome = await drain(target);
-    if (outcome === "draining") return awaitDrain(osd);
+    // After "noRoom", the operator has agreed to stop the OSD without a drain.
+    if (outcome === "draining") return drainingView(osd);
   }
   await takeOutOfService(target);
   const [data, metadata] = disks;
   if (agent === undefined || data === undefined) return await retireUnmanaged(target);
-  if (isManagedPath(data.path)) return awaitDevice(info.host, data, metadata);
+  // A managed path is a mount point that Kelp created for a device that it formatted.
+  if (isManagedPath(data.path)) return deviceSwapView(info.host, data, metadata);
   if (isJoined)
-    return awaitSwap(osd, describeSwap(info.host, data, metadata), `${info.host}:${data.path}`);
+    return swapView(osd, describeSwap(info.host, data, metadata), `${info.host}:${data.path}`);
   return await resetDirectory(target, agent);
 }
 
@@ -189,7 +198,7 @@ async function resetDirectory(target: Target, agent: AgentEndpoint): Promise<Rep
   const uuid = randomUuid(context.session.machine);
   await context.execute({ type: "osdReplace", osd, store: { uuid } });
   await runAgentCommand(agent, { type: "resetOsd", osd, uuid });
-  return rebuilding(osd, "a new directory");
+  return rebuildingView(osd, "a new directory");
 }
 
 /**
@@ -217,7 +226,8 @@ async function checkNewDisk(target: Target): Promise<NewDisk | undefined> {
   const response = await requestAgent(agent, { type: "checkReplacement", ...request });
   if (response?.type !== "newDisk") throw agentFailure(response, agent);
   const { bytes, deviceClass } = response;
-  // A rebuilt OSD reuses a UUID only if the disk already has it, so that no two stores share one.
+  // Keep the UUID that an interrupted attempt has left on the disk. On an empty disk, a successor
+  // gets its derived UUID, and a rebuilt OSD gets a random one, so that no two stores share a UUID.
   let { uuid } = response;
   if (uuid === undefined) uuid = keepsOld ? allowedUuid : randomUuid(context.session.machine);
   const impact = await previewDisk(context, map, { osd, disk, bytes, force });
@@ -244,7 +254,10 @@ function allowedUuidOf({ info, isInService }: Target): string {
   return hasBooted ? "" : info.uuid;
 }
 
-/** Throws if the OSD's new disk is too small. */
+/**
+ * Returns the effect of giving the OSD a disk of `bytes`. Unless `force` is set, throws if the disk
+ * may be smaller than the old one, and some OSD would reach the backfillfull ratio.
+ */
 export async function previewDisk(
   context: OperationContext,
   map: OsdMap,
@@ -252,7 +265,8 @@ export async function previewDisk(
 ) {
   const impact = await context.preview({ commands: [], newDisk: { osd, bytes } });
   const { osd: fullest, utilization = 0 } = impact.fullest ?? {};
-  // A cluster that is nearly full must still be able to replace a disk with an equal one.
+  // Refuse only a smaller disk: a nearly full cluster must still be able to replace a disk with an
+  // equal one. With a weight of 0, the old size is unknown.
   const oldWeight = deviceWeights(map.crush).get(osd) ?? 0;
   const mayBeSmaller = oldWeight === 0 || crushWeightForSize(bytes) < oldWeight;
   const wouldBeTooFull = utilization >= map.ratios.backfillfull;
@@ -272,7 +286,7 @@ async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promis
   const credential = await issueDaemonCredential(context.session, "osd", `${osd}`);
   const { uuid } = store;
   await runAgentCommand(agent, { type: "replaceDisk", osd, uuid, credential, ...paths });
-  const result = rebuilding(osd, `${paths.disk} on ${info.host}`);
+  const result = rebuildingView(osd, `${paths.disk} on ${info.host}`);
   const oldPath = target.disks[0]?.path;
   if (oldPath === paths.disk) return result;
   return { ...result, text: result.text + adviseErasure(oldPath) };
@@ -286,19 +300,24 @@ function describeSwap(host: string, data: DiskReport, metadata: DiskReport | und
   return `${swap} Swap its metadata disk ${describeDisk(metadata)} once this command has stopped every OSD that shares it.`;
 }
 
-/** Without an agent, as on Kubernetes, this frees the ID for an OSD that the operator starts. */
+/**
+ * Handles an OSD that no agent runs, as on Kubernetes. While it is up, this only tells the operator
+ * what to do. Once it is down, this purges it, which frees the ID for an OSD that the operator
+ * starts.
+ */
 async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise<ReplacementView> {
   const swap = "Start its process on an empty disk; on Kubernetes, delete its claims and its pod.";
   const isEmpty = await isDrained(context, osd);
-  if (info.up && isEmpty) return awaitSwap(osd, `Stop osd.${osd}. ${swap}`);
-  // Only once the OSD is down do its PGs show whether they need it.
+  if (info.up && isEmpty) return swapView(osd, `Stop osd.${osd}. ${swap}`);
+  // Refuse a running OSD that holds data. Its PGs show whether they need it only once it is down.
   if (info.up) {
     const hint = "Add another OSD, or stop this one and keep its disk. Then repeat this command.";
     throw errorWithHint("REJECTED", `no other OSD can take the data of osd.${osd}`, hint);
   }
   if (!confirm && !isEmpty)
     throw new OperationError("UNCONFIRMED", `osd.${osd} would be purged, even if its disk works`);
-  // Unlike the purge, this gives up the store atomically with the check.
+  // Retire the old store before the purge, by assigning a UUID that no disk has. Unlike the purge,
+  // osdReplace checks atomically that no PG needs the store.
   await context.execute({
     type: "osdReplace",
     osd,
@@ -312,33 +331,38 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
   };
 }
 
-function awaitDrain(osd: OsdId): ReplacementView {
+function drainingView(osd: OsdId): ReplacementView {
   const text = `Moving the data of osd.${osd} to the other OSDs. To cancel, run kelp osd in ${osd}.`;
   return { osd, step: "draining", text };
 }
 
-function awaitSwap(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
+function swapView(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
   const text = `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`;
   return { osd, step: "swap", text };
 }
 
-function awaitDevice(host: string, data: DiskReport, metadata?: DiskReport): ReplacementView {
+function deviceSwapView(host: string, data: DiskReport, metadata?: DiskReport): ReplacementView {
   const { osd } = data;
   const option = metadata && !isWorking(metadata) ? " --metadata-disk /dev/SSD" : "";
   const text = `osd.${osd} is stopped (kelp osd start ${osd} undoes that), and no PG needs it. Swap ${describeDisk(data)} for a blank drive.\nThen run on ${host}: kelp disk replace ${osd} --disk /dev/NEW${option}`;
   return { osd, step: "swap", text };
 }
 
-function rebuilding(osd: OsdId, place: string): ReplacementView {
+function rebuildingView(osd: OsdId, place: string): ReplacementView {
   const text = `osd.${osd} now uses ${place}.\nIts data is being rebuilt; follow that with kelp status.`;
   return { osd, step: "done", text };
 }
 
+/** Whether the OSD is safe to destroy, which means that no PG needs its data. */
 async function isDrained(context: OperationContext, osd: OsdId): Promise<boolean> {
   return (await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] })) === undefined;
 }
 
-/** Starts or continues to drain a working OSD. The outcome "noRoom" needs the operator's consent. */
+/**
+ * Starts or continues to drain a working OSD. Returns "noRoom", and changes nothing, if the other
+ * OSDs cannot take its data. Without `confirm`, throws UNCONFIRMED unless the OSD is already
+ * drained or draining.
+ */
 async function drain(target: Target): Promise<"drained" | "draining" | "noRoom"> {
   const { context, map, osd, confirm } = target;
   const isOut = map.reweights.get(osd)?.weight === 0;
@@ -362,7 +386,8 @@ async function drain(target: Target): Promise<"drained" | "draining" | "noRoom">
 
 /** Throws unless the disks of the other running OSDs are known to work. */
 export async function requireSoundPeers(context: OperationContext, map: OsdMap, osd: OsdId) {
-  // An idle OSD outlives its disk for a while, and its PGs still count its copies.
+  // Ask the agents, because the map is not enough: an idle OSD stays up for a while after its disk
+  // has failed, and its PGs still count its copies.
   const { reports, silentHosts } = await queryAllDisks(context, map);
   for (const disk of reports) {
     const isRunningPeer = disk.osd !== osd && map.osds.get(disk.osd)?.up === true;
@@ -393,6 +418,7 @@ async function takeOutOfService({ context, map, osd, info, agent, disks }: Targe
   if (agent === undefined || disks.length === 0) return;
   await runAgentCommand(agent, { type: "killOsd", osd });
   await context.execute({ type: "osdDown", osds: [osd] });
+  // Only once the OSD is down do its PGs show whether they need it. If one does, restart the OSD.
   try {
     await context.execute(checkNotNeeded);
   } catch (error) {
@@ -417,6 +443,7 @@ async function addSuccessor(target: Target, { agent, paths, store }: NewDisk) {
   const enrolled = await enrollOsd(context.session, info.host, store.uuid);
   const [bucket] = parentsOf(map.crush, osd);
   const parent = bucket === undefined ? info.host : itemNameOf(map.crush, bucket);
+  // Weight 0 keeps data off the successor until `handOver` gives it the weight of its disk.
   await context.execute({ type: "crushAdd", osd: enrolled.osd, weight: 0, parent });
   await runAgentCommand(agent, { type: "addDisk", ...paths, ...enrolled });
   return await handOver(target, enrolled.osd);

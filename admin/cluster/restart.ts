@@ -1,8 +1,12 @@
 /**
- * Restarts every daemon through its agent, one at a time.
+ * Rolling restart: restarts every daemon, one at a time, through the *agent* that runs the daemons
+ * of its host.
  *
- * Each restart waits until the daemon is safe to stop. The operation keeps no state and sets no
+ * Each restart waits until the daemon is safe to stop. The operation keeps no state and sets no map
  * flag, and an agent finishes a restart that it has begun, so the operation may be interrupted.
+ *
+ * With `force`, OSDs are restarted even if they are not ok to stop, and monitors that no agent runs
+ * may be out of quorum.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
@@ -53,6 +57,9 @@ export const restartDaemons = defineOperation({
   audit: (_, { daemons }) => `restarted ${formatQuantity(daemons.length, "daemon")}`,
 });
 
+/**
+ * Throws if a host is in maintenance or, without `force`, if a replicated pool can spare no OSD.
+ */
 export async function requireRestartable(context: OperationContext, input: RestartOptions) {
   const [host] = (await context.map()).maintenance;
   if (host !== undefined) {
@@ -75,7 +82,7 @@ async function restartAll(context: OperationContext, input: RestartOptions, isDr
   return await runSteps(context, new RollingRestart(context, steps, input), steps, isDryRun);
 }
 
-/** Restarts the named daemons of these agents. */
+/** Restarts the named daemons of these agents. Call `requireRestartable` first. */
 export async function restartSelected(
   context: OperationContext,
   input: RestartOptions,
@@ -129,8 +136,9 @@ async function listSteps(
     }
     steps.push(...response.daemons.map(({ name }) => ({ name, agent })));
   }
-  // A restarted NFS server goes to the end of its group's queue. If the active one is first, it is
-  // active again after the others, at the address that clients have mounted.
+  // Restart the active NFS server first. A restarted server goes to the end of its failover group's
+  // queue, so the first one is active again after the others, at the address that clients have
+  // mounted.
   const servers = [...(await readRegistrations(client, "nfs"))];
   const activeHosts = listServerHosts(new Map(servers.filter(([, { group }]) => group?.isActive)));
   const isActiveNfs = (step: Step) =>
@@ -160,6 +168,7 @@ async function requireRedundancy(context: OperationContext): Promise<void> {
 
 class RollingRestart {
   readonly #context: OperationContext;
+  /** All daemons of the agents, including those that will not be restarted. */
   readonly #steps: readonly Step[];
   readonly #input: RestartOptions;
 
@@ -185,6 +194,7 @@ class RollingRestart {
     return assertDefined(step, "the next step of the restart");
   }
 
+  /** Waits until the daemon is safe to stop, restarts it, and waits until it has recovered. */
   async perform(step: Step): Promise<void> {
     const { name, agent } = step;
     const { timeoutMs = DEFAULT_TIMEOUT_MS } = this.#input;
@@ -194,7 +204,8 @@ class RollingRestart {
     };
     await wait(() => this.#whyUnsafeToStop(step), "was not restarted");
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;
-    // The marker only suppresses alerts and expires by itself, so errors do not stop the restart.
+    // Create a marker znode that suppresses the alerts about this restart. It is ephemeral, and
+    // nothing else depends on it, so errors in creating or deleting it are ignored.
     const { client } = this.#context.session;
     await client
       .create(RESTART_PATH, Buffer.from(`${name} ${agent.uuid}`), { mode: "EPHEMERAL" })
@@ -204,7 +215,10 @@ class RollingRestart {
     await withRetries(client, () => client.delete(RESTART_PATH)).catch(() => {});
   }
 
-  /** Returns the reason that the daemon is not safe to stop now. */
+  /**
+   * Returns the reason that the daemon is not safe to stop now, or undefined if it is safe. Call it
+   * through `waitUntil`, which also treats a thrown operational error as a reason to wait.
+   */
   async #whyUnsafeToStop(step: Step): Promise<string | undefined> {
     switch (kindOf(step)) {
       case "mon":
@@ -226,6 +240,7 @@ class RollingRestart {
         return pid === undefined || pid === oldPid ? `${step.name} has not started` : undefined;
       }
       case "controller":
+        // This throws until a controller responds, and `waitUntil` then keeps waiting.
         await this.#context.request({ type: "queryStatus" }, "status");
         return undefined;
       default:
@@ -253,6 +268,7 @@ class RollingRestart {
     return missing && `${missing.name} is out of quorum: ${missing.problem}`;
   }
 
+  /** Describes a shortfall of registered servers of this kind. Controllers and agents pass. */
   async #findMissingServer(kind: string): Promise<string | undefined> {
     const role = SERVICE_ROLES.find((each) => each === kind);
     if (role === undefined) return undefined;

@@ -1,4 +1,10 @@
-/** Refuses a restore whose new data does not fit, and finds a part that does (invariant H16). */
+/**
+ * Refuses a restore whose new data does not fit, and finds a part that does (invariant H16).
+ *
+ * A restore's *demand* is the bytes that it adds to each pool. A *part* is a folder, file or object
+ * within the restore, which the error suggests restoring instead. Nothing is reserved, so other
+ * writers can still use up the space.
+ */
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -21,6 +27,7 @@ type Target = Readonly<{ name: string; path: string }>;
 export type Selection = Target & { readonly to?: Target | undefined };
 /** A smaller restore that would fit, as the targets that `kelp restore` accepts. */
 type Part = Readonly<{ target: string; to?: string | undefined }>;
+/** An upper bound of a demand: at most `bytes`, in any one of the `pools`. */
 type Bound = Readonly<{ bytes: number; pools: readonly Pool[] }>;
 type Fits = (demand: Demand) => boolean;
 
@@ -58,7 +65,10 @@ export class NoSpaceError extends OperationError {
   }
 }
 
-/** A restore without new bytes needs neither free space nor a controller. */
+/**
+ * Throws NoSpaceError if the demand does not fit, with the part that `findPart` suggests. A demand
+ * of 0 bytes passes without contacting the controller.
+ */
 export async function requireSpace(
   context: OperationContext,
   demand: Demand,
@@ -78,10 +88,14 @@ export interface PathRestore {
   readonly input: Selection & { readonly isDryRun: boolean };
   /** An upper bound of the demand. If it fits in each of these pools, nothing is measured. */
   readonly bound?: Bound | undefined;
+  /** Returns the demand of restoring `part`, without changing anything. */
   measure(part: Selection): Promise<Demand>;
 }
 
-/** Returns false if the free space is unknown, because the restore may turn out to need none. */
+/**
+ * Whether the bound fits in each of its pools. Returns false after any error, such as unknown free
+ * space. The caller should then measure the restore, which may turn out to need no space.
+ */
 export async function fitsBound(
   context: OperationContext,
   { bytes, pools }: Bound,
@@ -165,6 +179,7 @@ function findShortage({ map, rows, newPoolBytes }: Space, demand: Demand): strin
     const sharing = pools.filter(({ osds }) => osds.has(osd));
     const load = sharing.reduce((sum, each) => sum + each.load, 0);
     const bytes = sharing.reduce((sum, each) => sum + each.bytes, 0);
+    // `bytes / load` is the amount of data at which the load would be exactly 1.
     if (load > 1)
       return describeShortage(bytes, Math.floor(bytes / load), "Add disks or free other space");
   }

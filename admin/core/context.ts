@@ -1,4 +1,9 @@
-/** What an operation runs with: the connections of its process, and its caller. */
+/**
+ * What an operation (see operation.ts) runs with. An `OperationContext` has two parts:
+ *
+ * - The `Session` holds the connections of the process. All requests to the admin API share one.
+ * - The `OperationCaller` says for whom the operation runs, and how to report progress to it.
+ */
 
 import type { ZlibOptions } from "node:zlib";
 import type { S3Transport } from "../../client/s3/transport.ts";
@@ -47,7 +52,10 @@ const UNKNOWN_OUTCOME_ADVICE =
 
 type Compressor = (data: Uint8Array, options: ZlibOptions) => Promise<Buffer>;
 
-/** Replaces the work with remotes that completes outside the machine: HTTP, and zlib's threads. */
+/**
+ * Lets a simulation replace HTTP and zlib's thread pool, which do not run on `Session.machine`. A
+ * *remote* is an external S3 server, such as the one that stores the backups.
+ */
 export interface RemoteIo {
   readonly transport: S3Transport;
   readonly zlib: { readonly deflate: Compressor; readonly inflate: Compressor };
@@ -68,6 +76,7 @@ export interface Session {
   readonly timeoutMs?: number | undefined;
   /** Called if a connection fails permanently. */
   readonly fail: (error: unknown) => void;
+  /** Registers a function to call when the session ends. A long-lived session may ignore it. */
   readonly onClose: (close: () => Promise<void>) => void;
 }
 
@@ -79,6 +88,10 @@ export const API_ROLES = {
   provisioner: "apiProvisioner",
 } as const;
 
+/**
+ * A `Role` is that of a credential, in the CLI or a daemon. The others are callers of the admin
+ * API, where "rgwAdmin" holds a key for RGW's admin API (see api/rgw-routes.ts).
+ */
 export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES] | "rgwAdmin";
 
 export type RateLimitName = keyof NonNullable<User["rateLimit"]>;
@@ -87,9 +100,12 @@ export type RateLimitName = keyof NonNullable<User["rateLimit"]>;
 export interface CallerAccount {
   /** Returns the current record. */
   readUser(): User | undefined;
-  /** Calls `onRevoked` as soon as the caller lacks access. Returns a function that ends the watch. */
+  /**
+   * Calls `onRevoked` as soon as the caller has lost access, or its access can no longer be
+   * verified. Returns a function that ends the watch.
+   */
   watch(onRevoked: (error: OperationError) => void): () => void;
-  /** Waits until the amount is within the user's rate limit. An admin never waits. */
+  /** Waits until the amount is within the user's rate limit. Only the role "user" ever waits. */
   charge(limit: RateLimitName, amount: number, signal: AbortSignal): Promise<void>;
 }
 
@@ -111,13 +127,19 @@ export interface OperationCaller {
     printLine(text: string): void;
     showFraction(title: string, fraction: number, label?: string): void;
   };
-  /** Called before data is destroyed. Throws unless the caller accepts the consequence. */
+  /**
+   * Called before data is destroyed. Throws unless the caller accepts the consequence. It is
+   * undefined in the admin API, where `confirm?.()` therefore lets the operation proceed.
+   */
   readonly confirm?: (consequence: string) => void;
   /** Receives each audit record, before the security log does. */
   readonly onAudit?: (text: string) => void;
 }
 
-/** Returns a function that opens a connection on first use in each session, and again if that failed. */
+/**
+ * Returns a function that opens a connection on its first call in each session, and then reuses it.
+ * If opening fails, the next call tries again.
+ */
 export function perSession<T>(open: (session: Session) => Promise<T>) {
   const opened = new WeakMap<Session, Promise<T>>();
   return ({ session }: { readonly session: Session }): Promise<T> => {
@@ -144,7 +166,7 @@ export async function openService<C extends Pick<ServiceConnection, "client" | "
   Connection: new (options: ConnectionOptions) => C,
 ): Promise<C> {
   const { processIo } = await import("../../client/service-connection.ts");
-  // Fails if the cluster has no map yet. The cluster client would wait forever.
+  // Read the map first, to fail if the cluster has none yet. The cluster client would wait forever.
   const { epoch } = await readLatestMap(zookeeper);
   const io = processIo({ machine, keyring, log: SILENT_LOG, fail });
   const connection = new Connection({ zookeeper, io, log, label, fail });
@@ -211,7 +233,8 @@ export class OperationContext<
     type: Type,
     timeoutMs = this.#session.timeoutMs ?? CONTROLLER_TIMEOUT_MS,
   ): Promise<ControllerMessageOf<Type>> {
-    // The changes of a revoked caller must still be recorded.
+    // An audit record bypasses the getter, which throws for a revoked caller: that caller's changes
+    // must still be recorded.
     const session = request.type === "audit" ? this.#session : this.session;
     const controller = await openController({ session });
     const response = await controller.request(request, { timeoutMs }).catch((error: unknown) => {
@@ -228,7 +251,11 @@ export class OperationContext<
     );
   }
 
-  /** A command keeps its request ID across retries, so it is applied at most once (invariant C2). */
+  /**
+   * Applies a command to the cluster map, and retries while the controller defers it. The request
+   * ID stays the same, so the command is applied at most once (invariant C2). It does not call
+   * `guardCommand`, which restricts the commands of API admins.
+   */
   async execute(command: Command, { force }: { readonly force?: boolean | undefined } = {}) {
     const { role, author } = this.caller;
     const nonce = toHex(this.session.machine.randomBytes(12));
@@ -260,7 +287,8 @@ export class OperationContext<
     const { author, onAudit } = this.caller;
     onAudit?.(text);
     try {
-      // During a failover, the old controller stays registered until its successor is elected.
+      // Give up at once if no controller is registered. That does not happen during a failover,
+      // because the old controller stays registered until its successor is elected.
       const leader = await withRetries(client, () => currentLeader(client, PATHS.controller));
       if (leader === undefined) throw new Error("no controller is running");
       await this.request({ type: "audit", author, text }, "ack");
@@ -272,7 +300,7 @@ export class OperationContext<
 
   /** Tells the alert destinations about a change and its author (invariant A14). */
   async announce(topic: Topic, text: string): Promise<void> {
-    // A daemon's credential cannot store an announcement.
+    // Skip the announcement under a daemon's credential, which cannot store one.
     if (!this.#session.keyring.hasClusterKey) return;
     await announce(this.#session.client, topic, `${this.caller.author} ${text}`);
   }
@@ -311,7 +339,10 @@ export interface WaitOptions extends Pick<OperationCaller, "progress" | "signal"
   readonly label?: string;
 }
 
-/** Polls until `whyNot` returns undefined. An operational error counts as a reason to wait. */
+/**
+ * Polls until `whyNot` returns undefined instead of a reason to keep waiting. An error that
+ * `isExpected` accepts also counts as such a reason. Throws TIMEOUT with the last reason.
+ */
 export async function waitUntil(
   clock: Clock,
   whyNot: () => Promise<string | undefined>,
@@ -339,6 +370,7 @@ export async function waitUntil(
   }
 }
 
+/** Whether the error is a failure of the cluster, the system or the request, and not a bug. */
 export function isExpected(error: unknown): error is Error {
   if (error instanceof OperationError || isSystemError(error)) return true;
   return isClusterError(error) || isZooKeeperError(error);

@@ -1,6 +1,7 @@
 /**
- * Management operations. Each is declared once, and both the CLI and the admin API call it through
- * `runOperation` (invariant A2). docs/internals/admin-api.md shows how to add one.
+ * An *operation* is one management action, such as creating a user. It is declared once, and both
+ * the CLI and the admin API call it through `runOperation`, which checks the caller's role and the
+ * input, and records the change (invariant A2). docs/internals/admin-api.md shows how to add one.
  */
 import { errorWithHint, isOperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
@@ -26,7 +27,10 @@ export interface Operation<
 > {
   readonly name: string;
   readonly summary: string;
-  /** The roles that may run it, in addition to the cluster key and admin credentials. */
+  /**
+   * The roles that may run it, in addition to the cluster key and admin credentials. An empty list
+   * therefore closes it to the admin API.
+   */
   readonly allow: readonly Exclude<CallerRole, "apiReadOnly">[];
   readonly input: F;
   /** The schema of the result, or "internal" if the admin API must not send the result as it is. */
@@ -35,8 +39,12 @@ export interface Operation<
   /** Makes the checks of `run` and predicts its effect, without changing anything. */
   dryRun?(context: OperationContext, input: Shape<F>): Promise<Preview>;
   /**
-   * Describes the change for the security log, without secrets, or returns undefined if there was
-   * none. "controller" is for map changes, which the controller records as it applies them.
+   * How the operation is recorded in the security log.
+   *
+   * - "read-only": it changes nothing. If `allow` has "apiAdmin", this also opens the operation to
+   *   the role read-only, so its result must contain no secret (invariant A4).
+   * - "controller": it changes the map, and the controller records that.
+   * - A function: it describes the change without secrets, or returns undefined to record nothing.
    */
   readonly audit:
     | "read-only"
@@ -57,13 +65,17 @@ export function defineOperation<
   return operation;
 }
 
+/**
+ * Checks the caller's role and the input, runs the operation, and records its change. Do not call
+ * `operation.run` directly, which skips the checks, the record and the watch for a revocation.
+ */
 export async function runOperation<F extends Fields, Output, Io extends unknown[]>(
   context: OperationContext,
   operation: Operation<F, Output, unknown, Io>,
   input: NoInfer<Shape<F>>,
   ...io: NoInfer<Io>
 ): Promise<Output> {
-  admit(context, operation, input);
+  checkRoleAndInput(context, operation, input);
   const { name, audit } = operation;
   return await whileAuthorized(context, async (watched) => {
     const { revocation } = watched.caller;
@@ -71,13 +83,15 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
     try {
       output = await operation.run(watched, input, ...io);
     } catch (error) {
+      // If a revocation has stopped a change, record that: the change may be partly made.
       const reason = revocation?.reason;
       if (audit !== "read-only" && isOperationError(reason, "DENIED"))
         await context.audit(`stopped ${name}: ${reason.message}`);
       throw error;
     }
     const change = typeof audit === "string" ? undefined : audit(input, output);
-    // A revoked caller must not receive the result of a query, but may learn of its own change.
+    // Discard the result of a query if the caller was revoked meanwhile. Such a caller may still
+    // learn of its own change.
     if (change === undefined && audit !== "controller") revocation?.throwIfAborted();
     if (change === undefined) return output;
     const topic = operation.announce?.(input, output);
@@ -94,6 +108,7 @@ async function whileAuthorized<T>(
   body: (watched: OperationContext) => Promise<T>,
 ): Promise<T> {
   const { session, caller } = context;
+  // The CLI and the daemons have no user to watch.
   if (caller.account === undefined) return await body(context);
   const revoked = new AbortController();
   const revocation = revoked.signal;
@@ -107,12 +122,13 @@ async function whileAuthorized<T>(
   }
 }
 
+/** Runs the operation's `dryRun`, after the same checks of role and input as `runOperation`. */
 export async function previewOperation<F extends Fields, Output, Preview>(
   context: OperationContext,
   operation: Operation<F, Output, Preview>,
   input: NoInfer<Shape<F>>,
 ): Promise<Preview> {
-  admit(context, operation, input);
+  checkRoleAndInput(context, operation, input);
   const { name, dryRun } = operation;
   if (dryRun === undefined) throw usageError(`${name} has no dry run`);
   return await whileAuthorized(context, async (watched) => {
@@ -127,13 +143,14 @@ type OperationRules = Pick<Operation<Fields, unknown>, "name" | "allow" | "input
 };
 
 function mayRun(role: CallerRole, { allow, audit }: OperationRules): boolean {
+  // These are credentials' roles. An admin of the API has the role "apiAdmin" instead.
   if (role === "admin" || role === "monitor") return true;
   if (role === "apiReadOnly") return allow.includes("apiAdmin") && audit === "read-only";
   return allow.includes(role);
 }
 
 /** Throws unless the caller's role may run the operation, and then unless the input is valid. */
-function admit(
+function checkRoleAndInput(
   { caller: { role, author }, session: { keyring } }: OperationContext,
   operation: OperationRules,
   input: unknown,

@@ -1,8 +1,12 @@
+/** Estimates how long a backup or a restore will still take. */
 import { formatDuration } from "../../cluster/base/format.ts";
 
 const MIN_WINDOW_MS = 10_000;
 
-/** Estimates the time remaining from the recent rate, because a resumed backup skips ahead at first. */
+/**
+ * Uses the recent rate instead of the average, because a resumed backup skips ahead at first. The
+ * rate is measured from the older of two samples, which are taken at least one window apart.
+ */
 export class ProgressEstimate {
   fraction = 0;
   /** Such as "about 3h 20m left", or empty while the rate is unknown. */
@@ -16,11 +20,13 @@ export class ProgressEstimate {
     this.#newer = { atMs: nowMs, fraction: 0 };
   }
 
+  /** `done` is the completed fraction, from 0 to 1. */
   update(done: number, nowMs: number): void {
-    // Each slice of a tree counts from 0 until it reaches its cursor.
+    // Never move backwards. A backup runs in slices, and each slice reports from 0 again until it
+    // reaches the position at which the previous one stopped.
     const fraction = Math.min(1, Math.max(this.fraction, done));
     this.fraction = fraction;
-    // The window grows, so that it comes to include the turns of other backups.
+    // The window grows, so that it comes to include the time spent waiting for other backups.
     const windowMs = Math.max(MIN_WINDOW_MS, (nowMs - this.#startMs) / 4);
     if (nowMs - this.#newer.atMs >= windowMs) {
       this.#older = this.#newer;

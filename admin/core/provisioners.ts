@@ -9,13 +9,16 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import type { OperationContext } from "./context.ts";
 
-/** Returns the caller's user ID if it is a provisioner. */
+/** Returns a provisioner's user ID, or undefined for any other caller, which sees all records. */
 export function provisionerOf({ caller }: OperationContext): string | undefined {
   if (caller.role !== "apiProvisioner") return undefined;
   return assertDefined(caller.userId, "the user ID of a provisioner");
 }
 
-/** A provisioner may use only the default pool and those that an operator has tagged for the service. */
+/**
+ * Throws DENIED if a provisioner names a pool other than the service's default one and those that
+ * an operator has tagged for the service. Other callers may use any pool.
+ */
 export async function guardPool(
   context: OperationContext,
   service: Service,

@@ -1,4 +1,7 @@
-/** What an operation needs to reach a remote, and to read and write the backups there. */
+/**
+ * The clock, randomness, transport and compression with which an operation reads and writes backups
+ * on a *remote*, which is an external S3 server.
+ */
 import { promisify } from "node:util";
 import { deflateRaw, inflateRaw } from "node:zlib";
 import { retryTimingOf } from "../../client/s3/s3-client.ts";
@@ -6,7 +9,7 @@ import type { Session } from "./context.ts";
 
 const THREADED_ZLIB = { deflate: promisify(deflateRaw), inflate: promisify(inflateRaw) };
 
-/** Uses HTTP and the thread pool, unless the session replaces them. */
+/** Defaults to HTTP and zlib's thread pool. A session's `remoteIo` overrides both. */
 export function remoteIoOf({ machine, remoteIo }: Pick<Session, "machine" | "remoteIo">) {
   const { randomBytes } = machine;
   return { ...retryTimingOf(machine), randomBytes, zlib: THREADED_ZLIB, ...remoteIo };

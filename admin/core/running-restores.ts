@@ -1,6 +1,9 @@
 /**
- * The restores that the admin API is running, on all monitors. Each has an ephemeral znode, and
- * stops when that is deleted or changed. A deletion cannot be missed, unlike a suspension that ends quickly.
+ * The restores that the admin API is running, on all monitors.
+ *
+ * Each restore has an ephemeral znode, and stops when that is deleted or changed. Cancelling a
+ * restore or suspending its user deletes the znode. Watching the user alone would not be enough,
+ * because the cache of users can miss a suspension that is lifted at once (invariant A18).
  */
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -45,12 +48,16 @@ export type RunningRestore = TypeOf<typeof runningRestore>;
 
 const pathOf = (id: string) => childPath(RUNNING_RESTORES_PATH, id);
 
-/** Runs `body` with a context whose signal aborts when the restore is cancelled. */
+/**
+ * Registers the restore while `body` runs. `body` gets a context whose signal aborts when the
+ * restore is cancelled. That signal replaces any signal of `context`.
+ */
 export async function withRunningRestore<T>(
   context: OperationContext,
   restore: RunningRestore,
   body: (context: OperationContext) => Promise<T>,
 ): Promise<T> {
+  // Until the upgrade to release 0.4 is finished, a restore runs without a znode.
   if (!(await context.map()).features.has("release-0-4")) return await body(context);
   const { session, caller } = context;
   const { client, log } = session;
@@ -85,8 +92,8 @@ export async function withRunningRestore<T>(
 }
 
 /**
- * Returns the oldest first. A corrupt record is skipped, because its restore stops by itself, and
- * it must not block the revocation of a key.
+ * Returns the running restores, oldest first. A corrupt record is skipped, so that it cannot block
+ * the revocation of a key. Its restore stops by itself, because its znode has changed.
  */
 export async function readRunningRestores(client: ZooKeeperClient): Promise<RunningRestore[]> {
   const nodes = await readChildNodes(client, RUNNING_RESTORES_PATH);
@@ -94,6 +101,7 @@ export async function readRunningRestores(client: ZooKeeperClient): Promise<Runn
   return restores.sort((left, right) => left.startedMs - right.startedMs);
 }
 
+/** Deletes the restore's znode. It does not wait for the restore to notice and stop. */
 export async function stopRestore(client: ZooKeeperClient, id: string): Promise<void> {
   await withRetries(client, () => ignoreError("NONODE", client.delete(pathOf(id))));
 }

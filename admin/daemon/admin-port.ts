@@ -74,11 +74,17 @@ export type ToChild =
       readonly type: "metrics";
       readonly page?: Awaited<ReturnType<Metrics["expose"]>> | undefined;
     };
+/**
+ * "ready": the child can take connections. "accepted": it has taken the last one that was sent.
+ * "readMetrics": it asks for a "metrics" message.
+ */
 export type FromChild = { readonly type: "ready" | "readMetrics" | "accepted" };
 
 /**
- * The port carries secrets, so it uses HTTPS with the cluster's CA unless it is on loopback or
- * behind a proxy. The modes `always` and `off` override both conditions.
+ * Returns the port's certificate, or undefined for plain HTTP. An explicit `https` wins.
+ *
+ * Otherwise the port uses the cluster's CA, because it carries secrets, unless it is on loopback or
+ * behind a proxy. The TLS modes `always` and `off` override both conditions.
  */
 export function chooseCertificate(
   options: Pick<AdminPortOptions, "https" | "keyring" | "listen" | "publicUrl">,
@@ -95,7 +101,8 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   const { listen, floatingIp, log, shutdown } = options;
   const { host } = parseAddress(listen);
   let https = chooseCertificate(options);
-  // The child starts later, so check the files now. They may be unusable by the time it does.
+  // Read the certificate's files now, to report a mistake at startup. The child starts later, and
+  // falls back on these contents if the files are unusable by then.
   if (typeof https === "object") {
     const files = await CertificateFiles.open(https);
     https = { ...https, fallback: await files.current() };
@@ -103,7 +110,8 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   let child: AdminChild | undefined;
   const timeout = new AdaptiveTimeout(MIN_CHILD_TIMEOUT_MS, MAX_CHILD_TIMEOUT_MS);
   // Under --systemd, the supervisor passes on a socket that outlives this process (invariant N8).
-  // It reserves the port on all addresses, of which only the host's and the floating ones are served.
+  // That socket is bound to all addresses, so connections are dropped unless they are for the
+  // host's own address or a floating one.
   const { KELP_DASHBOARD_FD } = process.env;
   const socketOptions = { pauseOnConnect: true, noDelay: true };
   const server = createServer(socketOptions, (socket) => {
@@ -155,17 +163,20 @@ export function registerDashboard(
   shutdown.register({ name: "dashboard", phase: "drain", close: () => registration.stop() });
 }
 
+/** One child process, and the connections that are waiting to be passed to it. */
 class AdminChild {
+  /** True once the child takes no more connections, even if it is still shutting down. */
   hasExited = false;
   readonly #process: ChildProcess;
   /** Sockets that the child has not accepted yet, oldest first. */
   readonly #sockets = new Set<Socket>();
+  /** The same sockets without `#sending`. The table closes one when too many are waiting. */
   readonly #waiting = new ConnectionTable<Socket>({
     capacity: MAX_WAITING_CONNECTIONS,
     close: (socket) => this.#closeSocket(socket),
   });
   readonly #log: Log;
-  /** Sockets are sent one at a time, because one in Node's own queue could not be evicted. */
+  /** The socket in flight. Only one is sent at a time, because Node's queue allows no eviction. */
   #sending: Socket | undefined;
   #isReady = false;
   readonly #timeout: AdaptiveTimeout;
@@ -192,6 +203,8 @@ class AdminChild {
     // The Helm chart passes the name of its Service.
     const { KELP_DASHBOARD_HOST: alias } = process.env;
     const hosts = toCertificateHosts([...(keyring.tls.hosts ?? []), ...ownHosts, alias]);
+    // A daemon with a credential always uses TLS. The child gets the cluster key instead of the
+    // credential, so it needs the mode "always" to do the same.
     const tls: TlsSettings = { ...keyring.tls, hosts, ...(credential && { mode: "always" }) };
     this.#send({
       type: "start",
@@ -242,7 +255,10 @@ class AdminChild {
     this.#send({ type: "connection" }, socket);
   }
 
-  /** Lets the child release its volume locks, so that the next holders need not blocklist it. */
+  /**
+   * Asks the child to exit, and kills it after CHILD_DRAIN_MS. The delay lets it release its volume
+   * locks, so that their next holders need not blocklist it.
+   */
   async drain(): Promise<void> {
     if (this.#isReady && !this.hasExited && this.#process.connected) {
       this.hasExited = true;
@@ -267,7 +283,8 @@ class AdminChild {
     const timeout = this.#timeout;
     const timeoutMs = this.#isReady ? timeout.currentMs(performance.now()) : timeout.maxMs;
     this.#watchdog = setTimeout(() => {
-      // A killed child cannot show that it was only slow, so its successor gets more time.
+      // Count the timeout as a slow response, so that the next child gets more time. A killed child
+      // cannot show that it was only slow.
       timeout.observe(timeoutMs, performance.now());
       this.#fail("not responding");
     }, timeoutMs).unref();
@@ -278,7 +295,7 @@ class AdminChild {
     this.#kill();
   }
 
-  /** A send fails only if the child has ended, which `#fail` handles. */
+  /** Ignores errors: a send fails only if the child has ended, which `#fail` handles. */
   #send(message: ToChild, socket?: Socket): void {
     if (!this.#process.connected) return;
     // Without keepOpen, Node takes the socket and never closes it if the child dies first.

@@ -1,4 +1,7 @@
-/** Runs a scheduled backup in a child process, so that it can neither delay Paxos nor crash the monitor. */
+/**
+ * Runs a scheduled backup in a child process (backup-main.ts), so that it can neither delay Paxos
+ * nor crash the monitor.
+ */
 import { fork } from "node:child_process";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
@@ -10,6 +13,7 @@ const CHILD_MODULE = locateEntryPoint("admin/daemon/backup-main.js");
 export interface RunnerSettings {
   readonly name: string;
   readonly coordinator: string;
+  /** The contents of a key file. */
   readonly clusterKeys: string;
   readonly tls: TlsSettings;
 }
@@ -25,6 +29,8 @@ export function forkBackup({ name, coordinator, keyring, log }: LeaderJobContext
   child.on("exit", (_, signal) => {
     if (signal) log.warn("the backup process was killed", { signal });
   });
+  // A daemon with a credential always uses TLS. The child gets the cluster key instead of the
+  // credential, so it needs the mode "always" to do the same.
   const tls: TlsSettings = { ...keyring.tls, ...(keyring.credential && { mode: "always" }) };
   child.send({
     name,

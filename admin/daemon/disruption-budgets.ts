@@ -61,12 +61,13 @@ export function createBudgetJob(
 
 type WriteBudget = (budget: DisruptionBudget) => Promise<void>;
 
+/** Wraps `write`, so that an unchanged budget is written only every REWRITE_MS. */
 export function skipRepeatedWrites(clock: Pick<Clock, "nowMs">, write: WriteBudget): WriteBudget {
   let last: { budget: DisruptionBudget; atMs: number } | undefined;
   return async (budget) => {
     const atMs = clock.nowMs();
     if (last && isDeepStrictEqual(last.budget, budget) && atMs - last.atMs < REWRITE_MS) return;
-    // A request that fails may still take effect.
+    // Forget the previous budget first, because a request that fails may still take effect.
     last = undefined;
     await write(budget);
     last = { budget, atMs };
@@ -97,10 +98,13 @@ export function planOsdBudget(
     running.set(host, [...(running.get(host) ?? []), osd]);
   }
   const spare = findSpareHosts(map, running, stats);
+  // A disrupted host whose remaining OSDs may stop counts as being drained. Its pods are left out
+  // of the budget, so they can be evicted.
   const draining = [...disrupted].find((host) => spare.has(host));
   const needed = [...running].flatMap(([host, osds]) => (host === draining ? [] : osds));
   const pods = selectPods(`${release.name}-osd-`, needed.map(podOf));
   if (pods.length === 0 && needed.length > 0) return forbidEvictions(release, "osd");
+  // Allow one eviction only if no host is disrupted, and any one host could stop.
   const hasSpare = pods.length > 0 && disrupted.size === 0 && spare.size === running.size;
   return { pods, minAvailable: hasSpare ? pods.length - 1 : pods.length };
 }
@@ -123,7 +127,8 @@ function findSpareHosts(
     }
   }
   for (const [host, osds] of running) {
-    // Unlike maintenance, a drain cannot warn that erasure-coded pools would refuse writes.
+    // `false` refuses a stop that would leave an erasure-coded pool read-only. Maintenance allows
+    // that with a warning, but a drain of a Node cannot show one.
     const assessment = assessReports(map, osds, byHost.get(host) ?? [], false);
     if (typeof assessment !== "string") spare.add(host);
   }
@@ -138,7 +143,8 @@ export function planMonitorBudget(
 ): DisruptionBudget {
   const members = monitors.filter(({ isInQuorum }) => isInQuorum);
   const majority = Math.floor(monitors.length / 2) + 1;
-  // An active controller has a quorum, so the poll is missing or has timed out.
+  // An active controller has a quorum, so too few members mean that its poll of the monitors is
+  // missing or has timed out. The pods to protect are then unknown.
   if (members.length < majority) return forbidEvictions(release, "monitor");
   // A controller polls its own monitor on loopback, and the others by their pods' DNS names.
   const names = members.map(({ name }) =>
@@ -149,7 +155,7 @@ export function planMonitorBudget(
   return { pods, minAvailable: Math.max(pods.length - 1, neededForQuorum) };
 }
 
-/** Selects by label, for when the names of the needed pods are unknown. */
+/** Returns a budget that protects every pod of the component, for when their names are unknown. */
 function forbidEvictions({ instance }: Release, component: string): DisruptionBudget {
   const labels = {
     "app.kubernetes.io/name": "kelp",
@@ -159,7 +165,7 @@ function forbidEvictions({ instance }: Release, component: string): DisruptionBu
   return { labels, minAvailable: "100%" };
 }
 
-/** Omits the daemons that run outside the StatefulSet. */
+/** Returns the sorted names that are pods of the StatefulSet, and omits any other daemon. */
 function selectPods(prefix: string, names: readonly (string | undefined)[]): string[] {
   const isPod = (name?: string): name is string =>
     name?.startsWith(prefix) === true && /^\d{1,5}$/.test(name.slice(prefix.length));

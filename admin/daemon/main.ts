@@ -1,4 +1,7 @@
-/** The process that serves the admin API and the dashboard. admin-port.ts starts it. */
+/**
+ * The process that serves the admin API and the dashboard. admin-port.ts starts it, and passes it
+ * each connection over IPC, so the HTTP server here never listens on a port.
+ */
 import { EventEmitter, once } from "node:events";
 import type { Socket } from "node:net";
 import { openCertificate } from "../../cluster/auth/https-certificate.ts";
@@ -10,6 +13,7 @@ import { type AdminContext, openContext } from "../api/context.ts";
 import { createAdminApp } from "../api/server.ts";
 import { type AdminSettings, CHILD_DRAIN_MS, type FromChild, type ToChild } from "./admin-port.ts";
 
+/** Emits each message from the parent process under its `type`. */
 const messages = new EventEmitter().setMaxListeners(0);
 let context: AdminContext | undefined;
 
@@ -20,7 +24,8 @@ function send(message: FromChild): void {
 async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
   const keyring = Keyring.parse("the cluster key", settings.clusterKeys, settings.tls);
-  // Under Helm, the CSI controller uses HTTPS even if an Ingress uses plain HTTP.
+  // Only the Helm chart sets KELP_DASHBOARD_HOST. The port then serves HTTPS even if it is set up
+  // for plain HTTP: an Ingress may use HTTP, but the CSI controller uses HTTPS.
   const https = settings.https ?? ("KELP_DASHBOARD_HOST" in process.env ? "cluster" : undefined);
   context = await openContext({
     ...settings,
@@ -39,7 +44,7 @@ async function serve(settings: AdminSettings): Promise<void> {
     },
   });
   const { server } = await createAdminApp(context);
-  // Node enforces the header and request timeouts only after this event.
+  // Emit the event by hand: Node enforces the header and request timeouts only after it.
   server.emit("listening");
   messages.on("connection", (_message: ToChild, socket: Socket | undefined) => {
     send({ type: "accepted" });
@@ -50,6 +55,7 @@ async function serve(settings: AdminSettings): Promise<void> {
   send({ type: "ready" });
 }
 
+/** Exits once the volume locks are released, or after CHILD_DRAIN_MS at the latest. */
 function drainAndExit(): void {
   setTimeout(() => process.exit(), CHILD_DRAIN_MS);
   void Promise.resolve(context?.volumes.drain()).finally(() => process.exit());

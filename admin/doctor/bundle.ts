@@ -3,6 +3,9 @@
  *
  * Its sources are allowlisted and hold no secrets by design. Every entry is also redacted here,
  * because logs include output that bypasses the logger, such as that of a crash (invariant N15).
+ *
+ * Redaction only matches patterns. In JSON documents it sees each string value by itself, and no
+ * property names, so a short secret would pass. Do not add a source that can hold secrets.
  */
 import { gzipSync } from "node:zlib";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -18,19 +21,24 @@ const BLOCK_SIZE = 512;
 const ROOT = "kelp-report";
 
 const PEM_BLOCK = /-----BEGIN [A-Z ]{1,40}-----[^"-]{0,16384}/g;
+/** The user name and password in a URL. */
 const URL_USER = /(:\/\/)[^\s"/]{1,256}@/g;
 /** The path and query of a webhook's URL or a presigned URL grant access. */
 const URL_PATH = /(https?:\/\/[^\s"/?#]{1,256}[/?#])[^\s"\\]{1,4096}/g;
 /** A secret-like name and its value, in JSON, a header, a query or the environment. */
 const NAMED_VALUE =
   /((?:secret|password|passphrase|token|signature|_sig|authorization|cookie|(?:api|auth|customer|private|url)[_-]?key)[\w-]{0,16}\\?["']?[=:] ?\\?["']?)(?:\\[^\n]|[^\n"\\]){1,4096}/gi;
+/** A secret after a command-line option, after "Bearer", or after the label "secret key". */
 const OPTION_VALUE =
   /(--[a-z-]{0,16}(?:secret|password|token)[a-z-]{0,16} |Bearer |secret key {2})[^\s"]{1,4096}/g;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/g;
 /** Every secret that Kelp generates is at least this long in hexadecimal, base32 or base64. */
 const MIN_TOKEN_LENGTH = 32;
 
-/** Paths and identifiers use the alphabet of base64 too, but consist of short words. */
+/**
+ * Whether `text` looks like a generated secret. Paths and identifiers use the alphabet of base64
+ * too, but consist of UUIDs and short words.
+ */
 function isRandomToken(text: string): boolean {
   if (text.length < MIN_TOKEN_LENGTH) return false;
   const words = text.replaceAll(UUID, "").split(/[+/_-]/);
@@ -64,7 +72,10 @@ export async function fetchHostFiles(keyring: Keyring, hosts: readonly NamedAgen
   return new Map(await Promise.all(fetches));
 }
 
-/** Each of `documents` becomes a JSON file. */
+/**
+ * Returns the redacted archive. Each of `documents` becomes a JSON file. A string in `hosts` is the
+ * reason why that host's files are missing.
+ */
 export function formatBundle(
   documents: Readonly<Record<string, unknown>>,
   hosts: ReadonlyMap<string, readonly HostFile[] | string>,
@@ -78,6 +89,7 @@ export function formatBundle(
     if (typeof files === "string") add("error.txt", files);
     else for (const { name, data } of files) add(name, decodeUtf8Lossy(data));
   }
+  // Two empty blocks end a tar file.
   return gzipSync(Buffer.concat([...entries, Buffer.alloc(2 * BLOCK_SIZE)]));
 }
 
@@ -94,6 +106,7 @@ function formatEntry(directory: string, name: string, text: string): Buffer {
   const mode = octal(0o600, 8);
   const owner = octal(0, 8);
   const mtime = octal(Math.floor(Date.now() / 1_000), 12);
+  // The header's offsets: name 0, mode 100, checksum 148, magic 257, directory prefix 345.
   entry.write(name, 0, 100);
   // The checksum field counts as eight spaces. It is followed by the type flag.
   entry.write(`${mode}${owner}${owner}${octal(size, 12)}${mtime}${" ".repeat(8)}0`, 100);

@@ -1,6 +1,9 @@
 /**
- * Turns a survey into findings, each with its fix. A check with a missing measurement is
- * "incomplete", never "ok". docs/reference/doctor.md lists the codes and thresholds.
+ * Turns the measurements of `kelp doctor` (see survey.ts) into findings, each with its fix. It does
+ * no I/O.
+ *
+ * A check that yields an "unchecked" finding for a missing measurement is "incomplete", never "ok".
+ * docs/reference/doctor.md lists the codes and thresholds.
  */
 import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
 import {
@@ -16,12 +19,14 @@ import { describeEndOfLife } from "../../cluster/runtime/node-support.ts";
 import type { Diagnosis, Finding } from "../view/diagnosis.ts";
 import { addressOn, type HostSurvey, LOCAL_HOST, type Survey } from "./survey.ts";
 
-/** Far below MAX_CLOCK_SKEW_MS, but far above the error of a working NTP client. */
+/**
+ * The tolerated clock offset: far below MAX_CLOCK_SKEW_MS, but far above the error of working NTP.
+ */
 const MAX_OFFSET_MS = 2_000;
 const MIN_OPEN_FILES = 8_192;
 const MIN_MEMORY_BYTES = 256 << 20;
 const MIN_FREE_BYTES = 1 << 30;
-/** An idle hard disk needs 10 to 40 ms. */
+/** The tolerated median time of a synced write. An idle hard disk needs 10 to 40 ms. */
 const MAX_SYNC_MS = 100;
 const MAX_FINDINGS = 50;
 const MAX_TEXT_LENGTH = 500;
@@ -121,6 +126,7 @@ function summarizeFindings(all: readonly Finding[], summary: string) {
   return { status, summary: summary + omitted, findings };
 }
 
+/** Yields an "unchecked" finding for each gap in the hosts' reports, to make a check incomplete. */
 function* listUnreported({ hosts, hostListError }: Survey): Generator<Finding> {
   for (const { name, report } of hosts)
     if (!report) yield unchecked(name, "no report from its agent");
@@ -154,6 +160,7 @@ function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
     : `${count} of ${formatQuantity(hosts.length, "host")} responded`;
 }
 
+/** The clock of the machine that ran the survey. All offsets are relative to it. */
 const OWN_CLOCK = { name: "this machine", offsetMs: 0, errorMs: 0, hasNtp: false };
 type NamedClock = typeof OWN_CLOCK;
 
@@ -212,6 +219,7 @@ function* checkListeners(host: HostSurvey, hosts: readonly HostSurvey[]): Genera
     const address = addressOn(host, listener.port);
     return { address, localOutcome: host.ports.get(address), ...listener };
   });
+  // An outcome is "open" or an error. It is undefined if the probe gave no result.
   const probed = listeners.filter(({ localOutcome }) => localOutcome);
   const closed = probed.filter((each) => each.localOutcome !== "open" && !each.mayBeClosed);
   // Each daemon is reported once. The reversal makes the map keep its first closed port.
@@ -221,6 +229,7 @@ function* checkListeners(host: HostSurvey, hosts: readonly HostSurvey[]): Genera
     const fix = `Read the end of log/${name}.log in Kelp's directory on ${host.name}.`;
     yield problem("PORT_CLOSED", name, text, fix);
   }
+  // In a large cluster, only some of the hosts have probed this one.
   for (const peer of hosts.filter(({ ports }) => ports.has(host.address))) {
     const blocked = probed.filter(({ address, localOutcome }) => {
       const outcome = peer.ports.get(address);
@@ -282,6 +291,9 @@ function* checkRuntime(survey: Survey, wallMs: number): Check {
   return [...versions].join(", ") || "unknown";
 }
 
+/**
+ * Yields the disks that disk encryption does not protect, and the unused ones that are not erased.
+ */
 function* listExposedDisks({ exposures }: Survey): Generator<Finding> {
   if (exposures?.error !== undefined) yield unchecked("cluster", exposures.error);
   for (const { host, disks } of exposures?.value ?? []) {
@@ -320,7 +332,10 @@ function* checkDisks(survey: Survey): Check {
   return slowestMs === undefined ? "no sync measured" : `slowest sync ${formatCount(slowestMs)} ms`;
 }
 
-/** Health warns before a credential expires, but expired credentials can take the controller down. */
+/**
+ * Checks the credentials on the hosts. A health check warns before one expires, but is not enough,
+ * because expired credentials can take the controller down.
+ */
 function* checkCertificates(survey: Survey, wallMs: number): Check {
   let count = 0;
   for (const host of survey.hosts) {
@@ -361,7 +376,8 @@ function* checkEndpoint({ cluster }: Survey): Check {
     const text = `the certificate ${describeVerifyError(verification.value)}`;
     const fix =
       "Install a valid certificate with its full chain, in your proxy or with kelp endpoint set --cert FILE --key FILE.";
-    yield /SELF_SIGNED|^UNABLE_TO_/.test(verification.value)
+    const hasUnknownIssuer = /SELF_SIGNED|^UNABLE_TO_/.test(verification.value);
+    yield hasUnknownIssuer
       ? note("ENDPOINT_UNTRUSTED", name, text, `${fix} Ignore this if you use a private CA.`)
       : problem("ENDPOINT_INVALID", name, text, fix);
   }

@@ -19,6 +19,9 @@ const SEARCH_TIMEOUT_MS = 30_000;
 /** Reports `subject`, with the command `fix`, if `text` contains an old address. */
 type Check = (subject: string, text: string | undefined, fix: string) => void;
 
+/**
+ * The places to search, by name. Each passes all of its texts that can hold addresses to `check`.
+ */
 const SOURCES: Record<string, (context: OperationContext, check: Check) => Promise<void>> = {
   async settings({ session: { client } }, check) {
     for (const { who, name, text } of await listCentralConfig(client))
@@ -75,6 +78,7 @@ export const listOldAddresses = defineOperation({
       const addresses = select(text ?? "");
       if (addresses.length > 0) outdated.push({ subject, addresses, fix });
     };
+    // A source that fails or times out is listed as unchecked, and does not fail the operation.
     const searches = Object.entries(SOURCES).map(async ([name, search]) => {
       const { error } = await attempt(context.clock, search(context, check), SEARCH_TIMEOUT_MS);
       return error === undefined ? [] : [`${name}: ${error}`];
@@ -105,6 +109,7 @@ export function createOldAddressFilter(moves: readonly AddressChange[]) {
   };
 }
 
+/** Whether two IP addresses or CIDR ranges overlap. Returns false if either text is not one. */
 function overlaps(left: string, right: string): boolean {
   const first = parseIpRange(left);
   const second = parseIpRange(right);

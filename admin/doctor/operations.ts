@@ -18,7 +18,10 @@ import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "./survey.
 
 const MAX_BUNDLED_EVENTS = 2_000;
 
-/** It takes no input, so a caller cannot choose the addresses to probe (invariant N15). */
+/**
+ * Collects the measurements for `diagnose`. Do not add an input: a caller must not be able to
+ * choose the addresses to probe (invariant N15).
+ */
 export const surveyCluster = defineOperation({
   name: "diagnosis.get",
   summary: "Check clocks, ports, limits, disks, certificates and backups",
@@ -73,6 +76,7 @@ export const readBundleState = defineOperation({
     };
     const entries = Object.entries(sources).map(async ([name, source]) => {
       const result = await attempt(context.clock, source);
+      // A source that failed appears in the bundle as `{ error }`.
       return [name, result.value ?? result] as const;
     });
     return Object.fromEntries(await Promise.all(entries));
@@ -81,7 +85,8 @@ export const readBundleState = defineOperation({
 });
 
 async function listHosts({ session: { client } }: OperationContext): Promise<NamedAgent[]> {
-  // The agent of `kelp up` registers once for each simulated host.
+  // The agent of a joined host has the host's name as its UUID. That of `kelp up` registers once
+  // for each simulated host, with one UUID, and is listed once as LOCAL_HOST.
   const agents = new Map<string, NamedAgent>();
   for (const [name, { uuid, address }] of await readAgents(client)) {
     agents.set(uuid, { name: name === uuid ? name : LOCAL_HOST, uuid, address });
@@ -94,7 +99,11 @@ async function readHealth(context: OperationContext) {
   return health;
 }
 
-/** Snapshots that are on but fail raise the health check SNAPSHOT_STALE. */
+/**
+ * Returns whether snapshots of the znode tree are configured, or "external" if the coordinator is
+ * Apache ZooKeeper. It does not check that they succeed, which the health check SNAPSHOT_STALE
+ * does.
+ */
 async function readSnapshotState(context: OperationContext) {
   const central = await listCentralConfig(context.session.client);
   const settings = resolveSettings(controllerConfig, central, "controller");

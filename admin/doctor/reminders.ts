@@ -26,10 +26,12 @@ export const listReminders = defineOperation({
   input: {},
   output: json.array(json.object({ code: text, text, command: text })),
   async run({ session: { client, keyring } }) {
-    // Only the agent of `kelp up` has a UUID other than its host's name.
+    // A cluster that `kelp up` runs gets no reminders. Only its agent has a UUID other than its
+    // host's name.
     const agents = await readRegistrations(client, "agent");
     if ([...agents].some(([name, { uuid }]) => name !== uuid)) return [];
     const saved = await readNode(client, SAVED_KEY_PATH);
+    // With "discard", a damaged list counts as empty. Nothing is deleted.
     const destinations = await readDestinations({ client, keyring }, "discard");
     const isDone = {
       KEY_UNSAVED: saved && equalBytes(saved.data, keyIdOf(keyring)),
@@ -41,6 +43,10 @@ export const listReminders = defineOperation({
   audit: "read-only",
 });
 
+/**
+ * Throws unless `copy` is the current cluster key. Otherwise it records that this key is saved,
+ * which ends the reminder KEY_UNSAVED until the key is rotated.
+ */
 export const checkClusterKey = defineOperation({
   name: "cluster-key.check",
   summary: "Check a saved copy of the cluster key",

@@ -41,7 +41,10 @@ export interface HostSurvey extends NamedAgent {
   report?: HostReport;
   /** Read by the command itself, if the agent of its own host is down. */
   credentials?: readonly CredentialSample[];
-  /** The outcomes of this host's connection attempts, by address. */
+  /**
+   * The outcomes of this host's connection attempts, by address: "open", an error, or undefined if
+   * there is no result.
+   */
   readonly ports: Map<string, string | undefined>;
 }
 
@@ -72,6 +75,7 @@ function listProbedAddresses(host: HostSurvey): string[] {
   return host.report.listeners.map(({ port }) => addressOn(host, port));
 }
 
+/** A host that fails to report gets an `error`, and does not fail the survey. */
 export async function surveyHosts(
   access: AgentAccess,
   agents: readonly NamedAgent[],
@@ -80,7 +84,7 @@ export async function surveyHosts(
   const { clock } = access.machine;
   const hosts = agents.map((agent): HostSurvey => ({ ...agent, ports: new Map() }));
   const inspect = async (host: HostSurvey): Promise<void> => {
-    // The first round trip includes the handshake.
+    // Measure the clock twice and keep the second result, because the first includes the handshake.
     for (let round = 0; round < 2; round++) {
       const sentMs = clock.nowMs();
       const response = await request(host, { type: "queryClock" }, STEP_TIMEOUT_MS);
@@ -99,6 +103,7 @@ export async function surveyHosts(
     const message = { type: "probePorts", addresses: all.slice(0, MAX_PORT_PROBES) } as const;
     const response = await request(host, message, REQUEST_TIMEOUT_MS).catch(() => undefined);
     const outcomes = response?.type === "portOutcomes" ? response.outcomes : [];
+    // Addresses beyond MAX_PORT_PROBES were not sent, and so get no result.
     for (const [at, address] of all.entries()) host.ports.set(address, outcomes[at]);
   };
   try {

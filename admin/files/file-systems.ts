@@ -1,4 +1,9 @@
-/** Operations on file systems. */
+/**
+ * Operations on the file systems that Kelp exports over NFS.
+ *
+ * A *provisioner* is an API user, such as the CSI driver, that is restricted to its own file
+ * systems. Each file system is exported by one *group* of NFS servers, of which one is active.
+ */
 
 import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
@@ -116,7 +121,10 @@ export const revokeFileSystem = defineOperation({
   audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
 });
 
-/** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */
+/**
+ * Starts a removal. The caller passes the returned record to `finishRemoval`. Repeating the
+ * operation resumes an interrupted removal.
+ */
 export const removeFileSystem = defineOperation({
   name: "fs.remove",
   summary: "Start removing a file system with all its files and snapshots",
@@ -128,6 +136,8 @@ export const removeFileSystem = defineOperation({
     await fileSystems.checkNotCopied(await fileSystems.require(name));
     const loss = `removing file system ${name} deletes all its files and snapshots, even if it is mounted`;
     const outage = `removing file system ${name} breaks its mounts, and its files expire with its history`;
+    // The callback gets the new record. A file system that keeps its history is only renamed, and
+    // does not have `isRemoving`.
     return await fileSystems.startRemoval(name, ({ isRemoving }) =>
       context.caller.confirm?.(isRemoving ? loss : outage),
     );
@@ -135,6 +145,7 @@ export const removeFileSystem = defineOperation({
   audit: ({ name }) => `removed file system ${name}`,
 });
 
+/** Runs `produce`, which may change the catalog, and returns the API's view of its record. */
 export async function describeResult(
   context: OperationContext,
   produce: (fileSystems: FileSystems) => Promise<FileSystemRecord>,
@@ -144,7 +155,10 @@ export async function describeResult(
   return await describe(await produce(fileSystems));
 }
 
-/** The returned function reads the servers once, however many file systems it describes. */
+/**
+ * Returns a function that builds the API's view of a file system. The servers and each group are
+ * read only once, however many file systems it describes.
+ */
 async function createDescriber(context: Pick<OperationContext, "session">) {
   const connection = await openConnection(context);
   const servers = await readRegistrations(context.session.client, "nfs");

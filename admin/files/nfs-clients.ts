@@ -1,4 +1,8 @@
-/** Operations on the NFSv4 clients of file systems. Each group's active server executes them. */
+/**
+ * Operations that list and evict the NFSv4 clients of file systems. Each file system is exported by
+ * a *group* of NFS servers. Only the group's active server knows the clients, so the operations
+ * send their requests to it.
+ */
 import { formatQuantity, truncate } from "../../cluster/base/format.ts";
 import { errorWithHint, isOperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
@@ -54,6 +58,7 @@ export const evictNfsClient = defineOperation({
       `evicting client ${id} releases its locks, and can lose the writes that it has cached`,
     );
     const records = await (await openFileSystems(context)).fileSystems.list();
+    // The ID does not tell which group has the client, so ask all of them.
     const { clients, problems } = await askServers(context, records, { type: "evict", id });
     if (clients[0] !== undefined) return clients[0];
     const hint = "Run kelp fs clients to see the current clients.";
@@ -66,7 +71,10 @@ export const evictNfsClient = defineOperation({
     `evicted NFS client ${id} at ${address} with ${formatQuantity(lockCount, "lock")}`,
 });
 
-/** Sends the request to the groups that export `records`, and merges the responses. */
+/**
+ * Sends the request to the groups that export `records`, and merges the responses. A group that
+ * fails or does not respond adds an entry to `problems`, and does not fail the call.
+ */
 async function askServers(
   { session: { client, machine, timeoutMs = RESPONSE_TIMEOUT_MS } }: OperationContext,
   records: readonly FileSystemRecord[],
@@ -127,7 +135,10 @@ function describeClient(
   };
 }
 
-/** Clients choose their names and paths. Format characters could reorder the text around them. */
+/**
+ * Truncates text that a client has chosen, such as its name or a path, and replaces control and
+ * format characters. Those could reorder the surrounding text on the operator's screen.
+ */
 function toPrintable(text: string): string {
   return truncate(text, MAX_LISTED_PATH_SIZE).replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, "?");
 }

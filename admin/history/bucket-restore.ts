@@ -1,4 +1,10 @@
-/** Chooses, creates or revives the destination of a bucket's restore, and runs the restore. */
+/**
+ * Restores objects from a bucket's history, or from a backup. This file chooses the destination,
+ * asks for confirmation and checks space and quotas. gateway/history/restore.ts writes the keys.
+ *
+ * The destination is called `target` once it is a bucket. It can be a live bucket, a new one, or
+ * the deleted source, which is then "revived": brought back under its name and ID.
+ */
 import { posix } from "node:path";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { sleep } from "../../cluster/base/clock.ts";
@@ -37,7 +43,10 @@ import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./prov
 import { beginRestore } from "./unfinished-restores.ts";
 import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
 
-/** The first write waits this long, so that an OSD whose clock lags dates it after the undo time. */
+/**
+ * The pause between reading the undo time and the first write. It makes an OSD whose clock lags
+ * date that write after the undo time.
+ */
 const UNDO_GAP_MS = 500;
 /** For the progress, restoring a key counts like copying this much data. */
 const KEY_COST_BYTES = 32 << 10;
@@ -54,7 +63,7 @@ interface BackupOrigin extends Pick<RestoreRequest, "source" | "atMs" | "listExt
 }
 
 type Gateway = Awaited<ReturnType<typeof openGateway>>;
-/** Its `target` can be deleted, or undefined if the destination must be created. */
+/** A request whose `target` may still be deleted, or undefined if it must be created. */
 type PlannedRequest = Omit<RestoreRequest, "onKey" | "onData">;
 
 /** A confirmed restore that has changed nothing yet. */
@@ -109,12 +118,14 @@ async function planRestore(
   const past = backup ?? (await findSource(visible, input));
   const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
   const target = await findDestination(visible, past.source, input);
-  // The admin API's session is long-lived, so its own copy of the users is stale.
+  // Read the owner afresh: the admin API's session is long-lived, so its copy of the users is
+  // stale.
   const owner = await findUser(context, (target ?? past.source).owner);
 
   // The source has no owner if its owner in the backup no longer exists.
   const sourceOwner = past.source.owner || `${backup?.savedOwner} (removed)`;
-  // Every write is bound to the ID of `target`, or of the bucket that this restore creates.
+  // The warning is about this `target`, and stays valid if its name changes hands: every write is
+  // bound to the ID of `target`, or of the bucket that this restore creates.
   const handover = describeHandover(
     { target: `s3://${input.name}`, owner: sourceOwner },
     { target: `s3://${destination.name}`, owner: target?.owner },
@@ -126,13 +137,14 @@ async function planRestore(
   const usedBuckets = backup === undefined ? [past.source, target] : [target];
   const request = {
     ...input,
+    // This must follow `input`: the `atMs` of a version or a backup replaces the requested one.
     ...past,
     ...createAdmission(context, visible, usedBuckets),
     signal: context.caller.signal,
     target,
     targetPath: destination.path,
   };
-  const total = await survey(gateway, request);
+  const total = await surveyKeys(gateway, request);
   return { context, visible, gateway, input, backup, destination, owner, request, total };
 }
 
@@ -153,7 +165,10 @@ async function admitRestore(planned: PlannedRestore): Promise<void> {
   await beginRestore(context, restore, { usedMs: request.atMs, expiresMs });
 }
 
-/** Returns the time to restore to for an undo, or undefined if the destination keeps no history. */
+/**
+ * Creates or revives the destination, and restores the keys. Returns the time to restore to for an
+ * undo, or undefined if the destination keeps no history.
+ */
 async function writeRestore(
   planned: PlannedRestore,
   hooks: Pick<RestoreRequest, "onKey" | "onData">,
@@ -184,6 +199,10 @@ function tallyKeys({ context, total }: PlannedRestore, isDryRun: boolean) {
   return createTally(context, isDryRun, toFraction);
 }
 
+/**
+ * Returns the gateway's storage layer for a restore. Its `users.byId` does not look users up: it
+ * returns `owner` for every ID but the caller's own.
+ */
 async function openGateway(context: OperationContext, owner: User | undefined) {
   const { account, userId } = context.caller;
   const byId = (id: string): User | undefined => {
@@ -195,7 +214,8 @@ async function openGateway(context: OperationContext, owner: User | undefined) {
   return { ...storage, users: { byId } };
 }
 
-async function survey(gateway: Gateway, request: PlannedRequest) {
+/** Counts the keys to compare and their size. Throws if a key is invalid in the destination. */
+async function surveyKeys(gateway: Gateway, request: PlannedRequest) {
   const restore = new BucketRestore(gateway, { ...request, onKey() {} });
   const keyCount = await restore.survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
@@ -231,7 +251,10 @@ async function ensureDestination(
   return { source: created ?? request.source, target };
 }
 
-/** Charges a restore to its user's rate limits, and ends it if a bucket gets another owner. */
+/**
+ * Returns hooks that charge a restore to its user's rate limits, and end it if one of the `used`
+ * buckets gets another owner. A caller without an account, such as the CLI, gets no hooks.
+ */
 function createAdmission(
   { caller: { account, signal } }: OperationContext,
   { store }: VisibleBuckets,
@@ -252,7 +275,10 @@ function createAdmission(
   };
 }
 
-/** Adds up the copies of a dry run. With `prefix`, the keys below it can be offered as parts. */
+/**
+ * Adds up the space for the copies of a dry run. With `prefix`, it also samples the keys below that
+ * prefix, so that a refusal can suggest a part that fits.
+ */
 export function tallyCopies({ pool }: DataPool, prefix?: string) {
   const demand = new Demand();
   const onCopy: NonNullable<RestoreRequest["onCopy"]> = (key, { data, summary }) => {
@@ -263,7 +289,10 @@ export function tallyCopies({ pool }: DataPool, prefix?: string) {
   return { demand, onCopy };
 }
 
-/** Until a dry run has read the versions, they could belong to the pool of any storage class. */
+/**
+ * Returns an upper bound of the space for copying `bytes`. It names every S3 data pool, because
+ * only a dry run finds the storage classes of the versions.
+ */
 export async function boundCopies(context: OperationContext, bytes: number) {
   const pools = [...(await context.map()).poolSettings.values()].flatMap(({ name, application }) =>
     application === "s3" && name !== GATEWAY_POOL_NAMES.index ? name : [],
@@ -271,6 +300,9 @@ export async function boundCopies(context: OperationContext, bytes: number) {
   return { bytes, pools: [GATEWAY_POOL_NAMES.data, ...pools] };
 }
 
+/**
+ * Throws if the growth that a finished dry run has measured exceeds the user's or bucket's quota.
+ */
 async function checkQuotas(
   { buckets }: HistoryStore,
   owner: User | undefined,
@@ -295,7 +327,12 @@ async function checkQuotas(
     await check(`bucket ${target.name}`, getBucketQuota(target), () => buckets.usage(target));
 }
 
-/** Asks before objects are restored under settings that an intruder may have made (invariant H18). */
+/**
+ * Asks before objects are restored under settings that an intruder may have made (invariant H18).
+ * It lists the changes since `input.atMs`, or since `atMs` if that is 0.
+ *
+ * `input.confirm` is called even without warnings, because callers wrap it to add their own.
+ */
 export async function confirmExposure(
   context: OperationContext,
   input: Pick<RestoreInput, "atMs" | "confirm">,
@@ -310,6 +347,10 @@ export async function confirmExposure(
   input.confirm?.(...(changes.length > 0 ? [EXPOSURE_WARNING, ...changes] : []));
 }
 
+/**
+ * Returns the counts and items for a restore's report, and the hooks that update them and show the
+ * progress.
+ */
 export function createTally(
   { caller: { progress }, clock }: OperationContext,
   isDryRun: boolean,
@@ -346,12 +387,14 @@ export function createTally(
   return { counts, items, onKey, onData };
 }
 
+/** Finds the bucket that had the path at the requested time. Throws if the path was empty then. */
 async function findSource(visible: VisibleBuckets, input: RestoreInput) {
   const { versionId, path, atMs, deletesNewer, to } = input;
   if (versionId !== undefined) return await visible.findVersion(input, versionId);
   const past = await visible.findAt(input, atMs);
   if (!past.isEmpty) return past;
-  // Undoing a restore can empty a path, but a mistyped source must not empty the destination.
+  // Allow an empty path only in place, and only if it has changes: undoing a restore can empty a
+  // path, but a mistyped source must not empty the destination.
   if (deletesNewer && !to) {
     const hasChanges = await hasAny(listChanges(past.source, rangeOfPath(path)));
     if (hasChanges) return past;
@@ -360,6 +403,9 @@ async function findSource(visible: VisibleBuckets, input: RestoreInput) {
   throw errorWithHint("NOT_FOUND", problem, PATH_HINT);
 }
 
+/**
+ * As with `cp`, a prefix is restored to a prefix, and a key that goes to a prefix keeps its name.
+ */
 function findDestinationPath({ path, to }: Selection): string {
   if (to === undefined) return path;
   if (isPrefix(path) === isPrefix(to.path)) return to.path;
@@ -367,12 +413,17 @@ function findDestinationPath({ path, to }: Selection): string {
   return to.path + posix.basename(path);
 }
 
-/** Returns the deleted source if it must be revived, and undefined if a bucket must be created. */
+/**
+ * Returns the live destination, the deleted source if it must be revived, or undefined if a bucket
+ * must be created. Throws if the caller may not restore to that name (invariant H13).
+ */
 async function findDestination(visible: VisibleBuckets, source: Bucket, input: RestoreInput) {
   const { name } = input.to ?? input;
   const wanted = parseBucketName(name);
   const live = await visible.findHolder(wanted);
   if (live !== undefined) {
+    // Unless the caller has named the destination, it must belong to the source's owner. That holds
+    // even for an admin, who can see every bucket.
     const mayReceive = input.to ? visible.has(live) : live.owner === source.owner;
     if (mayReceive) return live;
     const problem = `bucket ${name} now belongs to another user`;
@@ -384,6 +435,7 @@ async function findDestination(visible: VisibleBuckets, source: Bucket, input: R
   return undefined;
 }
 
+/** Creates a private bucket with the source's owner and history period. */
 async function createLike(
   visible: VisibleBuckets,
   source: Bucket,

@@ -11,7 +11,7 @@ import type { HistoryTarget } from "./provider.ts";
 import type { VisibleBuckets } from "./visible-buckets.ts";
 
 const MAX_SCANNED_CHANGES = 10_000;
-/** Each shard takes a request, even if it has no changes. */
+/** Also limits the requests, because each index shard takes one even if it has no changes. */
 const MAX_SCANNED_PAGES = 100;
 /** A folder's changes that follow each other within this time are undone together. */
 const BURST_GAP_MS = 10_000;
@@ -21,6 +21,7 @@ interface Change {
   readonly atMs: number;
 }
 
+/** Returns the times to restore to, newest first. Each precedes one burst of changes. */
 export async function readBucketTimeline(
   visible: Pick<VisibleBuckets, "require" | "has">,
   target: HistoryTarget,
@@ -42,6 +43,8 @@ export async function readBucketTimeline(
     for (const { key, change } of items) {
       const { atMs, version, wasCurrent } = change;
       const replacedObject = wasCurrent && version !== undefined && !version.isDeleteMarker;
+      // `sinceMs` is the start of the shard's complete history. The state before a change is that
+      // of `atMs - 1`.
       const isRestorable = atMs > sinceMs && atMs <= nowMs && visible.has(bucket, atMs - 1);
       if (replacedObject && isRestorable) changes.push({ key, atMs });
     }
@@ -55,6 +58,7 @@ async function* scan(buckets: readonly Bucket[], path: string) {
     for await (const page of listChangePages(bucket, rangeOfPath(path))) yield { bucket, ...page };
 }
 
+/** Changes that followed each other closely, and are offered as one restore point. */
 interface Burst {
   readonly first: Change;
   readonly keys: Set<string>;

@@ -1,4 +1,9 @@
-/** The history of buckets. */
+/**
+ * The history operations for buckets (see provider.ts).
+ *
+ * Each shard of a bucket's index keeps an undo log for its keys. An entry, called a "change", has
+ * the time of a write and the version that it replaced or removed (invariant H2).
+ */
 import { retainedVersionOf } from "../../client/class/bucket-index/history-class.ts";
 import {
   positionAfterKey,
@@ -24,7 +29,7 @@ import { type HistoryEntry, type HistoryProvider, toProblem } from "./provider.t
 import { hasAny, openVisibleBuckets, type VisibleBuckets } from "./visible-buckets.ts";
 
 const PAGE_ENTRIES = 100;
-/** A listing discards the rest of a page when it reaches a folder. */
+/** `listFolder` reads small pages, because it discards the rest of one at each subfolder. */
 const SEEK_PAGE_SIZE = 16;
 
 export async function openBucketHistory(context: OperationContext): Promise<HistoryProvider> {
@@ -52,7 +57,8 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
         if (periodMs < current.periodMs) confirm();
         return { periodMs };
       });
-      // The expiry job applies any other period, because it does not trust the clock (invariant H1).
+      // Turning history off erases it at once, except what a running backup or restore holds. Any
+      // other period is left to the expiry job, which allows for wrong clocks (invariant H1).
       if (periodMs === 0)
         await purgeHistory(bucket, "", historyPolicyOf(changed)?.heldFromMs, signal);
     },
@@ -77,14 +83,18 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
         await purgeHistory(bucket, path, endMs, signal).catch(explainLostShard);
         const { deletedAtMs = Infinity } = readHistory(bucket);
         if (path !== "" || deletedAtMs > untilMs) continue;
-        // Only a deleted bucket loses its period. It may have been revived meanwhile.
+        // The purge covers the bucket's deletion, so let the bucket expire, with a period of 0.
+        // Check again that it is deleted: it may have been brought back meanwhile.
         await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));
       }
     },
   };
 }
 
-/** The index reports a lost shard only for a live bucket, since a deleted one may have expired. */
+/**
+ * Rethrows an error, with advice if an index shard is lost. The index reports that only for a live
+ * bucket, since the shards of a deleted one may have expired.
+ */
 function explainLostShard(error: unknown): never {
   if (!isIndexError(error, "GONE")) throw error;
   throw errorWithHint("IO", `cannot read the history: ${error.message}`, "Run kelp check.", error);
@@ -99,6 +109,7 @@ export async function* listBucketSubjects(visible: VisibleBuckets, name?: string
   }
 }
 
+/** Returns the history's size, and the time from which it is complete in every shard. */
 async function measureHistory(store: HistoryStore, bucket: Bucket) {
   const { wallMs } = await readIndexTime(store, bucket);
   const subject = { sinceMs: 0, bytes: 0 };
@@ -121,7 +132,10 @@ async function measurePurge(store: HistoryStore, bucket: Bucket, path: string, u
   return { fromMs, bytes };
 }
 
-/** Yields the states of the keys that have changed. */
+/**
+ * Yields the successive states of each key that has changes, oldest first. A change describes the
+ * state that it ended, so the last state of each key is read from the current index.
+ */
 async function* listStates(bucket: Bucket, prefix: string, sinceMs: number) {
   // The state that began with the last change. Its end and its version are not known yet.
   let last: HistoryEntry | undefined;
@@ -148,11 +162,13 @@ async function withCurrentVersion(bucket: Bucket, entry: HistoryEntry): Promise<
   return { ...entry, ...describeVersion(page?.items[0]?.version) };
 }
 
+/** Returns no fields if the key had no object. */
 function describeVersion(version: IndexedVersion | undefined) {
   if (version === undefined || version.isDeleteMarker) return {};
   return { size: version.summary.size, versionId: formatVersionId(version) };
 }
 
+/** Lists one page of a folder's objects and subfolders at `atMs`. `next` is the next `after`. */
 async function listFolder(bucket: Bucket, folder: string, atMs: number, after = "") {
   checkKeySize(after);
   const seekPast = (key: string) =>

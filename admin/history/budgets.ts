@@ -1,6 +1,10 @@
 /**
- * Measures the history of each volume or file system, and compares it with its budget (invariant
- * H19). The snapshot jobs only read the saved result, so a slow measurement never delays them.
+ * Measures the history of each "subject", a volume or file system, and compares it with its budget
+ * (invariant H19).
+ *
+ * A budget is a size in bytes. A subject that exceeds it gets snapshots less often: its interval is
+ * doubled one or more times. No history is deleted. The snapshot jobs only read the saved result
+ * (see usage.ts), so a slow measurement never delays them.
  */
 import { isDeepStrictEqual } from "node:util";
 import { yieldTurn } from "../../cluster/base/clock.ts";
@@ -22,13 +26,17 @@ import {
   type TotalUsage,
 } from "./usage.ts";
 
+/** The default budget of a subject without a size limit is at least this share of its pool. */
 const POOL_SHARE = 0.1;
-/** Each excess of this share of the budget doubles the interval. It is also the hysteresis. */
+/** The interval doubles for each started share of this size by which history exceeds the budget. */
 const STEP_SHARE = 0.1;
 const MAX_DOUBLINGS = 7;
-/** After a measurement, all subjects wait for this multiple of its duration. */
+/** After a measurement, the next one waits for this multiple of its duration. */
 const PAUSE_FACTOR = 10;
-/** The measured subject waits for this multiple, unless its snapshots change. */
+/**
+ * The same subject is measured again after this multiple, within limits, or once its fingerprint
+ * changes.
+ */
 const REPEAT_FACTOR = 1_000;
 const IDLE_REPEAT_MS = 6 * HOUR_MS;
 const REVIEWS_PER_TURN = 200;
@@ -37,7 +45,9 @@ type ReadPool = ScheduledKind["readPool"];
 
 interface Entry {
   subject: ScheduledSubject;
+  /** The contents of the subject's znode. */
   saved: SavedUsage | undefined;
+  /** The latest measurement, which the next `review` saves. */
   measured: SavedUsage["measured"];
   /** The next measurement is due at this time, or once the subject has another fingerprint. */
   dueMs: number;
@@ -85,6 +95,10 @@ export class HistoryBudgets {
     this.#total = total;
   }
 
+  /**
+   * Measures one subject that is due, and sets `pauseMs`. It knows only the subjects that `review`
+   * has seen. A failed measurement is logged, and keeps the previous result.
+   */
   async measureNext(measure: HistoryAdapter["measure"], signal: AbortSignal) {
     const { clock } = this.#client;
     const startMs = clock.nowMs();
@@ -107,7 +121,7 @@ export class HistoryBudgets {
     const repeatMs = Math.min(Math.max(MINUTE_MS, REPEAT_FACTOR * durationMs), intervalMs);
     entry.dueMs = clock.nowMs() + (sizes && subject.isIdle ? IDLE_REPEAT_MS : repeatMs);
     entry.fingerprint = subject.fingerprint;
-    // Saving even an unchanged total replaces a damaged record.
+    // Make the next review save the total even if it is unchanged, which replaces a damaged record.
     this.#total = undefined;
     this.pauseMs = Math.min(PAUSE_FACTOR * durationMs, HOUR_MS);
   }
@@ -120,6 +134,7 @@ export class HistoryBudgets {
   }
 }
 
+/** Returns the usage to save. Without a recent measurement or a budget, nothing is slowed. */
 function applyBudget(entry: Entry, pools: Map<PoolId, ReturnType<ReadPool>>, wallMs: number) {
   const { subject, saved } = entry;
   const measured = isFresh(entry.measured, wallMs) ? entry.measured : undefined;
@@ -154,7 +169,11 @@ function countDoublings(bytes: number, budgetBytes: number, saved: SavedUsage | 
   return wasOver && steps === 0 ? 1 : 0;
 }
 
-/** A default falls only after a period, because an API key can lower its inputs (invariant H20). */
+/**
+ * Returns the default budget to use, given the newly computed `bytes`. It rises at once, but falls
+ * only after a whole period, to the highest value computed in that time. Otherwise a stolen API key
+ * could slow the snapshots by lowering the default's inputs (invariant H20).
+ */
 function holdDefault({ subject, saved }: Entry, bytes: number | undefined, wallMs: number) {
   const { defaultBytes, hold } = saved ?? {};
   if (bytes === undefined) return { defaultBytes, hold };
@@ -168,7 +187,7 @@ function holdDefault({ subject, saved }: Entry, bytes: number | undefined, wallM
 function describeExcess(kind: HistoryKind, subject: ScheduledSubject, usage: SavedUsage): string {
   const { measured, budgetBytes = 0 } = usage;
   const interval = formatDuration(computeCurrentInterval(subject.periodMs, usage));
-  // A power of two keeps the text the same from one measurement to the next.
+  // Suggest a power of two, which keeps the text the same from one measurement to the next.
   const enough = formatBytes(2 ** Math.ceil(Math.log2(1.5 * (measured?.bytes ?? 0))));
   const command = `kelp ${kind} set ${subject.name} --history-budget ${enough.replace(" ", "")}`;
   return `${kind}:${subject.name} has exceeded its budget of ${formatBytes(budgetBytes)}, and now gets a snapshot every ${interval}. To allow more, run "${command}".`;

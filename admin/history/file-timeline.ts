@@ -1,4 +1,9 @@
-/** The snapshots in a file system's history. Their names are `_KIND-TIME`, by the OSDs' clock. */
+/**
+ * The snapshots in a file system's history, called "points", and the job that takes and drops them.
+ *
+ * Their names are `_KIND-TIME`, by the OSDs' clock. KIND is "auto" for a scheduled snapshot, "undo"
+ * for the state before a restore, and "last" for the state at the file system's removal.
+ */
 import type { ConnectionOptions } from "../../client/service-connection.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
@@ -15,7 +20,10 @@ import type { HistoryAdapter, RunInput, ScheduledSubject } from "./scheduler.ts"
 import { planHistory } from "./timeline.ts";
 import { listUnfinishedRestores } from "./unfinished-restores.ts";
 
-/** Older snapshots of restores are thinned, so that they leave room for scheduled ones. */
+/**
+ * Only the newest "undo" and "last" snapshots are exempt from thinning (see timeline.ts), so that
+ * they leave room for scheduled ones.
+ */
 const MAX_UNDO_POINTS = 64;
 
 export type FileTimeline = Awaited<ReturnType<typeof openTimeline>>;
@@ -23,9 +31,13 @@ export type FileTimeline = Awaited<ReturnType<typeof openTimeline>>;
 export const nameSnapshot = (kind: "auto" | "undo" | "last", atMs: number) =>
   `_${kind}-${new Date(atMs).toISOString().replaceAll(":", ".")}`;
 
+/** Returns the time whose state a history snapshot shows. */
 export function dateSnapshot({ name, createdMs }: Snapshot): number {
-  const namedMs = Date.parse(name.slice("_auto-".length).replace(".", ":").replace(".", ":"));
-  // A request can be delayed, but a removed file system no longer changes.
+  // Every kind has four letters. The first two dots stand for the colons of the time.
+  const isoTime = name.slice("_auto-".length).replace(".", ":").replace(".", ":");
+  const namedMs = Date.parse(isoTime);
+  // A delayed request takes its snapshot after the time in the name. That does not matter for a
+  // removed file system, which no longer changes.
   return name.startsWith("_last") ? namedMs : Math.max(namedMs, createdMs);
 }
 
@@ -34,6 +46,10 @@ interface TimelineSession {
   readonly machine: RandomSource;
 }
 
+/**
+ * Reads a file system's snapshots. `points` has those of the history, and `all` also the users' and
+ * the backups'. `take` and `drop` go through the active NFS server, and update neither list.
+ */
 export async function openTimeline(
   { client, machine }: TimelineSession,
   fileSystems: FileSystems,
@@ -49,7 +65,8 @@ export async function openTimeline(
     isScheduled: !exempt.includes(each),
     snapshot: each as Snapshot | undefined,
   }));
-  // A removal needs no server, so its snapshot is taken only when it is needed.
+  // A removal needs no server, and so takes no snapshot. Add its point without one;
+  // `ensureSnapshot` in file-systems.ts takes it when it is needed.
   if (removedAtMs && snapshots.at(-1)?.name !== nameSnapshot("last", removedAtMs))
     points.push({ atMs: removedAtMs, isScheduled: false, snapshot: undefined });
   const send = async (request: SnapshotRequest) => {
@@ -72,13 +89,17 @@ export async function openTimeline(
   return { record, source, all, periodMs, removedAtMs, points, send, take, drop };
 }
 
+/** Whether the file system has had no change since the snapshot. False without a snapshot. */
 export async function isUnchangedSince({ source }: FileTimeline, snapshot: Snapshot | undefined) {
   if (snapshot === undefined) return false;
   const firstChange = await listChangedShards(source, snapshot).next();
   return firstChange.done === true;
 }
 
-/** Measures what a purge frees. That takes a scan if it keeps snapshots, such as the named ones. */
+/**
+ * Measures what a purge frees. `isKept` selects the snapshots that stay, by default those of users.
+ * If any stay, this takes a scan. Without `isKept`, a removed file system counts in full.
+ */
 export async function measureFileHistory(
   fileSystems: FileSystems,
   record: FileSystemRecord,
@@ -113,6 +134,10 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
   return { connection, maintain, measure };
 }
 
+/**
+ * Drops expired snapshots, erases a removed file system whose history has expired, and takes a
+ * snapshot if one is due. Returns a span only if the data is unchanged since the last snapshot.
+ */
 async function maintainFileSystem(
   session: TimelineSession,
   fileSystems: FileSystems,
@@ -121,7 +146,7 @@ async function maintainFileSystem(
 ): Promise<IdleSpan | undefined> {
   const record = await fileSystems.catalog.find(subject);
   if (!record?.isInitialized || record.isCloning || record.isRemoving) return undefined;
-  // The timeline must show every change up to this time.
+  // Read the time before the timeline, which must show every change up to that time.
   const time = await fileSystems.catalog.readTime();
   const timeline = await openTimeline(session, fileSystems, record);
   const { isDue, dropped: expired } = planHistory(timeline, { time, ...input });
@@ -136,6 +161,7 @@ async function maintainFileSystem(
   for (const point of dropped) {
     signal.throwIfAborted();
     await timeline.drop(point).catch((error: unknown) => {
+      // A later run drops a snapshot that is busy now.
       if (!isOperationError(error, "BUSY")) throw error;
     });
   }
@@ -152,7 +178,10 @@ async function maintainFileSystem(
   return undefined;
 }
 
-/** Returns the unfinished restores from a file system, unless its history has been turned off. */
+/**
+ * Returns the unfinished restores from a file system. Returns none, and so protects no snapshot, if
+ * its history has been turned off or the list of restores is damaged.
+ */
 async function listOwnRestores(client: ZooKeeperClient, record: FileSystemRecord) {
   if (!record.historyMs) return [];
   const restores = (await listUnfinishedRestores(client)) ?? [];

@@ -1,9 +1,10 @@
-/** The warning before a restore gives data to another owner (invariant H22). */
+/** Warns before a "handover": a restore that gives data to another owner (invariant H22). */
 
+/** `isUnseenHandover` recognizes the warning by this text. */
 const PREFIX = "this gives data of ";
 
 export interface OwnedTarget {
-  /** A target without its path. */
+  /** The bucket, volume or file system, for example `s3://photos` or `fs:home`. */
   readonly target: string;
   /** A user ID. Undefined for a volume or file system that has no provisioner. */
   readonly owner: string | undefined;
@@ -19,8 +20,8 @@ export function describeHandover(source: OwnedTarget, destination: OwnedTarget):
 }
 
 /**
- * Whether a confirmation was given without this warning. Another user can create or replace the
- * destination between the question and the answer.
+ * Whether `warning` is a handover that was not among the warnings that the user has confirmed.
+ * Another user can create or replace the destination between the question and the answer.
  */
 export function isUnseenHandover(warning: string, shownWarnings: string | undefined): boolean {
   // A script that confirms in advance has seen no warnings, and accepts all of them.

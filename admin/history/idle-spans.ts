@@ -1,8 +1,9 @@
 /**
- * Records how long the data stayed equal to each snapshot, which tells an idle volume or file
- * system from one whose snapshots were skipped (invariant H15).
+ * Records how long the data stayed equal to each snapshot: its "idle span". A restore uses that to
+ * tell an idle volume or file system from one whose snapshots were skipped (invariant H15).
  *
- * Each subject has a znode. Its catalog record is unsuitable, because repairs rely on its revision.
+ * Each volume or file system has a znode for this. Its catalog record is not used, because repairs
+ * rely on that record's revision.
  */
 import { HISTORY_IDLE_PATH } from "../../cluster/coordination/paths.ts";
 import { encode, map, record, tryDecode, u53 } from "../../cluster/wire/codec.ts";
@@ -29,13 +30,19 @@ export class IdleSpans {
     this.#path = `${HISTORY_IDLE_PATH}/${kind}`;
   }
 
-  /** A missing or damaged record proves nothing, so the span then ends with the snapshot. */
+  /**
+   * Returns the last time at which the data was found equal to the snapshot of `pointMs`. A missing
+   * or damaged record proves nothing, so the result is then `pointMs` itself.
+   */
   async readEnd(id: string, pointMs: number): Promise<number> {
     const node = await readNode(this.#client, `${this.#path}/${id}`);
     const spans = node && tryDecode(idleSpans, node.data);
     return spans?.ends.get(pointMs) ?? pointMs;
   }
 
+  /**
+   * Extends the span of the last point, and forgets the spans of points that are no longer listed.
+   */
   async record(id: string, { points, untilMs }: IdleSpan): Promise<void> {
     await updateNode(this.#client, `${this.#path}/${id}`, async (data) => {
       if (data === undefined) await ensurePath(this.#client, this.#path);

@@ -1,4 +1,10 @@
-/** What the history operations need from buckets, volumes and file systems. */
+/**
+ * The interface between the history operations and buckets, volumes and file systems.
+ *
+ * History keeps the earlier states of a "subject" (a bucket, volume or file system) for a "period".
+ * A bucket records every change, so it can return to any instant. Volumes and file systems keep
+ * scheduled snapshots, called "points". A "purge" erases history before it expires.
+ */
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { PastPage, TimelineView } from "../view/history.ts";
@@ -20,10 +26,11 @@ export interface HistorySubject {
   readonly bytes?: number | undefined;
   /** Why `sinceMs` or `bytes` is unknown. */
   readonly problem?: string | undefined;
-  /** Only volumes and file systems have these. `budgetBytes` is undefined for the default. */
+  /** Only volumes and file systems have an ID and a budget. */
   readonly id?: string;
+  /** The limit on the history's size (see budgets.ts). Undefined selects the default. */
   readonly budgetBytes?: number | undefined;
-  /** Provides `bytes` if that takes a scan. */
+  /** Measures the history. It is set instead of `bytes` if that takes a scan. */
   readonly measure?: () => Promise<{ bytes: number }>;
 }
 
@@ -35,7 +42,7 @@ export interface HistoryEntry {
   /** Undefined if the path did not exist. */
   readonly size?: number | undefined;
   readonly versionId?: string | undefined;
-  /** No time yields this removed version of an object. It can be restored by its ID. */
+  /** This version was removed while it was not current. Only its ID can restore it, and no time. */
   readonly isNoncurrent?: boolean;
 }
 
@@ -44,6 +51,7 @@ export interface RestoreInput extends HistoryTarget {
   /** Selects a version of an object instead of `atMs`. */
   readonly versionId?: string | undefined;
   readonly to?: HistoryTarget | undefined;
+  /** Also deletes the objects or files that did not exist at that time. */
   readonly deletesNewer: boolean;
   readonly isDryRun: boolean;
   /** Data may be lost, so equal metadata does not prove an item unchanged (invariant H17). */
@@ -100,18 +108,28 @@ export interface HistoryProvider {
   listSubjects(name?: string): AsyncIterable<HistorySubject>;
   /** Yields the states by path, oldest first. */
   listEntries(target: HistoryTarget): AsyncIterable<HistoryEntry>;
-  /** Only buckets need this, because the number of their states is unbounded. */
+  /**
+   * Summarizes the times to restore to. Only buckets need this: they can have any number of states.
+   */
   readTimeline?(target: HistoryTarget): Promise<TimelineView>;
+  /** Lists one page of a folder as it was at `atMs`. Volumes lack this. */
   browse?(folder: HistoryTarget, atMs: number, after?: string): Promise<PastPage>;
-  /** Calls `confirm` before it shortens the period. */
+  /**
+   * 0 turns history off. Calls `confirm`, which throws to refuse, before it shortens the period.
+   */
   setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void>;
   /** Undefined selects the default budget. Buckets have quotas instead (invariant H11). */
   setBudget?(name: string, bytes: number | undefined): Promise<void>;
-  /** Throws like `restore`. Buckets lack this, because they can return to any instant. */
+  /**
+   * Returns the snapshot that `restore` would use, and throws like it. Buckets have no snapshots.
+   */
   findPoint?(name: string, atMs: number): Promise<ChosenPoint>;
   /** Repeating a restore resumes it. Throws with the reason BEFORE_HISTORY if `atMs` is too early. */
   restore(input: RestoreInput): Promise<RestoreReport>;
-  /** Damage must not prevent a purge, so it only leaves `bytes` undefined. */
+  /**
+   * Returns what `purge` would erase. A failed measurement only sets `problem` instead of `bytes`,
+   * because damage must not prevent a purge.
+   */
   previewPurge(target: HistoryTarget, untilMs: number): Promise<PurgedRange[]>;
   /** Erases the history up to `untilMs`, including removed subjects. Only buckets accept a path. */
   purge(target: HistoryTarget, untilMs: number): Promise<void>;

@@ -11,6 +11,7 @@ import { type HistoryProvider, type HistorySubject, toProblem } from "./provider
 import { computeCurrentInterval } from "./timeline.ts";
 import { readSavedUsage, type SavedUsage } from "./usage.ts";
 
+/** Throws DENIED if an ordinary API user asks for the history of volumes or file systems. */
 export async function openProvider(
   context: OperationContext,
   kind: HistoryKind,
@@ -22,6 +23,7 @@ export async function openProvider(
   return (await import("./file-systems.ts")).openFileHistory(context);
 }
 
+/** Lists the buckets, volumes and file systems that have history, or those of one kind or name. */
 export async function listAllSubjects(
   context: OperationContext,
   only?: HistoryKind,
@@ -29,6 +31,7 @@ export async function listAllSubjects(
 ) {
   const subjects: SubjectView[] = [];
   for (const kind of only ? [only] : HISTORY_KINDS) {
+    // A cluster without a gateway has no buckets to list.
     const provider = await openProvider(context, kind).catch((error: unknown) => {
       if (!isOperationError(error, "NO_GATEWAY")) throw error;
     });
@@ -38,6 +41,7 @@ export async function listAllSubjects(
   return subjects;
 }
 
+/** Adds the size, budget and current snapshot interval to a subject. */
 async function describe({ session }: OperationContext, kind: HistoryKind, found: HistorySubject) {
   const { id, name, measure, budgetBytes, ...subject } = found;
   const saved = id ? await readSavedUsage(session.client, kind, id) : undefined;
@@ -48,7 +52,10 @@ async function describe({ session }: OperationContext, kind: HistoryKind, found:
   return { ...view, budgetBytes: budgetBytes ?? saved?.defaultBytes, intervalMs };
 }
 
-/** Scans a subject only if the controller has no recent measurement of it. */
+/**
+ * Returns the history's size, or the problem. Scans only if the controller has no recent
+ * measurement. `sinceMs` is the time of the oldest snapshot.
+ */
 async function readSize(
   measure: NonNullable<HistorySubject["measure"]>,
   saved: SavedUsage | undefined,

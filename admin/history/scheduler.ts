@@ -1,8 +1,11 @@
 /**
- * Runs one job for each volume or file system that has history, so that each can fail or hang alone.
+ * Runs one job for each "subject", a volume or file system that has history, so that each can fail
+ * or hang alone. The job takes and drops snapshots (see timeline.ts).
  *
- * The controller's backup of the catalog shows which jobs are needed. Until one is, the scheduler
- * opens no connection. The backup can be stale, so each run reads its own record.
+ * The "backup" here is the controller's copy of the volume or file system catalog in the
+ * coordinator (see recovery/catalog-backup.ts), which is split into partitions. It shows which jobs
+ * are needed. Until one is, the scheduler opens no connection to the OSDs. The backup can be stale,
+ * so each run reads the subject's record from the catalog itself.
  */
 import type { ServiceConnection } from "../../client/service-connection.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -40,8 +43,9 @@ export type ScheduledSubject = Readonly<{
   maxBytes: number;
   budgetBytes?: number | undefined;
   isRemoved: boolean;
-  /** A change makes a measurement due. While `isIdle`, nothing else changes the history's size. */
+  /** A summary of the record. When it changes, the history is measured again (see budgets.ts). */
   fingerprint: string;
+  /** Whether the history's size stays the same until `fingerprint` changes. */
   isIdle: boolean;
 }>;
 type HistorySizes = Readonly<{ bytes: number; liveBytes: number }>;
@@ -49,7 +53,10 @@ export type RunInput = Omit<PlanInput, "time"> & { readonly signal: AbortSignal 
 
 export interface HistoryAdapter {
   readonly connection: Pick<ServiceConnection, "client" | "close" | "createJobRunner">;
-  /** Carries out `planHistory`, and reports unchanged data. The subject may no longer exist. */
+  /**
+   * Carries out `planHistory`. Returns a span if the data is unchanged since the last snapshot.
+   * Returns undefined otherwise, and if the subject no longer exists.
+   */
   maintain(subject: ScheduledSubject, input: RunInput): Promise<IdleSpan | undefined>;
   /** Fails instead of waiting for unavailable data. Returns undefined if the subject is gone. */
   measure(ref: ScheduledSubject, signal: AbortSignal): Promise<HistorySizes | undefined>;
@@ -72,15 +79,16 @@ type Partition = Readonly<{
 }>;
 
 export class HistoryScheduler {
-  /** Undefined until the backup of the catalog has been read. */
+  /** Undefined until a complete and undamaged backup of the catalog has been read. */
   subjects: readonly ScheduledSubject[] | undefined;
   readonly #kind: ScheduledKind;
   readonly #client: ZooKeeperClient;
   readonly #idleSpans: IdleSpans;
-  readonly #slots = new Semaphore(MAX_CONCURRENT_RUNS);
+  readonly #runSlots = new Semaphore(MAX_CONCURRENT_RUNS);
   readonly #partitions = new Map<string, Partition>();
+  /** Whether the coordinator may have idle spans or sizes of subjects that no longer exist. */
   #mayHaveUnusedRecords = true;
-  #backup: StoredBackup | undefined;
+  #appliedBackup: StoredBackup | undefined;
   #opened: { adapter: HistoryAdapter; runner: JobRunner } | undefined;
 
   constructor(kind: ScheduledKind, client: ZooKeeperClient) {
@@ -89,11 +97,14 @@ export class HistoryScheduler {
     this.#idleSpans = new IdleSpans(client, kind.name);
   }
 
+  /**
+   * Measures a subject's history. Returns undefined if it is gone, or no connection is open yet.
+   */
   measure: HistoryAdapter["measure"] = async (...run) => this.#opened?.adapter.measure(...run);
 
   /** Starts and stops jobs to match the catalog. `signal` must abort before `stop` is called. */
   async update(backup: StoredBackup | undefined, signal: AbortSignal): Promise<void> {
-    if (backup === undefined || backup === this.#backup) return;
+    if (backup === undefined || backup === this.#appliedBackup) return;
     let startedCount = 0;
     for (const name of new Set([...this.#partitions.keys(), ...backup.partitions.keys()])) {
       const data = backup.partitions.get(name);
@@ -102,6 +113,7 @@ export class HistoryScheduler {
       await yieldTurn(this.#client.clock);
       const subjects = decodePartition(data).flatMap(({ value }) => this.#kind.parse(value) ?? []);
       if (subjects.length > 0 && this.#opened === undefined) this.#opened = await this.#open();
+      // `stop` may have run before `#open` finished. Call it again to close that connection.
       if (signal.aborted) return this.stop();
       const jobs: Partition["jobs"] = new Map();
       for (const subject of subjects) {
@@ -121,13 +133,14 @@ export class HistoryScheduler {
       }
       this.#partitions.set(name, { data, subjects, jobs });
     }
-    // A damaged or incomplete backup may lack subjects that still exist.
+    // A damaged or incomplete backup may lack subjects that still exist, so do not publish its list
+    // or delete any records.
     if (backup.isDamaged || !isComplete(backup)) return;
     this.subjects = [...this.#partitions.values()].flatMap(({ subjects }) => subjects);
     if (this.#mayHaveUnusedRecords)
       await this.#removeRecordsExcept(new Set(this.subjects.map(({ id }) => id)));
     this.#mayHaveUnusedRecords = false;
-    this.#backup = backup;
+    this.#appliedBackup = backup;
   }
 
   #startJob(subject: ScheduledSubject, position: number): ScheduledJob {
@@ -139,7 +152,7 @@ export class HistoryScheduler {
     return runner.start({ name, deletesData: true, intervalMs, run }, delayMs);
   }
 
-  /** Closes the connection once the running jobs have released their locks. */
+  /** Stops all jobs without waiting. The connection closes once they have released their locks. */
   stop(): void {
     const jobs = [...this.#partitions.values()].flatMap((each) => [...each.jobs.values()]);
     const stopped = Promise.all(jobs.map((job) => job.stop()));
@@ -147,6 +160,7 @@ export class HistoryScheduler {
     stopped.then(() => this.#opened?.adapter.connection.close()).catch(() => {});
   }
 
+  /** Deletes the saved idle spans and sizes of all other subjects. */
   async #removeRecordsExcept(ids: ReadonlySet<string>): Promise<void> {
     const { name } = this.#kind;
     for (const path of [`${HISTORY_IDLE_PATH}/${name}`, historySizePath(name)]) {
@@ -172,10 +186,10 @@ export class HistoryScheduler {
       const idle = await adapter.maintain(subject, input);
       if (idle && !signal.aborted) await this.#idleSpans.record(subject.id, idle);
     };
-    await this.#slots.acquire();
+    await this.#runSlots.acquire();
     // The slot is released when the run ends, or earlier if the run is slow.
     const ended = new AbortController();
-    void pause(this.#client.clock, SLOW_RUN_MS, ended.signal).then(() => this.#slots.release());
+    void pause(this.#client.clock, SLOW_RUN_MS, ended.signal).then(() => this.#runSlots.release());
     await maintain().finally(() => ended.abort());
   }
 }

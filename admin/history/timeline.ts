@@ -1,4 +1,14 @@
-/** Decides which snapshots of a volume or file system to take, keep and restore (invariant H7). */
+/**
+ * Decides which snapshots of a volume or file system to take, keep and restore (invariant H7).
+ * These are pure functions, and the callers perform the I/O.
+ *
+ * - A "point" is a snapshot in the history, and the "period" is how far back the history must
+ *   reach.
+ * - The "horizon" of an age is the time before which a point is certainly older than that age, even
+ *   if a clock has been wrong (invariant H1).
+ * - "Thinning" drops points so that older ones are further apart. It works in "tiers" of age. Each
+ *   tier keeps one point per "slot" of time, and has slots twice as long as the tier before it.
+ */
 import { assert } from "../../cluster/base/assert.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
@@ -6,9 +16,10 @@ import { findHorizon, type HistoryClock } from "../../cluster/coordination/histo
 
 const MIN_INTERVAL_MS = 5_000;
 const MAX_INTERVAL_MS = 15 * 60_000;
+/** A period of seven days has this many intervals of 15 minutes. */
 const INTERVALS_PER_PERIOD = 672;
 const MIN_POINTS_PER_PERIOD = 7;
-/** Allows for slow runs if the interval is only seconds. */
+/** The minimum of `computeNormalGap`. It allows for slow runs if the interval is only seconds. */
 const MIN_NORMAL_GAP_MS = 30_000;
 /** Thinning keeps this many snapshots for each doubling of their age. */
 const POINTS_PER_TIER = 6;
@@ -41,11 +52,15 @@ export interface PlanInput extends Slowdown {
   readonly time: { readonly wallMs: number; readonly earliestMs: number };
 }
 
+/** Returns the usual time between snapshots, which is also the interval of the job. */
 export function computeInterval(periodMs: number): number {
   return Math.min(Math.max(MIN_INTERVAL_MS, periodMs / INTERVALS_PER_PERIOD), MAX_INTERVAL_MS);
 }
 
-/** A snapshot expires only through its successor, so this has an upper limit (invariant H14). */
+/**
+ * Returns the time between snapshots after a slowdown. Even then it is at most a day, because a
+ * snapshot can expire only once it has a successor (invariant H14).
+ */
 export function computeCurrentInterval(periodMs: number, slowdown: Slowdown): number {
   const { isNearlyFull, doublings = 0 } = slowdown;
   const usualMs = computeInterval(periodMs);
@@ -81,6 +96,7 @@ export function planHistory<Point extends HistoryPoint>(
   // The last point before the horizon stays, because it stands for the start of the period.
   const base = points.findLastIndex(({ atMs }) => atMs < horizonMs);
   const isInPeriod = ({ atMs }: Point) => atMs >= horizonMs && atMs <= time.wallMs;
+  // After a step of the clock, a point that was created before `base` can still be in the period.
   let kept = points.filter((point, index) => index >= base || isInPeriod(point));
   for (const slotMs of listSlots(periodMs))
     kept = thinTier(kept, slotMs, horizonOf(slotMs * POINTS_PER_TIER));
@@ -96,8 +112,8 @@ export function planHistory<Point extends HistoryPoint>(
 }
 
 /**
- * Before `tierMs`, each slot keeps only its last snapshot, whose data may have stayed current for
- * much longer than the slot.
+ * Drops each scheduled point whose successor is in the same slot and is dated before `tierMs`. A
+ * slot thus keeps its last point, whose data may have stayed current for much longer than the slot.
  */
 function thinTier<Point extends HistoryPoint>(
   points: Point[],
@@ -111,7 +127,10 @@ function thinTier<Point extends HistoryPoint>(
   return points.filter((each) => !thinned.some(({ point }) => point === each));
 }
 
-/** Drops the shortest-lived states beyond the limit. Nothing ages while the clocks are wrong. */
+/**
+ * Drops the points that cover the least time, until there is room for one more scheduled point.
+ * This bounds the history while the clocks are wrong, when nothing ages or is thinned.
+ */
 function limitScheduled<Point extends HistoryPoint>(points: Point[]): Point[] {
   let kept = points;
   while (kept.filter(({ isScheduled }) => isScheduled).length >= MAX_SCHEDULED_POINTS) {
@@ -145,7 +164,10 @@ export function rangeOfPurged({ points, removedAtMs }: Timeline, purged: readonl
   return { fromMs: purged[0]?.atMs, untilMs: (next?.atMs ?? Infinity) - 1, removedAtMs };
 }
 
-/** Returns the latest point up to `atMs`, among the current and removed holders of one name. */
+/**
+ * Returns the latest point up to `atMs` in the timelines of one name, which belong to its current
+ * and removed holders. Throws with the reason BEFORE_HISTORY if there is none.
+ */
 export function choosePoint<T extends Timeline>(
   title: string,
   timelines: readonly T[],

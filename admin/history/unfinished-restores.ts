@@ -1,4 +1,10 @@
-/** Remembers which restores that need history were refused or have not finished (invariant H16). */
+/**
+ * Remembers the restores that were refused or have not finished, and still need their source in the
+ * history (invariant H16). They are listed in one znode.
+ *
+ * While a restore is listed, no incident suggests purging its source, and a file system keeps the
+ * snapshot that it uses.
+ */
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
@@ -25,7 +31,10 @@ const ABANDON_MS = 14 * DAY_MS;
 export const MAX_UNFINISHED_RESTORES = 256;
 const MAX_PATH_LENGTH = 256;
 
-/** `subject` is a target without its path, and `usedMs` the time of the state being restored. */
+/**
+ * `subject` is for example `s3://photos`, and `usedMs` is the time of the state being restored. The
+ * entry lapses at `untilMs`.
+ */
 const entry = record({ subject: str, path: str, usedMs: f64, untilMs: f64 });
 type Entry = TypeOf<typeof entry>;
 const unfinishedRestores = versioned(1, list(entry, { max: MAX_UNFINISHED_RESTORES }));
@@ -36,8 +45,11 @@ export async function listUnfinishedRestores(client: ZooKeeperClient) {
 }
 
 /**
- * Records a restore, and checks that it fits. A dry run is recorded only if it is refused, because
- * the dashboard then goes no further. `expiresMs` is set if expiry does not wait for the restore.
+ * Records a restore, and throws if it does not fit. A dry run is recorded only if it is refused,
+ * because the dashboard then never starts the real restore.
+ *
+ * Set `expiresMs` if the source expires at that time regardless of the record, as in a bucket. It
+ * only affects the error message.
  */
 export async function beginRestore(
   context: OperationContext,
@@ -58,6 +70,7 @@ export async function beginRestore(
   });
 }
 
+/** Adds or renews an entry. With a `usedMs` of Infinity, a restore to any time ends it. */
 export function recordRestore(
   client: ZooKeeperClient,
   subject: string,
@@ -71,7 +84,10 @@ export function recordRestore(
   return update(client, (entries) => [...entries.filter(isOther), added]);
 }
 
-/** Forgets the restores at or below `path`, unless they need a state from before `usedMs`. */
+/**
+ * Forgets the restores at or below `path`, unless they need a state from before `usedMs`. By
+ * default it forgets all of them.
+ */
 export function endRestores(client: ZooKeeperClient, subject: string, path: string, usedMs = 0) {
   const isCovered = (each: Entry) =>
     each.subject === subject && each.path.startsWith(toStoredPath(path)) && each.usedMs >= usedMs;
@@ -80,16 +96,22 @@ export function endRestores(client: ZooKeeperClient, subject: string, path: stri
   );
 }
 
+/** Appends a slash, so that `a` does not cover `ab`, and truncates a long path. */
 const toStoredPath = (path: string) => toWellFormed(toFolder(path).slice(0, MAX_PATH_LENGTH));
 
+/** Omits lapsed entries. Returns undefined if the record is damaged. */
 function decodeEntries({ clock }: ZooKeeperClient, data: Uint8Array | undefined) {
   const entries = data ? tryDecode(unfinishedRestores, data) : [];
   return entries?.filter(({ untilMs }) => untilMs > clock.wallMs());
 }
 
-/** Replaces a damaged record. `change` returns undefined to write nothing. */
+/**
+ * Changes the list, in which a damaged record counts as empty. `change` returns undefined to write
+ * nothing.
+ */
 function update(client: ZooKeeperClient, change: (entries: Entry[]) => Entry[] | undefined) {
-  // Any user can add entries for buckets, so those are evicted first.
+  // A full list evicts the entries of file systems last. Any user can add entries for buckets, and
+  // must not displace those that protect a snapshot.
   const rank = ({ subject }: Entry) => Number(subject.startsWith("fs:"));
   return updateNode(client, UNFINISHED_RESTORES_PATH, (data) => {
     const entries = change(decodeEntries(client, data) ?? []);

@@ -18,12 +18,15 @@ import type { OperationContext } from "../core/context.ts";
 export const APPLICATIONS = { bucket: GATEWAY_APPLICATION, volume: "block", fs: "fs" } as const;
 
 const usageFields = record({
+  /** The size of the history and of the current data, and when they were measured. */
   measured: optional(record({ bytes: u53, liveBytes: u53, atMs: u53 })),
+  /** The budget that applies unless the operator has set one (see budgets.ts). */
   defaultBytes: optional(u53),
   /** Since when the computed default has been below `defaultBytes`, and its highest value since. */
   hold: optional(record({ sinceMs: u53, maxBytes: u53 })),
+  /** The budget in effect. */
   budgetBytes: optional(u53),
-  /** How many times the budget doubles the interval. */
+  /** How many times the snapshot interval is doubled because history exceeds the budget. */
   doublings: u53,
   isNearlyFull: bool,
 });
@@ -47,7 +50,10 @@ export function isFresh(measured: { atMs: number } | undefined, wallMs: number):
   return measured !== undefined && Math.abs(wallMs - measured.atMs) < DAY_MS;
 }
 
-/** Returns undefined for a missing or damaged record, and omits a stale measurement. */
+/**
+ * Returns undefined for a missing or damaged record. A measurement that is a day old is omitted,
+ * and no longer slows the snapshots.
+ */
 export async function readSavedUsage(client: ZooKeeperClient, kind: string, id: string) {
   const node = await readNode(client, `${historySizePath(kind)}/${id}`);
   const saved = node && tryDecode(savedHistoryUsage, node.data);
@@ -75,11 +81,14 @@ export async function readServiceUsage(
   const application = APPLICATIONS[kind];
   const pools = rows.filter(({ pool }) => poolSettings.get(pool)?.application === application);
   const storedBytes = pools.reduce((sum, row) => sum + row.storedBytes, 0);
+  // A credential that may not read the total gets a result without it.
   const node = await ignoreError("NOAUTH", readNode(client, historySizePath(kind)));
   const saved = node && tryDecode(savedHistoryTotal, node.data);
-  // The live data of volumes counts whole objects, so it is no lower bound.
+  // The live size of volumes counts whole objects, and can exceed what is stored. Do not subtract
+  // it.
   const liveBytes = saved && kind === "fs" ? saved.liveBytes : 0;
-  // A measurement can predate a purge, or include blocks that live files share (invariant F24).
+  // Limit the result to what the pools store beyond the live data. A measurement can predate a
+  // purge, or include blocks that live files share (invariant F24).
   const historyBytes = Math.min(saved?.bytes ?? 0, Math.max(0, storedBytes - liveBytes));
   return { storedBytes, historyBytes, isComplete: storedBytes === 0 || saved?.isComplete === true };
 }

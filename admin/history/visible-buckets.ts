@@ -1,4 +1,10 @@
-/** Finds the live and deleted buckets whose history a caller may use (invariant H13). */
+/**
+ * Finds the live and deleted buckets whose history a caller may use (invariant H13). Several
+ * buckets can have had the same name, at different times and with different owners.
+ *
+ * Only the role "apiUser" is restricted here, to its own buckets. Every other role sees all
+ * buckets, so each operation must decide for itself which roles it allows.
+ */
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
@@ -22,10 +28,13 @@ import { parseBucketName } from "../view/buckets.ts";
 import { formatInstant } from "../view/history.ts";
 import type { HistoryTarget } from "./provider.ts";
 
+/** A bucket, and the time of one of its earlier states. */
 export interface PastState {
   readonly source: Bucket;
   readonly atMs: number;
+  /** The requested path had no objects at that time. */
   readonly isEmpty?: boolean;
+  /** Set if one version was selected by its ID. */
   readonly version?: PastVersion;
 }
 
@@ -47,7 +56,10 @@ export class VisibleBuckets {
     this.#user = user;
   }
 
-  /** Anything before the user's creation belongs to an earlier user with the same ID. */
+  /**
+   * Whether the caller may use the bucket's history at `atMs`, by default at its deletion or now.
+   * Anything before the user's creation belongs to an earlier user with the same ID.
+   */
   has(bucket: Bucket, atMs = readHistory(bucket).deletedAtMs ?? Infinity): boolean {
     const user = this.#user;
     return user === undefined || (bucket.owner === user.id && atMs >= user.createdMs);
@@ -64,6 +76,7 @@ export class VisibleBuckets {
     return await get();
   }
 
+  /** Yields the visible buckets, first the live and then the deleted ones. */
   async *list(name?: string): AsyncGenerator<Bucket> {
     const { buckets } = this.store;
     const only = name === undefined ? undefined : parseBucketName(name);
@@ -85,7 +98,13 @@ export class VisibleBuckets {
     throw new OperationError("NOT_FOUND", `found no bucket ${name}, live or deleted`);
   }
 
-  /** Revivals make lifetimes overlap, but only one bucket of a name has objects at any time. */
+  /**
+   * Finds the bucket that had objects at the path at `atMs`. If none had, returns one that was not
+   * yet deleted then, with `isEmpty`. Throws if no bucket's history covers that time.
+   *
+   * It searches for objects because lifetimes can overlap, once a deleted bucket has been brought
+   * back. Only one bucket of a name has objects at any time.
+   */
   async findAt(target: HistoryTarget, atMs: number): Promise<PastState> {
     const time = formatInstant(atMs);
     const problem = `found no bucket ${target.name} at ${time}; see kelp history for other times`;
@@ -112,7 +131,10 @@ export class VisibleBuckets {
     return empty;
   }
 
-  /** Several versions can have had the ID "null". This finds the last that was replaced. */
+  /**
+   * Finds a version in the history of a key, and the time just before it was replaced. If several
+   * versions have had the ID, as with "null", it returns the last.
+   */
   async findVersion(target: HistoryTarget, id: string): Promise<PastState> {
     let found: PastState | undefined;
     for (const source of await this.require(target)) {
@@ -128,6 +150,7 @@ export class VisibleBuckets {
   }
 }
 
+/** Consumes the first item, and does not close the iterator. */
 export async function hasAny(items: AsyncIterator<unknown>): Promise<boolean> {
   return !(await items.next()).done;
 }

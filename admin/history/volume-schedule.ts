@@ -1,4 +1,7 @@
-/** Carries out the history schedule of one volume. */
+/**
+ * Carries out the history schedule of one volume. timeline.ts decides which snapshots ("points") to
+ * take and drop, and scheduler.ts runs the job.
+ */
 
 import { BlockConnection } from "../../block/connect/connect.ts";
 import { addPoint, isUnchangedSince, timelineOf } from "../../block/volume/history.ts";
@@ -15,6 +18,10 @@ import { planHistory } from "./timeline.ts";
 /** Longer garbage collection is left to the block servers and to later runs. */
 const MAX_COLLECTION_MS = 30_000;
 
+/**
+ * Drops expired points, adds one if it is due and the volume has changed, and collects garbage.
+ * Returns an IdleSpan only if the volume was unchanged since its last point.
+ */
 export async function maintainVolume(
   volumes: Volumes,
   clock: Clock,
@@ -24,6 +31,8 @@ export async function maintainVolume(
   const { signal } = run;
   const found = await volumes.catalog.find(ref);
   if (found === undefined) return undefined;
+  // Read the time before the record below, so that an unchanged record proves the volume idle up to
+  // that time.
   const input = { ...run, time: await volumes.catalog.readTime() };
   const thinned = await volumes.catalog.update(ref, (volume) => {
     signal.throwIfAborted();
@@ -61,6 +70,7 @@ export function openVolumeAdapter(options: ConnectionOptions): HistoryAdapter {
     const volume = await volumes.catalog.find(subject);
     if (volume === undefined || volume.isRemoving) return undefined;
     const usage = await measureUsage(withFailFast(client), volume, () => signal.throwIfAborted());
+    // The last view is the current data, unless the volume is removed.
     const liveBytes = usage.views.at(-1)?.referencedBytes ?? 0;
     return { bytes: usage.historyBytes, liveBytes };
   };

@@ -1,4 +1,11 @@
-/** The history of volumes. A restore is one catalog transaction, and copies no data. */
+/**
+ * The history operations for volumes (see provider.ts).
+ *
+ * A "point" is a snapshot that belongs to the history, and a "timeline" is a volume with its
+ * points. Removed volumes keep their points, so one name can have several timelines. A restore
+ * copies no data: it rolls the volume back in one catalog transaction, or creates a clone
+ * (invariant H8).
+ */
 import {
   addPoint,
   findUndoTime,
@@ -36,8 +43,11 @@ import {
 } from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 
-/** Leaves room in the record for the snapshots of users and clones. */
+/**
+ * A restore in place is refused at this many points, to leave room for users' snapshots and clones.
+ */
 const MAX_POINTS = 256;
+/** Maximum concurrent reads in `#findLoss`. */
 const MAX_PROBES = 32;
 const CLONE_NOTE = "The volume is a clone, without the original's grants and snapshots.";
 
@@ -55,7 +65,7 @@ export class VolumeHistory implements HistoryProvider {
   }
 
   async *listSubjects(name?: string) {
-    for (const { volume, points, ...setting } of await this.#list(name)) {
+    for (const { volume, points, ...setting } of await this.#listTimelines(name)) {
       const { id, historyBudgetBytes: budgetBytes } = volume;
       const sinceMs = points[0]?.atMs;
       const measure = () => this.#measure(volume);
@@ -64,7 +74,7 @@ export class VolumeHistory implements HistoryProvider {
   }
 
   async *listEntries(target: HistoryTarget) {
-    const points = (await this.#require(target)).flatMap((each) => each.points);
+    const points = (await this.#requireTimelines(target)).flatMap((each) => each.points);
     points.sort((a, b) => a.atMs - b.atMs);
     for (const [index, { atMs, size }] of points.entries())
       yield { path: "", fromMs: atMs, untilMs: points[index + 1]?.atMs, size };
@@ -89,10 +99,11 @@ export class VolumeHistory implements HistoryProvider {
   }
 
   async findPoint(name: string, atMs: number) {
-    const timelines = await this.#require({ name, path: "" });
+    const timelines = await this.#requireTimelines({ name, path: "" });
     const { timeline, point } = choosePoint(`volume ${name}`, timelines, atMs);
     const { volume, points, ...setting } = timeline;
-    // A volume that was restored to an earlier point has had other data in between.
+    // Only the last point can be current. A volume that was restored to an earlier point equals it,
+    // but has had other data in between.
     const isCurrent =
       !isRemoved(volume) && point === points.at(-1) && isUnchangedSince(volume, point);
     const { wallMs: nowMs } = await this.#volumes.catalog.readTime();
@@ -100,11 +111,12 @@ export class VolumeHistory implements HistoryProvider {
   }
 
   async restore(input: RestoreInput): Promise<RestoreReport> {
-    const timelines = await this.#require(input);
+    const timelines = await this.#requireTimelines(input);
     const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, input.atMs);
     const problem = input.checksData ? await this.#findLoss(timeline.volume, point) : undefined;
     const replacesData = input.to === undefined && !isUnchangedSince(timeline.volume, point);
     if (problem !== undefined && replacesData) input.confirm?.(problem);
+    // A damaged point is still restored, but is reported as failed.
     const report = await this.#restorePoint(timeline.volume, point, input);
     if (problem === undefined) return report;
     const items = [{ path: "", outcome: "failed", bytes: 0, problem } as const];
@@ -127,6 +139,10 @@ export class VolumeHistory implements HistoryProvider {
     }
   }
 
+  /**
+   * Rolls the volume back, or clones the point if the destination has another name. A removed
+   * volume is always cloned, because its record no longer has its name.
+   */
   async #restorePoint(volume: VolumeRecord, point: Snapshot, input: RestoreInput) {
     const { isDryRun, to = input } = input;
     const name = checkName("volume", to.name);
@@ -148,6 +164,8 @@ export class VolumeHistory implements HistoryProvider {
       // A dry run also calls this, because it throws if the restore would be refused.
       const restored = returnToPoint(current, point, nowMs);
       if (isDryRun) return current;
+      // An unfinished import gets no point, so the undo goes to the state before the import, if
+      // any.
       undoMs = current.transfer ? findUndoTime(current) : nowMs;
       return restored;
     });
@@ -163,10 +181,11 @@ export class VolumeHistory implements HistoryProvider {
 
   async previewPurge(target: HistoryTarget, untilMs: number) {
     const ranges = [];
-    for (const { volume, ...timeline } of await this.#require(target)) {
+    for (const { volume, ...timeline } of await this.#requireTimelines(target)) {
       const purged = selectPurged(timeline, untilMs);
       if (purged.length === 0) continue;
-      // Hidden snapshots count as needed, which leaves only the purged points as history.
+      // Measure a copy of the record in which the kept points are hidden. Hidden snapshots count as
+      // needed, so only the purged points remain as history.
       const kept = timeline.points.filter((each) => !purged.includes(each));
       const usage = await this.#measure(hideSnapshots(volume, kept)).catch(toProblem);
       ranges.push({ ...rangeOfPurged(timeline, purged), ...usage });
@@ -175,7 +194,7 @@ export class VolumeHistory implements HistoryProvider {
   }
 
   async purge(target: HistoryTarget, untilMs: number): Promise<void> {
-    for (const { volume, ...timeline } of await this.#require(target)) {
+    for (const { volume, ...timeline } of await this.#requireTimelines(target)) {
       const purged = selectPurged(timeline, untilMs);
       assert(purged.every(isHistoryPoint), "a purge must not remove a user's snapshot");
       await this.#volumes.catalog.update(volume, (current) => hideSnapshots(current, purged));
@@ -187,14 +206,15 @@ export class VolumeHistory implements HistoryProvider {
     return { bytes: (await this.#volumes.measure(volume)).historyBytes };
   }
 
-  async #require({ name }: HistoryTarget) {
-    const timelines = await this.#list(checkName("volume", name));
+  /** Returns the timelines of a name, or none if the volume has no history. */
+  async #requireTimelines({ name }: HistoryTarget) {
+    const timelines = await this.#listTimelines(checkName("volume", name));
     // This throws if the volume does not exist. It may also exist without history.
     if (timelines.length === 0) await this.#volumes.catalog.require({ name });
     return timelines;
   }
 
-  async #list(name: string | undefined) {
+  async #listTimelines(name: string | undefined) {
     const all: ReturnType<typeof timelineOf>[] = [];
     for await (const volume of this.#volumes.catalog.list())
       if (volume.historyMs && (!name || name === visibleNameOf(volume)))
@@ -203,10 +223,14 @@ export class VolumeHistory implements HistoryProvider {
   }
 }
 
+/**
+ * Returns the record after a rollback, with a new point for the replaced data. Throws to refuse.
+ */
 function returnToPoint(volume: VolumeRecord, { name }: Snapshot, nowMs: number): VolumeRecord {
   checkNotRemoving(volume);
   if (timelineOf(volume).points.length >= MAX_POINTS)
     throw refusalError(`the history of volume ${volume.name} is full`, "Restore to a new name.");
   const restored = rollBack(addPoint(volume, "saved", nowMs), requirePoint(volume, name));
+  // Mark the volume as unwritten since the rollback, for `isUnchangedSince`.
   return { ...restored, emptyLayer: restored.layer };
 }

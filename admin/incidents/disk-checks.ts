@@ -1,4 +1,10 @@
-/** Polls the agents for failed disks and jobs, which those without the cluster key cannot publish. */
+/**
+ * The active controller's checks of the hosts' disks.
+ *
+ * It polls each host's agent for bad disks and for failed background jobs, and raises their health
+ * checks. An agent without the cluster key cannot publish those failures itself. This module also
+ * runs the job that finishes disk replacements.
+ */
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { connectAgents } from "../../cluster/coordination/agent-requests.ts";
 import { AGENT_PORT, hostRecord } from "../../cluster/coordination/host-store.ts";
@@ -36,9 +42,11 @@ const PROBLEMS: Readonly<Partial<Record<DiskState, { code: DiskCode; text: strin
 type Context = Omit<LeaderJobContext, "settings" | "controller"> & Pick<Session, "remoteIo">;
 
 export class DiskChecks {
+  /** The context in which the controller's jobs run admin operations. */
   readonly operations: OperationContext;
   /** Whether each agent responded to the last poll. Undefined before the first one. */
   agents: ReadonlyMap<string, boolean> | undefined;
+  /** The bad disks as of the last poll. */
   faults: readonly Fault[] = [];
   readonly #context: Context;
   readonly #closers: (() => Promise<void>)[] = [];
@@ -46,7 +54,7 @@ export class DiskChecks {
   readonly #reports = new Map<string, { atMs: number; disks: readonly DiskReport[] }>();
   readonly #failedJobs = new Map<string, readonly HostFile[]>();
   /** Kept open between polls, because TLS handshakes would delay a busy monitor. */
-  #agents: ReturnType<typeof connectAgents> | undefined;
+  #connections: ReturnType<typeof connectAgents> | undefined;
 
   constructor(context: Context) {
     const { client, log, name, jobs } = context;
@@ -55,7 +63,7 @@ export class DiskChecks {
     const session = { ...context, label: name, onClose };
     this.#context = context;
     this.operations = new OperationContext(session, { role: "monitor", author: name });
-    // The connection to a removed host would otherwise be redialed forever.
+    // Drop the connections when the hosts change. One to a removed host would be redialed forever.
     const onChange = () => {
       this.#disconnectAgents();
       poll.wake();
@@ -79,18 +87,18 @@ export class DiskChecks {
   }
 
   #disconnectAgents(): void {
-    void this.#agents?.close();
-    this.#agents = undefined;
+    void this.#connections?.close();
+    this.#connections = undefined;
   }
 
-  /** Skips the agents that do not respond. */
+  /** Sends `request` to all agents in parallel. `onResponse` is not called for those that fail. */
   async #query(request: AgentMessage, onResponse: (host: string, response?: AgentMessage) => void) {
     const queries = [...this.#hosts.members].map(async ([host, data]) => {
       const record = tryDecode(hostRecord, data);
       if (record === undefined) return;
       const agent = { uuid: host, address: formatAddress(record.address, AGENT_PORT) };
-      this.#agents ??= connectAgents(this.operations.session);
-      onResponse(host, await this.#agents.request(agent, request, QUERY_TIMEOUT_MS));
+      this.#connections ??= connectAgents(this.operations.session);
+      onResponse(host, await this.#connections.request(agent, request, QUERY_TIMEOUT_MS));
     });
     await Promise.allSettled(queries);
   }
@@ -121,11 +129,13 @@ export class DiskChecks {
   }
 
   async #checkJobs(alerts: JobAlerts): Promise<void> {
+    // With a limit of zero bytes, an agent returns each of its unpublished alerts as a file.
     await this.#query({ type: "readHostFiles", maxBytes: 0 }, (host, response) => {
       if (response?.type !== "hostFiles") return;
       const files = response.files.filter(({ name }) => name === FAILED_JOB_FILE);
       this.#failedJobs.set(host, files);
     });
+    // A host that did not respond keeps the failures that it last reported.
     for (const host of this.#hosts.members.keys())
       for (const { data } of this.#failedJobs.get(host) ?? [])
         alerts.raise("JOB_FAILED", `${host}: ${decodeUtf8Lossy(data)}`);

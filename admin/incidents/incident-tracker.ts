@@ -1,4 +1,10 @@
-/** Finds the causes of the health checks, and publishes them for clients and for the next controller. */
+/**
+ * Runs in the active controller, and finds the causes of the health checks. It publishes them as
+ * "findings" in a znode, for clients and for the next controller. See admin/view/incidents.ts for
+ * how causes become incidents.
+ *
+ * It also starts the jobs for the capacity forecast, the rack tolerance and the usage survey.
+ */
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { INCIDENTS_PATH, PATHS, RESTART_PATH } from "../../cluster/coordination/paths.ts";
 import { writeRackTolerance } from "../../cluster/coordination/rack-tolerance.ts";
@@ -27,7 +33,10 @@ import type { ServerChecks } from "./server-checks.ts";
 
 /** A new controller raises most checks within this time. */
 const STARTUP_MS = 30_000;
-/** An older restart marker is ignored, so that a stuck command cannot suppress alerts. */
+/**
+ * A rolling restart creates a marker znode, which makes the outage of a daemon expected. An older
+ * marker than this is ignored, so that a stuck command cannot suppress alerts.
+ */
 export const MAX_RESTART_MS = 600_000;
 
 export class IncidentTracker {
@@ -65,9 +74,14 @@ export class IncidentTracker {
     });
   }
 
-  /** An absent incident has ended only if `isComplete`, and none of its codes is pending. */
+  /**
+   * Returns the current incidents. The absence of an incident proves that it has ended only if
+   * `isComplete` is true and none of its codes is in `pendingCodes`. Those are the checks that this
+   * controller cannot judge yet. Throws if the controller is not active.
+   */
   async read() {
     const status = await this.#readStatus();
+    // The time since the end of the startup period, which is negative during it.
     const ageMs = status.controller.electedAgoMs - STARTUP_MS;
     const pendingCodes = ageMs < DEFAULT_GRACE_MS ? codesOf("jobs") : [];
     if (ageMs < this.#context.settings().mixedVersionsDelay)
@@ -85,6 +99,7 @@ export class IncidentTracker {
     return response.status;
   }
 
+  /** Recomputes the findings, and publishes them if they have changed. */
   readonly #update = async (): Promise<void> => {
     const { client, controller } = this.#context;
     const { leader } = controller.state;
@@ -97,8 +112,8 @@ export class IncidentTracker {
     const { pipeline, membership } = leader;
     const map = pipeline.published;
     const codes = leader.health.checks.map(({ code }) => code);
-    // A healthy cluster needs no further reads from the coordinator.
     const lacksSpace = codesOf("capacity").some((code) => codes.includes(code));
+    // With nothing to explain, skip the coordinator reads for `restartMarker` and `isLocal`.
     const isQuiet = faults.length + earlier.length === 0 && !lacksSpace;
     const restartMarker = isQuiet ? undefined : await readNode(client, RESTART_PATH);
     const wallMs = client.clock.wallMs();
@@ -121,6 +136,7 @@ export class IncidentTracker {
     if (JSON.stringify(findings) === JSON.stringify(this.#published)) return;
     await ensurePath(client, INCIDENTS_PATH);
     const data = encode(findingsRecord, findings);
+    // `term` is this controller's election znode, so the write fails if it has been deposed.
     await client.transaction().check(term).setData(INCIDENTS_PATH, data).commit();
     this.#published = findings;
   };
@@ -153,7 +169,10 @@ export class IncidentTracker {
   }
 }
 
-/** The marker of a restart holds "DAEMON HOST". */
+/**
+ * Parses the marker of a rolling restart, "DAEMON HOST". Returns undefined if it is absent or too
+ * old. `host` is undefined unless it names a joined host.
+ */
 function parseRestart(
   marker: Awaited<ReturnType<typeof readNode>>,
   wallMs: number,

@@ -7,7 +7,7 @@ import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { OperationContext } from "../core/context.ts";
 import { findingsRecord, groupIncidents } from "../view/incidents.ts";
 
-/** Ignores the record of an earlier controller, whose causes may have ended. */
+/** Ignores the findings of an earlier controller, because their causes may have ended. */
 export async function readIncidents({ session }: OperationContext, status: ClusterStatus) {
   const node = await readNode(session.client, INCIDENTS_PATH);
   const stored = node && tryDecode(findingsRecord, node.data);
@@ -15,7 +15,10 @@ export async function readIncidents({ session }: OperationContext, status: Clust
   return groupIncidents(status, stored?.term === leader?.path ? stored : undefined);
 }
 
-/** Adds the incidents to `report`, or to the current report. A gateway may read only the checks. */
+/**
+ * Returns `report`, or else the current health report, with its incidents. A gateway may read only
+ * the health checks, so it always gets the current report, with incidents inferred from those.
+ */
 export async function readHealth(context: OperationContext, report?: HealthReport) {
   if (context.caller.role === "gateway") {
     const { health } = await context.request({ type: "queryHealth" }, "health");

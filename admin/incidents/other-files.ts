@@ -35,7 +35,9 @@ interface FilledDisk extends Disk {
   readonly kelpBytes: number;
 }
 
+/** Returns a cause if other files explain at least one of the checks for full disks. */
 export function findOtherFiles(facts: SpaceFacts): OtherFiles {
+  // The levels of fullness, worst first.
   const levels = FULL_CODES.map(([level, code]) => ({
     code,
     osds: findFullOsds(facts.map, level),
@@ -44,7 +46,8 @@ export function findOtherFiles(facts: SpaceFacts): OtherFiles {
   const filled = findFilledDisks(facts);
   const describe = (osds: readonly OsdId[]) => describeDisks(facts.map, filled, osds);
 
-  // The cause explains a check only if other files have filled all of the check's disks.
+  // The cause explains a level only if other files have filled all of its disks. That is also true
+  // of a level without OSDs.
   const explained = levels.filter(({ osds }) => osds.every((osd) => filled.has(osd)));
   const unexplained = levels.filter((level) => !explained.includes(level));
   const notes = describe(unexplained.flatMap(({ osds }) => osds));
@@ -58,7 +61,7 @@ export function findOtherFiles(facts: SpaceFacts): OtherFiles {
       ? "Other programs have filled a disk, and writes are rejected"
       : "Other programs have nearly filled a disk",
     details: describe(explained.flatMap(({ osds }) => osds)),
-    // `kelp up` would put a new OSD on the file system of the others.
+    // Under `kelp up`, do not advise a new OSD: it would be on the same file system as the others.
     ...advise(facts.isLocal ? "localOtherFiles" : "otherFiles", worst.osds[0] as OsdId),
     codes: explained.map(({ code }) => code),
     consequences: [
@@ -85,6 +88,7 @@ function findFilledDisks({ map, stats, isLocal }: SpaceFacts): Map<OsdId, Filled
     if (kelpBytes === undefined || disk.osds.some((osd) => unknown.has(machineOf(osd)))) continue;
     const { totalBytes, usedBytes, metadata } = disk.newest.stat;
     const { nearfull } = map.ratios;
+    // The OSD may be short of space because of its separate metadata disk.
     if (metadata && metadata.usedBytes >= nearfull * metadata.totalBytes) continue;
     if (kelpBytes >= nearfull * totalBytes) continue;
     if (usedBytes - kelpBytes < MIN_OTHER_SHARE * totalBytes) continue;
@@ -102,7 +106,9 @@ function measureStores({ entries }: OsdStatsTable, { osds, newest }: Disk): numb
     const storeBytes = entry?.stat.storeBytes;
     if (storeBytes === undefined) return undefined;
     bytes += storeBytes;
-    // An OSD subtracts only its own ballast from the usage that it reports.
+    // Ballast is a file that an OSD releases when its disk is full. `usedBytes` comes from the
+    // newest report, whose OSD has subtracted only its own ballast. That of the others is still
+    // included.
     if (entry !== newest) bytes += estimateBallast(totalBytes, usedBytes, storeBytes);
   }
   return bytes;

@@ -1,6 +1,13 @@
 /**
- * Finds the hosts and disks that cause health checks. This is a pure function of the facts and of
- * its previous result, which lets a cause keep its ID until its consequences are over.
+ * Finds the hosts and disks that cause health checks. See admin/view/incidents.ts for causes and
+ * incidents.
+ *
+ * A fault is one occurrence of a check. An outage is a host, a disk or an OSD that explains faults,
+ * and each outage becomes a cause. When the outage ends, its cause stays as "repaired" while the
+ * recovery continues.
+ *
+ * This is a pure function of the facts and of its previous result, which lets a cause keep its ID
+ * until its consequences are over.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
@@ -28,15 +35,17 @@ export interface Facts {
   /** The raised checks. */
   readonly codes: readonly string[];
   readonly faults: readonly Fault[];
+  /** The down OSDs that are waiting to be marked out. */
   readonly markOuts: readonly PendingMarkOut[];
   /** Whether the agent of each joined host responds. */
   readonly agents: ReadonlyMap<string, boolean>;
   /** Whether `kelp up` runs the cluster, whose hosts are only names. */
   readonly isLocal: boolean;
+  /** The daemon that a rolling restart is restarting now. */
   readonly restart?: { readonly daemon: string; readonly host: string | undefined } | undefined;
 }
 
-/** Further hosts and disks share one incident. */
+/** Outages beyond this number share one incident. */
 export const MAX_OUTAGES = 16;
 const MAX_TEXT_LENGTH = 512;
 /** The time for all daemons of a host to fail or to start, and for their checks to follow. */
@@ -66,6 +75,7 @@ const DISK_FAULTS = [
 type Outage = Pick<Cause, "id" | "headline" | "nextStep"> & Partial<Cause> & { osds: OsdId[] };
 type Previous = ReadonlyMap<string, Cause>;
 
+/** Returns the current causes, followed by the repaired ones. `earlier` is the previous result. */
 export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   const previous = new Map(earlier.map((cause) => [cause.id, cause]));
   const disks = [...findBadDisks(facts)];
@@ -73,12 +83,13 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   const down = [...facts.map.osds.keys()].filter(
     (osd) => !onBadDisks.has(osd) && isInOutage(facts, osd),
   );
-  // An OSD that failed well before its host keeps a cause of its own, which `settle` has marked.
-  const recent = down.filter((osd) => {
+  // Only these OSDs can be attributed to an outage of their host. One that failed well before its
+  // host keeps a cause of its own, whose `sinceMs` was cleared by `keepOrClearSince`.
+  const recentlyDown = down.filter((osd) => {
     const own = previous.get(`osd:${osd}`);
     return !own || own.sinceMs !== undefined;
   });
-  const hosts = findHosts(facts, previous, recent);
+  const hosts = findHosts(facts, previous, recentlyDown);
   const onHosts = new Set(hosts.flatMap(({ osds }) => osds));
   const osds = down.filter((osd) => !onHosts.has(osd)).map((osd) => describeDownOsd(facts, osd));
   // Known outages come first, so that new ones cannot push them beyond the limit.
@@ -91,10 +102,15 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   return [...causes, ...findRepaired(facts, previous, causes).slice(0, MAX_OUTAGES)];
 }
 
+/** A cause without `sinceMs` counts as very old. The absolute value tolerates a clock step. */
 const ageOf = ({ sinceMs = 0 }: Cause, { wallMs }: Facts) => Math.abs(wallMs - sinceMs);
 const isRecovering = ({ codes }: Facts) => codes.some((code) => RECOVERY_CODES.includes(code));
 
-/** A down OSD that an operator has marked out counts only until its data is rebuilt. */
+/**
+ * Whether the OSD is down and needs a cause. That includes one that the controller has marked out
+ * (`weightBeforeOut` is set). One that an operator has marked out counts only until its data is
+ * rebuilt.
+ */
 function isInOutage(facts: Facts, osd: OsdId): boolean {
   const { up, destroyed, isNew, weightBeforeOut } = facts.map.osds.get(osd) ?? {};
   if (up || destroyed) return false;
@@ -102,7 +118,10 @@ function isInOutage(facts: Facts, osd: OsdId): boolean {
   return !isNew && !facts.map.rebuiltOsds.has(osd) && isRecovering(facts);
 }
 
-/** Several OSDs can share a metadata disk, and one OSD can have several faults. */
+/**
+ * Yields one outage for each bad disk, named after its most serious fault. Several OSDs can share a
+ * metadata disk, and one OSD can have several faults.
+ */
 function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
   const seen = new Set<OsdId>();
   for (const [code, state, advice] of DISK_FAULTS) {
@@ -114,6 +133,7 @@ function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
       const osds = [...new Set(own.flatMap((each) => each.osd ?? []))];
       for (const each of osds) seen.add(each);
       const disk = path ? `Disk ${path}` : `The disk of osd.${osd}`;
+      // The command names the disk by its path only if that is unambiguous and safe in a shell.
       const isNamed = path && osds.length === 1 && /^[\w./-]+$/.test(path);
       yield {
         id: `osd:${osd}`,
@@ -127,7 +147,10 @@ function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
   }
 }
 
-/** The hosts explain a check of monitors or servers only if all of its faults are on them. */
+/**
+ * Returns the outages of whole hosts, and that of a rolling restart. They explain a check of
+ * monitors or servers only if all faults of that check are on these hosts.
+ */
 function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Outage[] {
   const { map, restart } = facts;
   const hostOf = (osd: OsdId) => map.osds.get(osd)?.host ?? "";
@@ -138,6 +161,7 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
     ...down.map(hostOf),
     ...faults.flatMap(({ host }) => host ?? []),
   ];
+  // Keyed by host. The key undefined is for a restart on an unknown host.
   const outages = new Map<string | undefined, Outage>();
   for (const host of new Set(suspects)) {
     const osds = down.filter((osd) => hostOf(osd) === host);
@@ -178,9 +202,11 @@ function assessHost(facts: Facts, previous: Previous, suspect: SuspectHost): Out
     return { id, osds, ...describeMaintenance(host, isOverdue) };
   }
   const isJoined = agents.has(host);
-  // Without an agent, the failure of a host's only OSD may as well be that of its disk.
+  // A joined host has an agent. Any other host counts as silent only if several of its OSDs are
+  // down, because the failure of one OSD may as well be that of its disk.
   const isSilent = isJoined ? !agents.get(host) : !isLocal && osds.length > 1;
-  // A joining host is silent too, but its servers start before their checks are raised.
+  // Count only the faults whose checks are raised. A joining host is silent too, but its servers
+  // start within the grace period of those checks.
   const hasRaisedCheck = codes.some((code) => facts.codes.includes(code));
   const hasFailed = before !== undefined || osds.length > 0 || hasRaisedCheck;
   if (hasFailed && isSilent && !hasUpOsd) return { id, osds, ...describeDownHost(host, isJoined) };
@@ -219,27 +245,31 @@ function describeDownOsd({ map, faults, agents, isLocal }: Facts, osd: OsdId): O
   return { ...outage, ...advise("unmanagedOsdDown", `osd.${osd}`) };
 }
 
+/** `before` is the cause with the same ID in the previous result. */
 function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cause {
   const { map, markOuts } = facts;
   const { details = [], codes = [], isExpected = false, isRepaired = false } = outage;
   const down = osds.filter((osd) => !map.osds.get(osd)?.up);
+  // This is also true if none of the OSDs is down, as with a slow disk.
   const isRebuilt = down.every((osd) => map.rebuiltOsds.has(osd));
   const hadConsequences = before !== undefined && before.consequences.length > 0;
   const isStillRecovering = hadConsequences && isRecovering(facts);
   const affectsData = !isRebuilt || isExpected || isRepaired || isStillRecovering;
   const markOut = markOuts.find(({ osd }) => down.includes(osd));
   const activity = describeActivity(markOut, down.length > 0 && isRebuilt);
+  const isSamePhase = before !== undefined && before.isRepaired === isRepaired;
   return {
     ...outage,
     headline: toLogText(outage.headline, MAX_TEXT_LENGTH),
     details: details.map((text) => toLogText(text, MAX_TEXT_LENGTH)),
     activity,
+    // Drop a command that is unsafe to paste: less trusted daemons choose some of the names in it.
     command: outage.command?.match(SHELL_SAFE_COMMAND)?.[0],
     codes,
     consequences: affectsData ? listConsequences(facts, before) : [],
     isExpected,
     isRepaired,
-    sinceMs: before?.isRepaired === isRepaired ? settle(facts, before, osds) : facts.wallMs,
+    sinceMs: isSamePhase ? keepOrClearSince(facts, before, osds) : facts.wallMs,
   };
 }
 
@@ -251,20 +281,26 @@ function describeActivity(markOut: PendingMarkOut | undefined, isRebuilt: boolea
 }
 
 /**
- * Clears the time of an OSD's cause once its host is seen to outlast it. Age alone does not show
- * that, because the whole cluster may have stopped along with the host.
+ * Returns the `sinceMs` of a cause that continues. Returns undefined for an OSD whose host has
+ * outlasted it by SETTLING_MS, which records that the OSD failed alone. The host must not be silent
+ * now: age alone proves nothing, because the whole cluster may have stopped along with the host.
  */
-function settle(facts: Facts, cause: Cause, osds: readonly OsdId[]): number | undefined {
+function keepOrClearSince(facts: Facts, cause: Cause, osds: readonly OsdId[]): number | undefined {
   const isSilent = (osd: OsdId) => facts.agents.get(facts.map.osds.get(osd)?.host ?? "") === false;
   const isOld = cause.id.startsWith("osd:") && ageOf(cause, facts) >= SETTLING_MS;
   return isOld && !osds.some(isSilent) ? undefined : cause.sinceMs;
 }
 
-/** A side effect counts only if it begins during the outage. Jobs fail only on unavailable data. */
+/**
+ * Returns the codes that an outage explains. A check that can have other causes counts only if it
+ * begins during the outage. Its code is therefore listed before the check is raised, and stays
+ * listed afterwards. Failed jobs, FS_FAILED and SLOW_OPS are listed in advance only while I/O is
+ * blocked.
+ */
 function listConsequences({ codes }: Facts, before: Cause | undefined): string[] {
   const isBlocked = codes.includes("PG_AVAILABILITY") || codes.includes("PG_READ_ONLY");
   const isConsequence = (code: string): boolean => {
-    // A check that is already raised counts only if it was expected before.
+    // A check that is already raised counts only if the previous result listed it.
     if (codes.includes(code)) return before?.consequences.includes(code) ?? false;
     return isBlocked || SIDE_EFFECTS.includes(code);
   };
@@ -272,7 +308,10 @@ function listConsequences({ codes }: Facts, before: Cause | undefined): string[]
   return [...OUTAGE_CODES, ...candidates.filter(isConsequence)];
 }
 
-/** A repaired cause explains the remaining recovery, unless a current cause does. */
+/**
+ * Returns the previous causes that have ended but still explain the remaining recovery. Returns
+ * none if a current cause explains it instead.
+ */
 function findRepaired(facts: Facts, previous: Previous, current: readonly Cause[]): Cause[] {
   if (current.some((cause) => cause.consequences.length > 0 && !cause.isRepaired)) return [];
   const taken = current.flatMap(({ codes }) => codes);
@@ -284,6 +323,7 @@ function findRepaired(facts: Facts, previous: Previous, current: readonly Cause[
     const isHealing = isRecovering(facts) && !facts.codes.includes("RECOVERY_BLOCKED");
     const lifetimeMs = hasChecks ? SETTLING_MS : REPORTING_MS;
     if (ageMs >= lifetimeMs && !isHealing) return [];
+    // Keep the cause's own codes only briefly, and leave out those that a current cause has.
     const codes = cause.codes.filter((code) => ageMs < REPORTING_MS && !taken.includes(code));
     return { ...cause, codes };
   });

@@ -1,7 +1,10 @@
 /**
- * Raises SERVER_DOWN and FS_OFFLINE by comparing the registered servers with those that should run,
- * and the checks of the floating address.
- * The inputs are watched znodes and the backup of the file system catalog, so no OSD is involved.
+ * The active controller's checks of the gateways, block servers and NFS servers.
+ *
+ * It raises SERVER_DOWN and FS_OFFLINE by comparing the registered servers with those that should
+ * run. It also checks that each floating address (an IP address that moves between hosts) has
+ * exactly one holder. The inputs are watched znodes and the backup of the file system catalog, so
+ * the checks work without any OSD.
  */
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
@@ -51,6 +54,7 @@ export class ServerChecks {
   readonly #servers: Readonly<Record<ServiceRole, RegistrationWatch>>;
   readonly #endpoint: EndpointWatch;
   readonly #addressReports: MemberList;
+  /** When each current problem was first seen, by its text. */
   #firstSeenMs = new Map<string, number>();
   #backup: StoredBackup | undefined;
   #fileSystems: readonly FileSystemRecord[] = [];
@@ -68,7 +72,10 @@ export class ServerChecks {
     this.#addressReports = new MemberList({ ...options, path: ADDRESS_PATH });
   }
 
-  /** Without a readable `backup`, the last known file systems are checked. */
+  /**
+   * Raises the problems that have lasted for SERVER_GRACE_MS. `backup` is that of the file system
+   * catalog. If it is undefined or damaged, the last known file systems are checked.
+   */
   update(backup: StoredBackup | undefined, alerts: JobAlerts): void {
     if (backup !== undefined && backup !== this.#backup) this.#readFileSystems(backup);
     const nowMs = this.#context.client.clock.nowMs();
@@ -100,6 +107,7 @@ export class ServerChecks {
   *#findProblems(): Generator<Problem> {
     const down = [...this.#findDownServers()];
     yield* down;
+    // Offline file systems are attributed to the first host whose NFS server is down, if any.
     const nfsHost = down.find(({ role }) => role === "nfs")?.host;
     if (this.#endpoint.current?.address) yield* this.#checkAddress(this.#endpoint.current.address);
     if (findPool(FS_SERVICE, this.#context.map()) === undefined) return;
@@ -141,6 +149,7 @@ export class ServerChecks {
     return new Map(entries);
   }
 
+  /** Updates `#fileSystems`, unless the backup is damaged. */
   #readFileSystems(backup: StoredBackup): void {
     this.#backup = backup;
     try {

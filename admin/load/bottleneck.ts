@@ -1,4 +1,10 @@
-/** Names the resource that limits the cluster, and the consumer that causes most of the load. */
+/**
+ * Names the resource that limits the cluster, and the consumer (a user, a volume, background work
+ * and so on) that causes most of the load.
+ *
+ * Load is compared by cost, which is the bytes transferred plus a fixed amount for each request
+ * (see `costOf`).
+ */
 import { formatBytes, formatPercent, shellQuote } from "../../cluster/base/format.ts";
 import {
   type Consumer,
@@ -12,14 +18,21 @@ import { keepLargest } from "./frames.ts";
 
 /** The cost per second below which the cluster is idle: 16 requests, or 1 MiB. */
 const MIN_LOAD = 1 << 20;
+/** The utilization from which a link, a CPU or a thread counts as saturated. */
 const SATURATED = 0.85;
-/** An interface that exceeds its speed is virtual, and has no real one. */
+/**
+ * An interface that exceeds its nominal speed by more than this is virtual, so that speed is
+ * ignored.
+ */
 const MAX_LINK_USAGE = 1.05;
-/** Busy CPUs also delay heartbeats, so they call for stronger evidence. */
+/**
+ * The heartbeat delay that indicates a full network queue. The threshold is higher on a host with
+ * busy CPUs, because they also delay heartbeats.
+ */
 const MIN_QUEUE_DELAY_MS = { idleCpus: 15, busyCpus: 50 };
 /** A queue is blamed on the link only if the host has this much traffic, in bytes per second. */
 const MIN_QUEUED_TRAFFIC = 256 << 10;
-/** Several seeks of a hard disk. */
+/** The mean request latency from which a disk counts as saturated: several seeks of a hard disk. */
 const BUSY_DISK_MS = 100;
 const MIN_DISK_REQUESTS = 10;
 
@@ -66,7 +79,7 @@ function findLimitingResource(evidence: Evidence, isActive: boolean): Cause | un
   if (slowDisk !== undefined) return describeSlowDisk(slowDisk);
   const link = findSaturatedLink(daemons);
   if (link !== undefined) return link;
-  // Other programs can keep the CPU of an idle cluster busy.
+  // Ignore CPUs and disks while the cluster is idle, because other programs can keep them busy.
   if (isActive) {
     const busy = findBusyCpu(daemons) ?? findBusyDisk(daemons);
     if (busy !== undefined) return busy;
@@ -146,7 +159,10 @@ function findBusyDisk(daemons: readonly DaemonLoad[]): Cause | undefined {
   return { id: "disks", text };
 }
 
-/** Clients and buckets are left out, because their requests also count for these kinds. */
+/**
+ * The subject and advice for the kinds of consumer that are preferred as the busiest. Clients and
+ * buckets are left out, because each of their requests also counts for one of these kinds.
+ */
 const DESCRIPTIONS: Partial<
   Record<Consumer["kind"], (name: string) => [subject: string, advice?: string]>
 > = {
@@ -166,7 +182,8 @@ function findBusiest(frame: Frame): Cause | undefined {
   const total = totalCostOf(frame);
   const candidates = frame.consumers.filter(({ kind }) => kind in DESCRIPTIONS);
   const namedCost = candidates.reduce((sum, each) => sum + costOf(each), 0);
-  // Anonymous requests have no user, so they show only as their bucket or client.
+  // If these kinds explain less than half of the load, consider clients and buckets too. Anonymous
+  // requests have no user, so they show only there.
   if (namedCost < total / 2)
     candidates.push(...frame.consumers.filter(({ kind }) => !(kind in DESCRIPTIONS)));
   const [busiest] = keepLargest(candidates, costOf, 1);

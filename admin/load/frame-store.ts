@@ -1,6 +1,7 @@
 /**
- * Stores frames in the omap of one object, under their track and their position in its ring.
- * Nothing but the charts depends on the object (invariant A16).
+ * Stores load frames (see frames.ts) in the omap of one object. The key of a frame is its track's
+ * name and its position in that track's ring. Only the load reports depend on the object (invariant
+ * A16).
  */
 import type { ObjectOperator } from "../../client/whole-object.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -19,7 +20,10 @@ import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { addFrame, type Track } from "./frames.ts";
 
-/** The prefix keeps the names of users and clients from the servers that share the pool. */
+/**
+ * The frames name users and clients, so the object has a reserved prefix, which denies access to
+ * the servers that share the pool.
+ */
 export const LOAD_OBJECT = `${SNAPSHOT_OBJECT_PREFIX}load`;
 /** This many frames of the largest size fit in one operation. */
 export const FRAMES_PER_OPERATION = 24;
@@ -36,6 +40,7 @@ export function findLoadPool({ poolSettings, erasureProfiles }: OsdMap): PoolId 
   return ids.sort((left, right) => left - right)[0];
 }
 
+/** One step of a track. `startMs` must be a multiple of the track's `stepMs`. */
 export interface Slot {
   readonly track: Track;
   readonly startMs: number;
@@ -60,7 +65,11 @@ export class FrameStore {
     return frames;
   }
 
-  /** Adds to the stored frames, so that a new controller continues the steps of its predecessor. */
+  /**
+   * Adds each frame to the stored frame of its slot, so that a new controller continues the steps
+   * of its predecessor. Pass at most FRAMES_PER_OPERATION frames, each for a different slot. Throws
+   * if the object is written concurrently.
+   */
   async add(added: readonly { readonly track: Track; readonly frame: Frame }[]): Promise<void> {
     const slots = added.map(({ track, frame }) => ({ track, startMs: frame.startMs }));
     const { frames, guard } = await this.#readBatch(slots);

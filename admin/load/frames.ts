@@ -1,4 +1,11 @@
-/** The tracks of recorded load, and the merging of their frames. */
+/**
+ * The tracks of recorded load, and the merging of their frames.
+ *
+ * A frame holds the load of one step of time. Its figures are sums, so frames merge by addition
+ * (see cluster/message/load.ts). A track is a series of frames with a fixed step, such as that
+ * behind the chart of the last day. A mark in a frame notes an event, such as an incident or a
+ * bottleneck.
+ */
 import { DAY_MS, HOUR_MS, MINUTE_MS } from "../../cluster/base/units.ts";
 import {
   CONSUMER_KINDS,
@@ -48,6 +55,7 @@ export function chartTrack(part: keyof typeof CHART_PARTS, range: ChartRange): T
   return { name: `${part}/${range}`, ...RANGES[range], select: CHART_PARTS[part] };
 }
 
+/** The busiest consumers and the bottlenecks, for the current hour and the 24 before it. */
 export const TOP_TRACK: Track = {
   name: "top",
   stepMs: HOUR_MS,
@@ -67,7 +75,7 @@ export const TRACKS: readonly Track[] = [
   ]),
 ];
 
-/** The track of the latest interval, which is not stored. */
+/** The track name of the latest recording interval, which is kept only in memory. */
 export const NOW = "now";
 
 export const EMPTY_FRAME: Frame = {
@@ -84,6 +92,9 @@ export function alignToStep({ stepMs }: Track, wallMs: number): number {
   return wallMs - (wallMs % stepMs);
 }
 
+/**
+ * Returns the parts of `frame` that `track` keeps, aligned to the step in which the frame starts.
+ */
 export function toTrackFrame(track: Track, frame: Frame): Frame {
   const { seconds } = frame;
   const startMs = alignToStep(track, frame.startMs);
@@ -95,7 +106,10 @@ export function mergeFrames(frames: readonly Frame[]): Frame[] {
   return mergeBy(frames, ({ startMs }) => startMs, addFrame);
 }
 
-/** Every list of the result is bounded, and keeps its largest entries. */
+/**
+ * Returns the sum, with the track and start of `frame`. Each list of the result is bounded, and
+ * keeps its largest entries.
+ */
 export function addFrame(frame: Frame, added: Partial<Frame>): Frame {
   const { seconds = 0, protocols = [], consumers = [], storage, hosts = [], marks = [] } = added;
   const allHosts = mergeBy([...frame.hosts, ...hosts], nameOf, addHost);
@@ -139,6 +153,7 @@ function addHost(left: HostLoad, right: HostLoad): HostLoad {
   return { ...addNumbers(left, right), disks };
 }
 
+/** Keeps the first MAX_DISKS disks of all hosts together. */
 function limitDisks(hosts: readonly HostLoad[]): HostLoad[] {
   let room = MAX_DISKS;
   return hosts.map((host) => {
@@ -171,7 +186,7 @@ function mergeBy<T>(items: readonly T[], keyOf: (item: T) => unknown, merge: (a:
   return [...merged.values()];
 }
 
-/** The result is in descending order. */
+/** Returns the `count` largest items, in descending order. */
 export function keepLargest<T>(items: readonly T[], sizeOf: (item: T) => number, count: number) {
   return items.toSorted((left, right) => sizeOf(right) - sizeOf(left)).slice(0, count);
 }

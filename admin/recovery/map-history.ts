@@ -1,4 +1,9 @@
-/** Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep. */
+/**
+ * Reads and repairs the map's incrementals in the coordinator, using the copies that OSDs keep.
+ *
+ * An incremental (`EpochRecord`) has the changes of one epoch, and the digest of the resulting map.
+ * A checkpoint is a full copy of the map at one epoch.
+ */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, peerName } from "../../cluster/base/ids.ts";
 import { readCheckpoint } from "../../cluster/coordination/checkpoint.ts";
@@ -32,6 +37,7 @@ export async function readStoredIncrementals(client: ZooKeeperClient): Promise<I
   const records: Incrementals = new Map();
   for (const stored of await listChildEpochs(client, PATHS.mapInc)) {
     if (stored === 0) continue;
+    // A stand-in for the epoch znode, which limits the read to this epoch. Only `epoch` is used.
     const node = { epoch: stored, digest: 0n, checkpoint: stored };
     const read = readIncrementals(client, { after: epoch(stored - 1), node });
     const [incremental] = (await unlessCorrupt(read)) ?? [];
@@ -54,7 +60,7 @@ export async function writeIncremental(
   if (created === undefined) await client.setData(path, node);
 }
 
-/** Returns the next map, or undefined if the record does not follow from `map`. */
+/** Returns the next map, or undefined if `record` is undefined or does not follow from `map`. */
 export function tryApply(map: OsdMap, record: EpochRecord | undefined): OsdMap | undefined {
   try {
     return record && applyRecord(map, record);
@@ -66,7 +72,10 @@ export function tryApply(map: OsdMap, record: EpochRecord | undefined): OsdMap |
 
 export interface RepairReport {
   readonly repaired: readonly Epoch[];
-  /** Epochs that no source had. The epochs up to the next checkpoint were not examined. */
+  /**
+   * For each stretch between checkpoints that could not be repaired, the epoch that no source had,
+   * or the last epoch if its digest is wrong. Nothing in such a stretch was written.
+   */
   readonly unavailable: readonly Epoch[];
 }
 
@@ -121,7 +130,10 @@ export async function repairIncrementals(
   return { repaired, unavailable };
 }
 
-/** An incremental holds whole OSD entries, so the latest addresses are known despite a gap. */
+/**
+ * Returns the newest known state of each OSD, for its address. An incremental holds whole OSD
+ * entries, so they can be applied despite a gap in the epochs.
+ */
 function latestOsds(base: OsdMap, stored: Incrementals): OsdMap["osds"] {
   const entries = [...stored.values()].flatMap((record) =>
     record.epoch > base.epoch ? record.entries : [],
@@ -130,7 +142,10 @@ function latestOsds(base: OsdMap, stored: Incrementals): OsdMap["osds"] {
   return osdEntries.reduce((map, entry) => withEntries(map, [entry]), base).osds;
 }
 
-/** Asks OSDs for the incremental that follows `map`, as a lagging peer's heartbeat does. */
+/**
+ * Asks each OSD in turn for the incremental that follows `map`, with the probe that a lagging
+ * peer's heartbeat uses. Skips unreachable OSDs, and returns undefined if none has it.
+ */
 async function fetchFromOsds(
   map: OsdMap,
   osds: OsdMap["osds"],

@@ -3,6 +3,9 @@
  *
  * An OSD that finds a gap in the epochs discards its PGs, so the recovered history must lead from
  * every OSD's stored map to the newest one, without skipping a number.
+ *
+ * The tree is the znode tree that recover.ts has restored from a snapshot. Call `mergeOsdMaps`
+ * first, and then `continueMap`.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -37,9 +40,15 @@ import type { OsdExtract } from "./osd-extract.ts";
  * margin is small, because every OSD has to persist each skipped epoch.
  */
 export const EPOCH_MARGIN = 100;
+/**
+ * Pool IDs to skip, because the lost monitors may have issued some after the newest known epoch.
+ */
 const POOL_ID_MARGIN = 1_000;
 
-/** Replaces the controller's leadership check. The recovery is the tree's only writer. */
+/**
+ * Takes the place of the controller's leadership check in each write, and always passes. That is
+ * safe because the recovery is the tree's only writer.
+ */
 const CHECK = { type: "check", path: PATHS.cluster, version: ANY_VERSION } as const;
 
 export interface TreeAccess {
@@ -54,7 +63,11 @@ export interface MergedMap {
   readonly stranded: readonly { readonly osd: OsdId; readonly epoch: Epoch }[];
 }
 
-/** Throws MAP_CORRUPT if the OSDs and the tree do not share one history. */
+/**
+ * Writes the OSDs' incrementals to the tree, and their newest map if it is newer than the tree's.
+ * Throws MAP_CORRUPT if the OSDs and the tree do not share one history, or if no OSD can catch up.
+ * The tree may already be changed then.
+ */
 export async function mergeOsdMaps(
   { client, acl, machine }: TreeAccess,
   extracts: readonly OsdExtract[],
@@ -76,6 +89,7 @@ export async function mergeOsdMaps(
   }
   const { map } = await readNewestMap(client);
   requireBaselineFeatures("the recovered cluster", map);
+  // Ignore the extracts of OSDs that have since been removed or replaced.
   const members = osds.filter(({ osd, uuid }) => map.osds.get(osd)?.uuid === uuid);
   const stranded = members.filter((member) => !canCatchUp(member, records, map));
   if (stranded.length === members.length) {
@@ -85,7 +99,10 @@ export async function mergeOsdMaps(
   return { map, stranded: stranded.map(({ osd, map: { epoch } }) => ({ osd, epoch })) };
 }
 
-/** Returns false if an incremental is missing, and throws if the histories differ. */
+/**
+ * Whether `records` lead from the OSD's map to `newest`. Returns false if an incremental is
+ * missing, and throws MAP_CORRUPT if the histories differ.
+ */
 function canCatchUp(
   { osd, map: start }: { readonly osd: OsdId; readonly map: OsdMap },
   records: Incrementals,
@@ -105,7 +122,10 @@ function canCatchUp(
   );
 }
 
-/** Publishes the epochs that follow the recovered map, and returns the last one. */
+/**
+ * Publishes the epochs that follow the recovered map, and returns the last one. The first raises
+ * up_thru, the next ones are empty, and the last marks all OSDs down.
+ */
 export async function continueMap({ client, acl, machine }: TreeAccess): Promise<Epoch> {
   const { randomBytes } = machine;
   const newest = await readNewestMap(client);
@@ -118,6 +138,7 @@ export async function continueMap({ client, acl, machine }: TreeAccess): Promise
     randomBytes,
   });
   let { map } = newest;
+  // Publishes `edited` as the next epoch, even if nothing has changed, and advances `map`.
   const publish = async (edited: OsdMap, what: string): Promise<void> => {
     const diff = diffMaps(map, edited);
     map = diff?.map ?? { ...map, epoch: nextEpoch(map) };
@@ -145,7 +166,8 @@ export async function continueMap({ client, acl, machine }: TreeAccess): Promise
   }
   const down = upOsds.map((osd) => [osd, downFields(map)] as const);
   const poolIdMax = map.poolIdMax + POOL_ID_MARGIN;
-  // An OSD splits its PGs before it stores the epoch, so it may be a step ahead of every map.
+  // Take the next step of any PG split. An OSD splits its PGs before it stores the epoch, so it may
+  // be a step ahead of every map.
   const resumed = splitPoolsToLimit({ ...withOsds(map, down), poolIdMax });
   await publish(resumed, "marked all OSDs down after the recovery");
   await publisher.idle();

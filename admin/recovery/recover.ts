@@ -79,6 +79,7 @@ export interface RecoveredCluster {
   file(): AsyncGenerator<Uint8Array>;
 }
 
+/** Builds the recovered tree in memory. It modifies the tree of `input.snapshot`. */
 export async function recoverCluster(input: RecoveryInput): Promise<RecoveredCluster> {
   const { keyring, extracts, snapshot, chroot } = input;
   const { clock } = REAL_MACHINE;
@@ -87,8 +88,10 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
     throw configError(`the snapshot has no cluster at ${chroot}${PATHS.root}; check --chroot`);
   }
   const createdMs = Math.floor(clock.wallMs());
+  // Read the snapshot's zxid now, because `restoreTree` modifies its tree.
   const source = snapshot && { createdMs: snapshot.createdMs, zxid: lastZxid(snapshot.tree) };
   const tree = snapshot?.tree ?? createTree();
+  // `isRecovered: false` raises the zxid even if the snapshot came from an earlier recovery.
   const restored = restoreTree({ tree, createdMs, isRecovered: false }, highestZxid(extracts));
   const { zxid, droppedSessions, droppedEphemerals } = restored;
   const store = new MemoryStore();
@@ -105,18 +108,21 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
     const epoch = await continueMap(access);
     await appendRecovery(client, { zxid, mapEpoch: map.epoch });
     await invalidateCredentialCaches(client);
-    // A credential that was issued after the snapshot is still valid, but cannot create these.
+    // Create the servers' znodes. A server whose credential was issued after the snapshot can still
+    // connect, but may not create them.
     for (const path of Object.values(SERVER_PATHS).flat()) await ensurePath(client, path);
     const userCount = (await readUserNames({ client })).length;
     const missing = findMissingOsds(map, extracts);
     await input.edit?.(session);
     const lastWritten = client.lastZxid;
-    // Closing the monitor does not write a checkpoint, so wait for one.
+    // Wait until `store` has a checkpoint with all writes, because closing the monitor does not
+    // write one. The reader yields its first entry only then.
     for await (const _ of new CheckpointReader(store, clock, lastWritten)) break;
     return { lastWritten, foundEpoch: map.epoch, epoch, stranded, missing, userCount };
   });
   const osds = extracts.map(({ osd }) => osd).sort((left, right) => left - right);
   const dropped = { droppedSessions, droppedEphemerals };
+  // `withMonitor` has closed `store`. A new MemoryStore reopens its content.
   const checkpoint = new CheckpointReader(new MemoryStore(store), clock, lastWritten);
   const info = { createdMs: source?.createdMs ?? createdMs, isRecovered: true };
   return {
@@ -149,6 +155,10 @@ function highestZxid(extracts: readonly OsdExtract[]): number {
   return highest;
 }
 
+/**
+ * Returns the OSDs without an extract that may hold data: those that have booted at some time
+ * (`born`), and were neither destroyed nor declared lost since they were last up.
+ */
 function findMissingOsds({ osds }: OsdMap, extracts: readonly OsdExtract[]): OsdId[] {
   const present = new Set(extracts.map(({ uuid }) => uuid));
   const missing = [...osds].filter(([, { uuid, born, destroyed, up, upFrom, lostAt }]) => {
@@ -165,7 +175,7 @@ async function invalidateCredentialCaches(client: ZooKeeperClient): Promise<void
   const revision = decodeJournal((await client.getData(PATHS.user)).data).revision;
   const journal = { revision: revision + USER_REVISION_MARGIN, recentChanges: [] };
   await client.setData(PATHS.user, encodeJournal(journal));
-  // The user store creates this znode only at revision 0.
+  // The user store creates this znode only at revision 0, which the margin has just skipped.
   await ensurePath(client, CLAIMS_PATH);
 }
 
@@ -175,11 +185,13 @@ async function withMonitor<T>(
   { keyring: given, chroot }: RecoveryInput,
   body: (session: ControllerAccess) => Promise<T>,
 ): Promise<T> {
+  // The parser needs a directory and a port, but the monitor uses `store` and the port in `member`.
   const text = `dataDir=/\nclientPort=2181\nmaxSessionTimeout=${SESSION_TIMEOUT_MS}\n`;
   const cfg = { ...parseZooCfg({ path: "zoo.cfg", text }), maxTreeBytes: Number.MAX_SAFE_INTEGER };
-  // The recovered tree may have revoked the caller's credential, or it may have expired.
+  // Use only the cluster keys. The caller's credential may be expired, or revoked in this tree.
   const keyring = Keyring.parse("the cluster key", given.exportClusterKeys());
   const shutdown = new Shutdown(SILENT_LOG);
+  // A fatal error of the monitor rejects `failed`, which ends the wait for `body`.
   let fail: (error: unknown) => void = () => {};
   const failed = new Promise<never>((_, reject) => {
     fail = reject;

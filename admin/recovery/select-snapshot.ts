@@ -1,4 +1,7 @@
-/** Finds the newest usable snapshot among the replicas on stopped OSDs. */
+/**
+ * Finds the newest usable snapshot of the znode tree among the replicas on stopped OSDs.
+ * snapshot-pool.ts describes a snapshot's parts, their labels and the manifest.
+ */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { decodeSnapshot, type TreeSnapshot } from "../../monitor/backup/snapshot-file.ts";
@@ -17,9 +20,9 @@ export interface SnapshotSelection {
 }
 
 /**
- * Any snapshot that passes authentication is a committed state of the tree, so the one with the
- * highest zxid is authoritative, whichever OSDs hold it and whether or not its write to the pool
- * was acknowledged (invariant L10).
+ * Returns the authentic snapshot with the highest zxid, if there is one. Any snapshot that passes
+ * authentication is a committed state of the tree. It therefore does not matter which OSDs hold it,
+ * or whether its write to the pool was acknowledged (invariant L10).
  */
 export async function selectSnapshot(
   parts: readonly PartReplica[],
@@ -37,7 +40,7 @@ export async function selectSnapshot(
     try {
       const replicas = parts.filter(({ label }) => label.id === id);
       const decoded = await decodeSnapshot(readParts(replicas, partCount), keyring);
-      // Labels are not authenticated.
+      // Labels are not authenticated, so a forged zxid could make an old snapshot sort first.
       if (lastZxid(decoded.tree) !== zxid) throw invalid("its zxid differs from its label");
       snapshot = decoded;
       break;
@@ -46,6 +49,7 @@ export async function selectSnapshot(
       skipped.push({ createdMs, reason: error.message });
     }
   }
+  // Also report the newer snapshots whose part 0 was not found.
   for (const { manifest, createdMs } of labels.values()) {
     if (manifest !== undefined || createdMs <= (snapshot?.createdMs ?? 0)) continue;
     skipped.push({ createdMs, reason: "it is incomplete" });

@@ -1,10 +1,11 @@
 /**
- * Snapshot files stored as objects of a pool.
+ * Stores snapshot files of the znode tree as objects of a pool.
  *
  * A snapshot occupies one of a fixed number of slots, and is split into parts named
  * `.monitor-snapshot.<slot>.<part>`. Recovery can therefore look up every possible name, without
- * listing a pool or knowing which pool was configured. Part 0 is written last and removed first,
- * and its label marks the snapshot as complete.
+ * listing a pool or knowing which pool was configured. Each part has a label in an attribute,
+ * which is not authenticated. Part 0 is written last and removed first. Only its label has the
+ * manifest, which marks the snapshot as complete.
  */
 import type { ObjectOperator } from "../../client/whole-object.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
@@ -105,7 +106,8 @@ export class SnapshotPool {
   ): Promise<StoredSnapshot> {
     const stored = await this.list();
     const existing = stored.slice(0, SLOT_COUNT - 1);
-    // All slots are taken only if earlier removals were interrupted.
+    // If every slot is taken, free that of the oldest snapshot. This happens only if earlier
+    // removals were interrupted.
     for (const { slot } of stored.slice(SLOT_COUNT - 1)) await this.#removeParts(slot, 0);
     let slot = 0;
     while (existing.some((snapshot) => snapshot.slot === slot)) slot += 1;
@@ -114,6 +116,7 @@ export class SnapshotPool {
     const label = { id: randomNonce(random), createdMs };
     const file = new ByteReader(download);
     try {
+      // Hold back part 0 until all other parts are stored.
       const first = await file.read(PART_BYTES);
       let size = first.byteLength;
       let partCount = 1;
@@ -127,11 +130,12 @@ export class SnapshotPool {
         size += data.byteLength;
         partCount += 1;
       }
-      // An interrupted attempt may have left more parts.
+      // Remove any further parts that an interrupted attempt has left in this slot.
       await this.#removeParts(slot, partCount);
       const zxid = assertDefined(download.zxid, "the zxid of a finished download");
       const written = { zxid, mapEpoch, partCount, size };
       await this.#writePart(slot, 0, { ...label, manifest: written }, first);
+      // The new snapshot counts as one of the kept ones.
       for (const old of existing.slice(keptCount - 1)) await this.#removeParts(old.slot, 0);
       return { slot, createdMs, ...written };
     } finally {
@@ -149,6 +153,7 @@ export class SnapshotPool {
     if (results === undefined) throw new ClusterError("POOL_MISSING", "the pool was deleted");
   }
 
+  /** Removes the parts from index `from` on, and stops at the first one that does not exist. */
   async #removeParts(slot: number, from: number): Promise<void> {
     const steps: ObjectStep[] = [{ type: "assertExists" }, { type: "remove" }];
     for (let part = from; part < MAX_PARTS; part++) {

@@ -28,8 +28,8 @@ import { findSnapshotPool, SnapshotPool, type StoredSnapshot } from "./snapshot-
 const CHECK_INTERVAL_MS = 2_000;
 const MIN_PAUSE_MS = 5_000;
 /**
- * Limits the average rate of snapshots. The pause depends on a snapshot's size and not on its
- * duration, which includes any wait for an inactive PG.
+ * The pause after a snapshot is its size divided by this rate. It does not depend on the snapshot's
+ * duration, because that includes any wait for an inactive PG.
  */
 const BYTES_PER_MS = 1_000;
 /**
@@ -43,11 +43,15 @@ export class SnapshotScheduler implements Job {
   readonly deletesData = false;
   readonly failureCode = "SNAPSHOT_STALE";
   readonly graceMs = () => Math.min(this.#context.settings().snapshotInterval, DEFAULT_GRACE_MS);
+  /** The job runner reads this after each run. A run that stores a snapshot lengthens it. */
   intervalMs = CHECK_INTERVAL_MS;
   readonly #context: LeaderJobContext;
   /** The newest snapshot in `pool`, once that pool has been listed. */
   #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
-  /** The zxid of the last change to hosts, users, credentials, losses or settings. Cleared when a watch fires. */
+  /**
+   * The zxid of the last change that calls for an immediate snapshot, such as one to hosts, users,
+   * credentials or settings. It is cached until a watch fires.
+   */
   #changedZxid: Promise<number> | undefined;
   readonly #openOsds: () => Promise<ClusterClient>;
 
@@ -61,6 +65,7 @@ export class SnapshotScheduler implements Job {
     try {
       await this.#snapshotIfDue();
     } catch (cause) {
+      // The cached promise may be the one that was rejected.
       this.#changedZxid = undefined;
       if (this.#known?.newest === undefined) throw cause;
       const time = formatTime(this.#known.newest.createdMs);
@@ -88,9 +93,10 @@ export class SnapshotScheduler implements Job {
     this.intervalMs = Math.max(MIN_PAUSE_MS, newest.size / BYTES_PER_MS);
   }
 
+  /** Whether a new snapshot is needed. It also sets the watches for `#changedZxid`. */
   async #isDue(newest: StoredSnapshot | undefined, map: OsdMap): Promise<boolean> {
     if (newest === undefined || map.epoch - newest.mapEpoch >= MAX_EPOCHS_BEHIND) return true;
-    // The age is negative if the clock was ahead when the snapshot was taken.
+    // Use the absolute value, because the clock may have been ahead when the snapshot was taken.
     const ageMs = Math.abs(this.#context.client.clock.wallMs() - newest.createdMs);
     if (ageMs >= this.#context.settings().snapshotInterval) return true;
     this.#changedZxid ??= Promise.all([
@@ -106,7 +112,11 @@ export class SnapshotScheduler implements Job {
     return (await this.#changedZxid) > newest.zxid;
   }
 
-  /** Returns the zxid of the last change to a znode or to `depth` levels of its descendants. */
+  /**
+   * Watches a znode and `depth` levels of its descendants, and returns the zxid of their last
+   * change. With depth 0, only a write to the znode's own data counts, and no change of its
+   * children.
+   */
   async #watchChanges(path: string, depth: number): Promise<number> {
     const { client } = this.#context;
     const watch = this.#onChange;

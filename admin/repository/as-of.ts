@@ -1,4 +1,10 @@
-/** Reads a repository as it was at an earlier time, by the remote's dates (invariant P23). */
+/**
+ * Reads a repository as it was at an earlier time, from the old versions of its objects
+ * (invariant P23). This is for restores after a break-in.
+ *
+ * An intruder who has the cluster's keys can add versions and delete markers, and can seal forged
+ * objects. Only the dates that the remote has given to the versions are trusted.
+ */
 import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
@@ -18,20 +24,34 @@ import {
 } from "./s3-store.ts";
 
 const MAX_CACHED_VERSIONS = 1 << 17;
-/** Directories have no dates, so an intruder can add any number. The inventory names further series. */
+/**
+ * Maximum series directories in a listing. Directories have no dates, so those of an intruder
+ * cannot be filtered out. A series that is cut off is still found through the inventory.
+ */
 const MAX_DIRECTORIES = 1 << 14;
-/** The first characters of the names that a restore reads. */
+/** The first characters of the names that a restore reads: IDs, hashes and "inventory". */
 const INITIALS = "0123456789abcdefi";
-/** MinIO lists only the object if one has the name of a series' directory, so the slash is optional. */
+/**
+ * Matches the directory of a series. The slash is optional: if an object has the same name as the
+ * directory, MinIO lists only the object.
+ */
 const SERIES_DIRECTORY = /^[\da-f]{32}\/?$/;
 
+/**
+ * A view of the versions that are dated before `timeMs`. It refuses `put` and `remove`, but a
+ * listing on MinIO can create an empty object (see `scanRevealing`).
+ *
+ * Reading a directory of manifests throws if one of them has differing versions before that time.
+ * With `allowsConflicts`, the later version is used instead, although it may be forged.
+ */
 export class AsOfStore implements ObjectStore {
   readonly #store: S3Store;
   readonly #timeMs: number;
   readonly #allowsConflicts: boolean;
   readonly #directories = new PromiseCache<Map<string, StoredVersion>>(
     { nowMs: () => 0 },
-    // A directory that exceeded the cache would be listed again for each of its objects.
+    // Cap the size that a directory counts for. One that exceeded the cache would be evicted at
+    // once, and listed again for each of its objects.
     {
       ttlMs: Infinity,
       maxSize: MAX_CACHED_VERSIONS,
@@ -50,15 +70,17 @@ export class AsOfStore implements ObjectStore {
 
   async get(name: string): Promise<Uint8Array | undefined> {
     const directory = directoryOf(name);
-    const version = (await this.#select(directory)).get(name.slice(directory.length));
+    const version = (await this.#getSelection(directory)).get(name.slice(directory.length));
     return version && (await readVersion(this.#store, directory, version));
   }
 
+  /** Yields the versions of any date, even after `timeMs`. The caller checks their hashes. */
   async *getVersions(name: string): AsyncGenerator<Uint8Array | undefined> {
     const directory = directoryOf(name);
     for await (const version of scanAll(this.#store, directory, name.slice(directory.length))) {
       if (version.isDeleteMarker || directory + version.name !== name) continue;
-      // A server that finds the version corrupt fails the request as it does in an outage.
+      // Treat a timeout as an unreadable version, and go on to the next. A server that finds a
+      // version corrupt fails the request in the same way as in an outage.
       yield await readVersion(this.#store, directory, version).catch((error: unknown) => {
         if (!isOperationError(error, "TIMEOUT")) throw error;
         return undefined;
@@ -67,10 +89,10 @@ export class AsOfStore implements ObjectStore {
   }
 
   async list(directory: string): Promise<StoredObject[]> {
-    return [...(await this.#select(directory)).values()];
+    return [...(await this.#getSelection(directory)).values()];
   }
 
-  #select(directory: string) {
+  #getSelection(directory: string) {
     return this.#directories.get(directory, () => this.#selectVersions(directory));
   }
 
@@ -101,17 +123,26 @@ export class AsOfStore implements ObjectStore {
   }
 }
 
-/** An intruder can add and lock any number of objects, which must only delay a restore. */
+/**
+ * Scans without the limit on pages. An intruder can add and lock any number of objects, which may
+ * delay a restore but must not make it fail.
+ */
 function scanAll(store: S3Store, directory: string, initial = "") {
   return store.scan(directory, { initial, isUnlimited: true });
 }
 
-/** The remote returns 400 for a version that an intruder has encrypted with SSE-C. */
+/**
+ * Returns undefined if the version is unreadable. The remote responds with 400 for one that an
+ * intruder has encrypted with SSE-C.
+ */
 function readVersion(store: S3Store, directory: string, { name, versionId }: StoredVersion) {
   return ignoreStatus(store.get(directory + name, versionId), 400);
 }
 
-/** A retried upload leaves two equal versions, whose ETags differ if the remote encrypts them. */
+/**
+ * Whether two versions have the same name and different or unreadable data. This downloads both: a
+ * retried upload leaves two equal versions, whose ETags differ if the remote encrypts them.
+ */
 async function isOverwritten(
   store: S3Store,
   directory: string,
@@ -146,8 +177,12 @@ export async function isMinio(store: S3Store): Promise<boolean> {
 }
 
 /**
- * MinIO lists nothing in `a/` while there is an object `a`, which an intruder can lock. It does list
- * longer prefixes if the object `a/` also exists, so this creates that empty object.
+ * Lists a directory even if an intruder has hidden it. This can write to the remote.
+ *
+ * MinIO lists nothing in `a/` while there is an object `a`, which an intruder can create and lock.
+ * It does list longer prefixes if the object `a/` also exists. So if a directory appears empty on
+ * MinIO, this creates that empty object, and lists each initial separately. It deletes the object
+ * again if the directory really is empty.
  */
 async function* scanRevealing(store: S3Store, directory: string): AsyncGenerator<StoredVersion> {
   const listedCount = yield* scanAll(store, directory);
@@ -161,12 +196,16 @@ async function* scanRevealing(store: S3Store, directory: string): AsyncGenerator
 }
 
 /**
- * Looks for changes that Kelp never makes: an overwritten manifest or a deleted inventory. Suggests
- * the end of the last run before them. A forged backup under a new ID leaves no such trace.
+ * Looks for changes that Kelp never makes: an overwritten manifest or a deleted inventory.
+ * `suggestedMs` is a time to restore from: the end of the last run before those changes, if any.
+ *
+ * A negative result proves little. A forged backup under a new ID leaves no such trace, and nor
+ * does any change on a remote without versioning.
  */
 export async function findTampering(store: S3Store, { directory }: Repository) {
   if (!(await store.isVersioned())) return { isTampered: false, suggestedMs: undefined };
   let firstMs = Infinity;
+  // No object is dated before time 0, so this lists only the directories of the series.
   for (const { name } of await new AsOfStore(store, 0).list(directory)) {
     const overwrittenMs = await findFirstOverwrite(store, `${directory}${name}manifest/`);
     firstMs = Math.min(firstMs, overwrittenMs);

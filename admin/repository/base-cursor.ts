@@ -1,4 +1,11 @@
-/** Reads the previous tree in order, without references to lost chunks. A leaf is either opened or skipped. */
+/**
+ * Reads the "base", the tree of the previous backup (see tree.ts), in order of key for
+ * tree-writer.ts.
+ *
+ * The caller either opens `nextLeaf` and steps through its items, or skips it without downloading
+ * it. An item whose chunk is lost on the remote appears as "missing" and without its blob, so that
+ * the new tree never refers to that chunk.
+ */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { ByteString } from "../../fs/store/schema.ts";
@@ -11,13 +18,25 @@ import {
 } from "./leaf-summary.ts";
 import { type BlobRef, createGap, type Leaf, type TreeItem, type TreeReader } from "./tree.ts";
 
-/** One leaf in 30 is compared each day by default, so this many include several to download. */
+/**
+ * How far `prefetch` looks ahead. By default, a daily backup opens one unchanged leaf in 30, so
+ * this many leaves include several to download.
+ */
 const MAX_UPCOMING_LEAVES = 256;
 const MAX_PREFETCHED_LEAVES = 12;
 
-/** Which of the base's blobs are kept: the unchanged ones, only those of them that are unreadable, or none. */
+/**
+ * When an item keeps the base's blob instead of getting one from the source:
+ *
+ * - "unchanged": if its value is the same.
+ * - "unreadable": only if its value is the same and the source cannot read the blob.
+ * - "none": never because of its value, since the base's values are not comparable.
+ *
+ * In every case, a large blob that is read again and has the same digest keeps its chunk.
+ */
 export type Trust = "unchanged" | "unreadable" | "none";
 
+/** A leaf of the base whose chunks are all on the remote. `item` is its entry in its parent. */
 export interface IntactLeaf {
   readonly item: TreeItem & { readonly blob: BlobRef };
   readonly summary: LeafSummary;
@@ -36,7 +55,9 @@ export class BaseCursor {
   /** The leaves after `nextLeaf` that `prefetch` has seen. */
   readonly #upcoming: Leaf[] = [];
   readonly #prefetched = new Map<Leaf, Promise<readonly TreeItem[] | undefined>>();
+  /** The items of the open leaf. `#at` is the index of the current one. */
   #items: readonly TreeItem[] = [];
+  /** The positions of the open leaf's packs that are due for repacking. */
   #scattered = new Set<number>();
   #at = 0;
   #replacedKey: ByteString | undefined;
@@ -83,10 +104,12 @@ export class BaseCursor {
     }
   }
 
+  /** Waits for the downloads that `prefetch` has started, and ignores their errors. */
   async settle(): Promise<void> {
     await Promise.allSettled(this.#prefetched.values());
   }
 
+  /** Makes `nextLeaf` the open leaf, and advances `nextLeaf`. An unreadable leaf yields one gap. */
   async openLeaf(): Promise<void> {
     const leaf = this.nextLeaf;
     if (leaf === undefined) return;
@@ -98,12 +121,19 @@ export class BaseCursor {
     await this.skipLeaf();
   }
 
-  /** Keeps the children of an item that is removed or replaced from being taken over unread. */
+  /**
+   * Notes that the item with this key was removed or has changed, so that leaves that start among
+   * its children are not taken over. Only the latest such item is remembered, so call this in order
+   * of key.
+   */
   replace(key: ByteString): void {
     if (!this.isReplaced(key)) this.#replacedKey = key;
   }
 
-  /** Returns the leaf if a new tree can refer to it as it is. */
+  /**
+   * Returns the leaf if a new tree can refer to it as it is. This does not compare it with the
+   * source.
+   */
   findIntactLeaf({ item }: Leaf): IntactLeaf | undefined {
     if (this.#trust !== "unchanged") return undefined;
     if (item?.blob === undefined) return undefined;
@@ -118,20 +148,24 @@ export class BaseCursor {
     return { item: { key, value, blob }, summary, needsRepacking };
   }
 
+  /** Whether the key is that of the item last passed to `replace`, or of one of its children. */
   isReplaced(key: ByteString): boolean {
     return this.#replacedKey !== undefined && key.startsWith(this.#replacedKey);
   }
 
+  /** Whether an item of the open leaf has no flaw, and its blob needs no repacking. */
   isReusable({ blob, flaw }: TreeItem): boolean {
     if (flaw !== undefined) return false;
     if (blob === undefined) return true;
     return this.#heap.rate(blob.position) === "intact" && !this.#scattered.has(blob.position);
   }
 
+  /** Returns the item with a flaw if its chunk is lost, or if the base is not fully trusted. */
   #markFlaw(item: TreeItem): TreeItem {
     if (item.blob && this.#heap.rate(item.blob.position) === "lost")
       return { key: item.key, value: item.value, flaw: "missing" };
     if (this.#trust === "unchanged") return item;
+    // Values in the source are never empty, so an empty value matches none of them.
     return { ...item, value: this.#trust === "none" ? EMPTY_BYTES : item.value, flaw: "stale" };
   }
 }

@@ -1,6 +1,11 @@
 /**
- * Allocates and uploads the chunks of a new tree, and counts which chunks of its base it still uses.
- * The slices of a backup share one heap, which takes 9 KiB per page.
+ * Allocates and uploads the chunks of a new tree, and counts how many bytes of each chunk that tree
+ * uses. A chunk of the "base" (the previous tree) that ends up unused is left out of the new
+ * indexes, and is pruned later. See tree.ts and series.ts for the terms.
+ *
+ * For each slice (see writer.ts), call `startSlice`, store the tree, and call `writeIndexes`. All
+ * pages of the base must have been loaded with `setPage` before anything is stored, or their
+ * positions would count as free. The slices of a backup share one heap, which takes 9 KiB per page.
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -18,15 +23,20 @@ import { type BlobRef, damagedBackup } from "./tree.ts";
 
 const MAX_UPLOADS = 12;
 
-/** A sparse pack is less than half used. */
+/**
+ * "sparse" is a pack of which the base uses less than half. "lost" is any position without an
+ * intact chunk of the base, including one that never had a chunk.
+ */
 type Rating = "intact" | "sparse" | "lost";
 
 /** The arrays have one element for each chunk. */
 class Page {
-  /** Zero unless the base has an intact chunk there. */
+  /** The bytes that the base uses. Zero unless it has an intact chunk there. */
   readonly baseUsed = new Uint32Array(PAGE_CHUNKS);
   readonly isSparse = new Uint8Array(PAGE_CHUNKS);
+  /** The bytes that the new tree uses so far. */
   readonly used = new Uint32Array(PAGE_CHUNKS);
+  /** The chunks whose uploads have finished in this slice. */
   readonly added: IndexEntry[] = [];
   baseIndex: string | undefined;
   hasLostChunks = false;
@@ -87,12 +97,16 @@ export class ChunkHeap {
     return ratings.includes("sparse") ? "sparse" : "intact";
   }
 
-  /** Call this for every reference in the new tree, except those in the leaves that it takes over. */
+  /**
+   * Counts a reference. Call this for every one in the new tree, or its chunk may be pruned.
+   * `useLeaf` covers the references in a leaf of the base that is kept unread.
+   */
   use({ position, length }: Pick<BlobRef, "position" | "length">): void {
     const { used } = this.#pageOf(position);
     used[position % PAGE_CHUNKS] = (used[position % PAGE_CHUNKS] ?? 0) + length;
   }
 
+  /** Counts the blobs of a leaf from its summary. The leaf's own chunk still needs `use`. */
   useLeaf({ runs, packs }: LeafSummary): void {
     for (const [position, length] of packs) this.use({ position, length });
     for (const { first, end } of runs) {
@@ -116,10 +130,11 @@ export class ChunkHeap {
     return { position, offset: 0, length: data.byteLength, digest };
   }
 
+  /** Appends a small blob to the open pack, which is uploaded once it is full. */
   async pack(data: Uint8Array): Promise<BlobRef> {
     this.#pack ??= { position: this.#allocate(), blobs: [], size: 0 };
     const { position, blobs, size: offset } = this.#pack;
-    // A view could keep a much larger response in memory.
+    // Copy the data: a view could keep a much larger response in memory.
     blobs.push(Buffer.from(data));
     this.#pack.size += data.byteLength;
     if (this.#pack.size >= CHUNK_SIZE) await this.#closePack();
@@ -146,11 +161,15 @@ export class ChunkHeap {
     return this.#series.repository.digest(data, this.#series.directory);
   }
 
+  /** Waits for the uploads in flight, and ignores their errors. */
   async settle(): Promise<void> {
     await Promise.allSettled(this.#uploads);
   }
 
-  /** Returns undefined if the tree uses no chunk of the page. */
+  /**
+   * Uploads a page's index if it has changed, and resets the page for the next slice. Returns the
+   * index's name, or undefined if the tree uses no chunk of the page.
+   */
   async #writeIndex(number: number, page: Page): Promise<string | undefined> {
     const { baseIndex, baseUsed, used, added } = page;
     const series = this.#series;
@@ -194,7 +213,10 @@ export class ChunkHeap {
     this.addedBytes += size;
   }
 
-  /** Returns the next position at which the base has no intact chunk. */
+  /**
+   * Returns the next position at which the base has no intact chunk. That includes the positions of
+   * lost chunks, so the new tree must keep none of the base's references to those.
+   */
   #allocate(): number {
     while (this.rate(this.#nextPosition) !== "lost") this.#nextPosition += 1;
     if (this.#nextPosition < MAX_PAGES * PAGE_CHUNKS) return this.#nextPosition++;

@@ -1,6 +1,7 @@
 /**
- * The value of a leaf's item in its parent. It has all that a later backup needs to take over the leaf
- * without reading it (invariant P28). Earlier builds write an empty value, and ignore this one.
+ * The summary of a tree's leaf (see tree.ts), which is stored as the value of the leaf's item in
+ * its parent. It has all that a later backup needs to reuse the leaf without reading it
+ * (invariant P28). Earlier builds write an empty value, and ignore this one.
  */
 import {
   list,
@@ -24,16 +25,21 @@ export const leafSummary = versioned(
     flawCount: u32,
     /** The number of items that the source's `census` counts. */
     count: u32,
-    /** The positions of the blobs that have their own chunks. */
+    /** The positions of the blobs that have their own chunks, as ranges. `end` is exclusive. */
     runs: list(record({ first: u32, end: u32 }), { max: MAX_NODE_ITEMS }),
     /** The bytes used in each pack, by position. */
     packs: map(u32, u32, { max: MAX_NODE_ITEMS }),
-    /** A digest of the leaf's key range and of the source's version of it. Unset unless the two were equal. */
+    /**
+     * A digest of the leaf's key range and of the source's version of that range. A later backup
+     * that computes the same token knows that the leaf is unchanged. Unset if the leaf has flaws,
+     * was not fully compared with the source, or the source had no version.
+     */
     token: optional(str),
   }),
 );
 export type LeafSummary = TypeOf<typeof leafSummary>;
 
+/** Returns a summary without a token. `count` is stored as it is. */
 export function summarizeLeaf(items: readonly TreeItem[], count = 0): LeafSummary {
   const runs: { first: number; end: number }[] = [];
   const packs = new Map<number, number>();
@@ -52,7 +58,11 @@ export function summarizeLeaf(items: readonly TreeItem[], count = 0): LeafSummar
   return { size, flawCount, count, runs, packs };
 }
 
-/** Returns the packs that contribute least to a leaf, if a restore could not cache all of them. */
+/**
+ * Returns the positions of the packs from which a leaf's blobs should be moved, so that a restore
+ * can cache the remaining ones. Of the packs that hold little of the leaf, the largest CACHED_PACKS
+ * / 2 may stay.
+ */
 export function findScatteredPacks({ packs }: LeafSummary): Set<number> {
   const minor = [...packs].filter(([, bytes]) => bytes < CHUNK_SIZE / 4);
   const excess = minor.sort((left, right) => right[1] - left[1]).slice(CACHED_PACKS / 2);

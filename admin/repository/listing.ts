@@ -1,10 +1,16 @@
-/** Reads which backups a repository has, compares them with its inventory, and selects one to restore. */
+/**
+ * Reads which backups a repository has, and selects one to restore. See series.ts for the terms.
+ *
+ * The inventory is an authenticated record of each series' newest backup. Comparing a series with
+ * it shows whether the remote has lost backups.
+ */
 import { formatTime } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { backupInventory, type Repository } from "./repository.ts";
 import { type KeptBackup, listKept, type Manifest, Series, STATE } from "./series.ts";
 
+/** The backups of one series. */
 export interface History {
   readonly series: Series;
   readonly name: string;
@@ -12,7 +18,10 @@ export interface History {
   readonly backups: readonly KeptBackup[];
   /** The IDs of newer backups whose manifests are damaged. */
   readonly damaged: readonly number[];
-  /** The series' entry in the inventory. */
+  /**
+   * The time of the series' newest backup according to the inventory. It is 0 if none has been
+   * completed, and undefined if the inventory lacks the series or is unreadable.
+   */
   readonly expectedMs: number | undefined;
 }
 
@@ -21,10 +30,14 @@ interface Selection {
   readonly id?: number | undefined;
   /** The backup of an unfinished restore. */
   readonly resumedId?: number | undefined;
+  /** Whether the user has asked for this subject by name, and not as part of a full restore. */
   readonly isNamed?: boolean;
 }
 
-/** Reads the named series. With the server's listing, it also reads every other known series. */
+/**
+ * Reads the series in `names`. If `listed` has the series that the remote lists, this also reads
+ * those, and every series in the inventory.
+ */
 export async function readHistories(
   repository: Repository,
   names: readonly string[],
@@ -52,6 +65,7 @@ export async function readHistories(
   return { histories, hasInventory: inventory !== undefined };
 }
 
+/** Returns the newest "complete" or "absent" backup up to `maxId`. */
 export function findFinished(
   backups: readonly KeptBackup[],
   maxId = Infinity,
@@ -61,7 +75,8 @@ export function findFinished(
 
 /** Describes how a series is behind the inventory, if it is (invariant P11). */
 export function findLoss({ backups, expectedMs }: History): string | undefined {
-  // A series that ends with "absent" holds the backups of an earlier subject with the same name.
+  // If the last finished backup is "absent", any complete ones before it belong to an earlier
+  // subject with the same name, and do not count.
   const isStarted = expectedMs === 0 || backups.at(-1)?.kind === "partial";
   if (isStarted && findFinished(backups)?.kind !== "complete") return "no backup was completed";
   if (!expectedMs) return undefined;
@@ -70,7 +85,13 @@ export function findLoss({ backups, expectedMs }: History): string | undefined {
   return `the remote has lost the backup of ${formatTime(expectedMs)}`;
 }
 
-/** Returns undefined for a subject that did not exist at the time, unless the caller has named it. */
+/**
+ * Returns the manifest of the newest complete backup up to `id`. Throws if there is none, or if a
+ * newer candidate is damaged.
+ *
+ * If the subject had been removed by then, or had no complete backup yet, this returns undefined
+ * instead. That does not apply to the state, or if `isNamed` is set.
+ */
 export async function selectBackup(
   { series, name, backups, damaged }: History,
   { resumedId, id = resumedId ?? Number.POSITIVE_INFINITY, isNamed }: Selection,

@@ -1,4 +1,15 @@
-/** Selects the backups that a series keeps because they precede a loss (invariant P26). */
+/**
+ * Selects the backups that a series keeps beyond their retention, because they precede a loss of
+ * data in the cluster (invariant P26).
+ *
+ * Backups that are made after a loss lack the lost data, and would in time displace all that have
+ * it. The first backup that sees a loss therefore "pins" its last complete predecessor. Each pin
+ * has a "cause", a string that is stored in the manifest:
+ *
+ *   "epoch N"     a PG was declared lost in map epoch N
+ *   "loss TIME"   the coordinator has a loss record with this `recordedMs`
+ *   "flawed"      the backup left out items that are damaged in the cluster
+ */
 import {
   addLoss,
   concerns,
@@ -11,10 +22,15 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { seriesToTarget } from "../view/protection.ts";
 import { type BackupSummary, MAX_PINS, type Manifest, type Pin, STATE } from "./series.ts";
 
-/** The cause of a pin if the new backup has flawed items, which a restore reports by itself. */
+/** The cause for a backup with flawed items. A restore reports those items, so needs no warning. */
 const FLAWED = "flawed";
 
-/** Identifies the latest losses that concern a series. Read the map before the losses. */
+/**
+ * Returns the current causes for a series. A lost PG is a cause for every series.
+ *
+ * Read the map before the losses. A check records a loss and then clears the lost PGs, so the
+ * opposite order could miss both.
+ */
 export function listPinCauses(
   manifest: Manifest,
   { lostPgs }: Pick<OsdMap, "lostPgs">,
@@ -51,11 +67,15 @@ function findLatestLoss({ name, backup }: Manifest, losses: readonly Loss[]) {
   });
 }
 
-/** Records a pin's loss again if it has vanished without ending, as in a recovery of the monitors. */
+/**
+ * Records a pin's loss in the coordinator again if the record has vanished without being ended, for
+ * example in a recovery of the monitors.
+ */
 export async function reopenForgottenLosses(client: ZooKeeperClient, newest: Manifest) {
   const { losses, ended } = await readLossList(client);
   if (findLatestLoss(newest, losses)) return;
   const target = newest.name === STATE ? "cluster state" : seriesToTarget(newest.name);
+  // The lost keys are no longer known, so a bucket's loss covers all of them.
   const range = target.startsWith("s3:") ? { from: "" } : undefined;
   const message = "its backups show a loss that was neither restored nor accepted";
   for (const { cause } of newest.pins ?? []) {
@@ -65,7 +85,10 @@ export async function reopenForgottenLosses(client: ZooKeeperClient, newest: Man
   }
 }
 
-/** Each new cause pins the last complete backup. All pins stay until no cause is left. */
+/**
+ * Returns the pins for a new manifest. Each new cause pins the last complete backup in `history`.
+ * All pins stay until a backup finishes without any cause.
+ */
 export function updatePins(
   base: Manifest | undefined,
   history: readonly BackupSummary[],
@@ -77,7 +100,7 @@ export function updatePins(
   const id = history.findLast((each) => each.kind === "complete")?.id;
   for (const cause of causes)
     if (!pins.some((pin) => pin.cause === cause)) pins.push({ cause, id, supersededMs });
-  // The oldest pin precedes all losses, so an overflow drops the next ones.
+  // If there are too many pins, drop the oldest after the first. The first precedes all losses.
   return pins.toSpliced(1, Math.max(0, pins.length - MAX_PINS));
 }
 
@@ -85,7 +108,10 @@ export function listPinnedIds(pins: readonly Pin[] = []): number[] {
   return [...new Set(pins.flatMap(({ id }) => id ?? []))];
 }
 
-/** Returns undefined unless the backup was made after a loss, and so may lack data without a trace. */
+/**
+ * Returns a pin if the backup was made after a loss, and so may lack data without showing it.
+ * Otherwise returns undefined.
+ */
 export function findLossPin({ pins }: Manifest): Pin | undefined {
   return pins?.find(({ cause }) => cause !== FLAWED);
 }

@@ -1,4 +1,12 @@
-/** The znodes of off-site backups: the plan with its key, and the results of the runs. */
+/**
+ * The coordinator's records of off-site backups:
+ *
+ * - The "plan" has the operator's settings, and the backup key, encrypted with a cluster secret.
+ * - The "progress" describes the current or last run. A run backs up every subject that is due.
+ * - A "result" has the outcome for one subject: a volume, a bucket, a file system or the state.
+ *
+ * A backup is "proven" once a sample of it has been restored and compared with the source.
+ */
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { isRemoved, SNAPSHOT_PREFIX, type VolumeRecord } from "../../block/volume/record.ts";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
@@ -37,7 +45,7 @@ const DAMAGED = `${BACKUP_PLAN_PATH} is damaged; run kelp backup disable, and en
 
 export const backupPlan = extendedRecord(
   {
-    /** A disabled plan remains, so that the key does. */
+    /** Disabling backups keeps the plan, because it holds the key. */
     isEnabled: bool,
     /** When the settings last changed. */
     changedMs: u53,
@@ -47,7 +55,9 @@ export const backupPlan = extendedRecord(
     repositoryId: str,
     intervalMs: u53,
     keepMs: u53,
+    /** The series that are not backed up. */
     excluded: list(str, { max: MAX_EXCLUDED }),
+    /** The backup key (see `sealBackupKey`). */
     sealedKey: bytes,
     isKeySaved: bool,
   },
@@ -70,8 +80,9 @@ export const backupPlan = extendedRecord(
 export type Plan = TypeOf<typeof backupPlan>;
 
 /**
- * Backups omit snapshots. That includes the CSI driver's, each of which would be uploaded in full.
- * One that outlives its source is backed up, because it may hold the only copy of the data.
+ * Whether a volume is backed up. Snapshots are not, and that includes the volumes that the CSI
+ * driver creates as snapshots, each of which would be uploaded in full. Such a volume is backed up
+ * if it outlives its source, because it may then hold the only copy of the data.
  */
 export async function needsBackup(catalog: Catalog, volume: VolumeRecord): Promise<boolean> {
   const { name, owner, parent, pages, isRemoving } = volume;
@@ -126,6 +137,10 @@ export async function readPlan(client: ZooKeeperClient): Promise<Plan | undefine
   return decodePlan((await readNode(client, BACKUP_PLAN_PATH))?.data);
 }
 
+/**
+ * `change` may run more than once, and returns undefined to write nothing. Throws if the stored
+ * plan is damaged.
+ */
 export function updatePlan(
   client: ZooKeeperClient,
   change: (plan: Plan | undefined) => Plan | undefined,
@@ -151,12 +166,14 @@ export function sealBackupKey(
   return sealRecord({ key, nonce, additionalData: KEY_CONTEXT }, backupKey);
 }
 
+/** Decrypts the plan's backup key. Throws CONFIG_INVALID if no secret in the keyring fits. */
 export function openBackupKey(keyring: Keyring, { sealedKey }: Plan): Uint8Array {
   const key = openRecord(keyring.secrets("backupKey"), KEY_CONTEXT, sealedKey);
   if (key === undefined) throw configError(DAMAGED);
   return key;
 }
 
+/** Encrypts the plan's backup key again, with the keyring's current secret. */
 export function resealBackupKey({
   client,
   keyring,
@@ -184,12 +201,12 @@ export function updateProgress(
   });
 }
 
-/** A missing or damaged record makes a run due, which replaces it. */
+/** Treats a missing or damaged record as empty. That makes a run due, which replaces the record. */
 function decodeProgress(data: Uint8Array | undefined): Progress {
   return (data && tryDecode(backupProgress, data)) ?? { lastId: 0, problems: [] };
 }
 
-/** A result is undefined if it is damaged, or is about another repository. */
+/** Returns the results by subject ID. A damaged one, or one of another repository, is undefined. */
 export async function readResults(client: ZooKeeperClient, plan: Plan | undefined) {
   const results = new Map<string, Result | undefined>();
   for (const [id, data] of await readChildNodes(client, BACKUP_RESULTS_PATH)) {
@@ -199,11 +216,15 @@ export async function readResults(client: ZooKeeperClient, plan: Plan | undefine
   return results;
 }
 
-/** A time in the future counts as old too, so that a wrong clock cannot suspend the backups. */
+/**
+ * Returns Infinity without a time. A time in the future counts as old too, so that a wrong clock
+ * cannot suspend the backups.
+ */
 export function ageOf(timeMs: number | undefined, wallMs: number): number {
   return timeMs === undefined ? Number.POSITIVE_INFINITY : Math.abs(wallMs - timeMs);
 }
 
+/** Returns the last run's problems. If it had none, reports backups that are two intervals old. */
 export function listProblems(
   plan: Plan,
   { problems, protectedMs }: Progress,

@@ -1,4 +1,7 @@
-/** Finds out what the cluster's own key can do to the backups, by attacking an object of its own. */
+/**
+ * Finds out what an intruder who has the cluster's S3 key for the remote could do to the backups.
+ * The probe uploads an empty object, and tries to backdate, unlock and delete it.
+ */
 import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../client/s3/deletion.ts";
 import { encodeXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
@@ -12,19 +15,31 @@ const PAST = "2001-01-01T00:00:00Z";
 const MAX_REMOVED_PROBES = 1_000;
 
 interface RemoteSafety {
-  /** "denied" rests on permissions alone, so a lifecycle rule may still delete the versions. */
+  /**
+   * What happens when the key deletes a version. "locked": object lock prevents it. "denied": only
+   * permissions prevent it, so a lifecycle rule may still delete the version. "allowed": it
+   * succeeds.
+   */
   readonly deletion: "locked" | "denied" | "allowed";
-  /** Whether the key can choose dates. Such a server also lets it replace locked versions (invariant P23). */
+  /**
+   * Whether the key can choose the date of an upload. Such a server also lets it replace locked
+   * versions (invariant P23).
+   */
   readonly canBackdate: boolean;
 }
 
-/** Turns on object lock, after `confirm`, if the remote has it. Returns whether it is enforced. */
+/**
+ * Creates the bucket if necessary, and turns on object lock if the remote has it. Returns whether
+ * locks are enforced. `confirm` is called before an existing bucket is changed, and throws to
+ * refuse.
+ */
 export async function prepareLocks(
   store: S3Store,
   random: RandomSource,
   confirm: () => void,
 ): Promise<boolean> {
   await ignoreStatus(store.ensureBucket({ hasObjectLock: true }), ...REFUSALS);
+  // If the remote has refused a bucket with object lock, create a plain one.
   await store.ensureBucket();
   const setting = await readLockSetting(store);
   if (setting === "refused") return false;
@@ -50,7 +65,10 @@ async function readLockSetting(store: S3Store): Promise<"enabled" | "disabled" |
   return (await ignoreStatus(read(), ...REFUSALS)) ?? "refused";
 }
 
-/** Throws if the key cannot write, read or delete objects. */
+/**
+ * Runs the probe, and deletes the objects of earlier probes. `isLocked` tests object lock too.
+ * Throws if the key cannot write, read or delete objects.
+ */
 export async function probeRemote(
   store: S3Store,
   random: RandomSource,
@@ -59,6 +77,7 @@ export async function probeRemote(
   const key = DIRECTORY + randomUuid(random);
   const tryUpload = (name: string, headers = {}) =>
     ignoreStatus(store.putVersion(name, EMPTY_BYTES, headers), ...REFUSALS);
+  // MinIO takes an upload's date from this header. The listing below shows whether it did.
   await tryUpload(`${key}-dated`, { "x-minio-source-mtime": PAST });
   const untilMs = isLocked ? (await store.readClock()) + LOCK_MS : 0;
   const locked = isLocked ? await tryUpload(key, lockHeaders(untilMs)) : undefined;
@@ -82,6 +101,7 @@ async function probeDeletion(
   versionId: string | undefined,
   lockedUntilMs: number | undefined,
 ): Promise<RemoteSafety["deletion"]> {
+  // Without versioning, nothing protects an object from being replaced.
   if (versionId === undefined || versionId === "null") return "allowed";
   if (lockedUntilMs !== undefined)
     await ignoreStatus(store.putLock(key, lockedUntilMs - LOCK_MS / 2, versionId), ...REFUSALS);
@@ -90,6 +110,7 @@ async function probeDeletion(
   const response = await ignoreStatus(request, ...REFUSALS);
   if (response) return "allowed";
   if (lockedUntilMs === undefined) return "denied";
+  // The attempt above would have removed half of the lock. A quarter allows for rounding.
   const isLockIntact = (await store.readLock(key, versionId)) > lockedUntilMs - LOCK_MS / 4;
   if (!isLockIntact) return "denied";
   return (await store.isVersioned()) ? "locked" : "denied";

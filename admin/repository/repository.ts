@@ -1,9 +1,14 @@
 /**
- * A directory of compressed, encrypted objects on a server that is not trusted.
+ * The repository of off-site backups: a directory of compressed, encrypted objects on the "remote",
+ * an S3 server that is not trusted. series.ts describes what the objects are.
  *
- * Each object is sealed under a key that is derived from its name, so an object that was altered or
- * swapped with another fails authentication (invariant P11). The directory's name is derived from
- * the backup key. Every cluster generates its own key, and so never writes to another's backups.
+ * Each object is sealed (encrypted and authenticated) under a key that is derived from its name, so
+ * an object that was altered or swapped with another fails authentication (invariant P11). The seal
+ * does not cover the object's age: the remote can still omit an object, or return an older one of
+ * the same name.
+ *
+ * The directory's name is derived from the backup key. Every cluster generates its own key, and so
+ * never writes to another's backups.
  */
 import { createHmac } from "node:crypto";
 import { constants, deflateRawSync, type ZlibOptions } from "node:zlib";
@@ -19,10 +24,12 @@ const KEY_PREFIX = "kelp-backup-";
 const FORMAT = utf8("kelp backup 1");
 const DIGEST_SIZE = 16;
 /** With this much more room than its input, zlib handles incompressible data in one buffer. */
-const SLACK = 1_024;
+const ZLIB_SLACK_BYTES = 1_024;
 /** Bounds what a holder of the key can make a reader allocate. */
 const MAX_INFLATED_BYTES = 64 << 20;
-/** A prime, so that the sample does not align with the blocks of the data. */
+/**
+ * `isCompressible` samples one byte in this many. A prime does not align with the data's blocks.
+ */
 const SAMPLE_STRIDE = 251;
 
 /**
@@ -47,11 +54,17 @@ export interface StoredObject {
 export interface ObjectStore {
   /** Returns the object's ETag. */
   put(name: string, data: Uint8Array): Promise<string>;
-  /** Returns undefined if the object is missing, or too large to belong to a backup. */
+  /** Returns undefined if the object is missing, or is too large to be part of a backup. */
   get(name: string): Promise<Uint8Array | undefined>;
-  /** Yields each version's data, for a reader that can recognize the right one. */
+  /**
+   * Yields the data of every stored version of an object, or undefined for an unreadable one. The
+   * caller must check which version is the right one.
+   */
   getVersions?(name: string): AsyncIterable<Uint8Array | undefined>;
-  /** Names are relative to `directory`. Those of subdirectories end with a slash. */
+  /**
+   * Returns names relative to `directory`. Those of subdirectories end with a slash.
+   * `includesDeleted` adds the names that have only old versions or a delete marker.
+   */
   list(directory: string, includesDeleted?: boolean): Promise<StoredObject[]>;
   /** Deletes all versions, except those that are still locked. The caller must try those again. */
   remove(names: readonly string[]): Promise<void>;
@@ -84,7 +97,10 @@ export class Repository {
     this.inventoryPath = `${this.directory}inventory`;
   }
 
-  /** A keyed hash, which does not let the server test for known data, or compare two scopes. */
+  /**
+   * Returns a keyed hash, so the remote cannot test for known data. Equal data has unrelated hashes
+   * in different scopes.
+   */
   digest(data: Uint8Array | string, scope = ""): string {
     return toHex(this.#derive(`digest${scope}`, data).subarray(0, DIGEST_SIZE));
   }
@@ -92,17 +108,26 @@ export class Repository {
   /** Returns the object's ETag. */
   async write(name: string, data: Uint8Array): Promise<string> {
     const level = isCompressible(data) ? constants.Z_BEST_SPEED : constants.Z_NO_COMPRESSION;
-    const packed = await this.#zlib.deflate(data, { level, chunkSize: data.byteLength + SLACK });
+    const packed = await this.#zlib.deflate(data, {
+      level,
+      chunkSize: data.byteLength + ZLIB_SLACK_BYTES,
+    });
     const [key, nonce] = [this.#derive("object", name), this.random.randomBytes(NONCE_SIZE)];
     return await this.store.put(name, sealRecord({ key, nonce, additionalData: FORMAT }, packed));
   }
 
-  /** Returns undefined if the object is missing, unreadable or not authentic. */
+  /**
+   * Returns undefined if the object is missing, unreadable or not authentic. An outage of the
+   * remote throws, except for a timeout on the inventory (see `#download`).
+   */
   async read(name: string): Promise<Uint8Array | undefined> {
     return await this.#open(name, await this.#download(name));
   }
 
-  /** Returns only data that passes `matches`, because a holder of the key can seal anything. */
+  /**
+   * Like `read`, but returns only data that passes `matches`, because an intruder who has the key
+   * can seal anything. Tries the object's other versions too, if the store offers them.
+   */
   async readMatching(
     name: string,
     matches: (data: Uint8Array) => boolean,
@@ -119,20 +144,25 @@ export class Repository {
   async #open(name: string, sealed: Uint8Array | undefined): Promise<Uint8Array | undefined> {
     const packed = sealed && openRecord([this.#derive("object", name)], FORMAT, sealed);
     if (packed === undefined) return undefined;
-    const chunkSize = Math.max(packed.byteLength + SLACK, 1 << 17);
+    const chunkSize = Math.max(packed.byteLength + ZLIB_SLACK_BYTES, 1 << 17);
     return await this.#zlib
       .inflate(packed, { chunkSize, maxOutputLength: MAX_INFLATED_BYTES })
       .catch(() => undefined);
   }
 
+  /** Like `read`, and decodes the object. Throws if it is authentic but cannot be decoded. */
   async readRecord<T>(name: string, codec: Codec<T>): Promise<T | undefined> {
     const data = await this.read(name);
     return data && decode(codec, data);
   }
 
   /**
-   * A server that detects corruption fails the request as it does in an outage. An object counts as
-   * damaged if it fails both before and after the server has returned another one.
+   * Returns the sealed object, or undefined if it is missing or corrupt on the remote.
+   *
+   * A server that detects corruption fails the request in the same way as in an outage, and both
+   * arrive as TIMEOUT. To tell them apart, this fetches the inventory and then retries. The object
+   * counts as corrupt only if the inventory arrives and the retry fails too. The inventory itself
+   * has no such test, so its first timeout returns undefined.
    */
   async #download(name: string): Promise<Uint8Array | undefined> {
     for (const isFirst of [true, false]) {

@@ -1,4 +1,9 @@
-/** The objects of a backup repository, under a prefix of a bucket on a remote. */
+/**
+ * Stores the objects of a backup repository under a prefix of a bucket on a "remote", another S3
+ * server. The remote is not trusted, so this bounds the size of everything that it lists.
+ *
+ * The ETags that this returns are short hashes of the remote's, and can only be compared.
+ */
 import { hash } from "node:crypto";
 import { ignoreStatus, isLockError } from "../../client/s3/client-error.ts";
 import { createBucket } from "../../client/s3/create-bucket.ts";
@@ -22,9 +27,11 @@ import { isOperationError, OperationError } from "../../cluster/base/operation-e
 import { connectRemote, parseRemotePath, type Remote } from "../../gateway/remotes/remote.ts";
 import type { ObjectStore, StoredObject } from "./repository.ts";
 
-/** About twice the objects of a page that each of MAX_BACKUPS backups has rewritten. */
+/**
+ * Limit for one directory: about twice the objects of a page that every kept backup has rewritten.
+ */
 export const MAX_LISTED_OBJECTS = 1 << 20;
-/** Also bounds a listing whose pages are empty. */
+/** Maximum responses in one listing. Unlike the limit on objects, it also counts empty ones. */
 const MAX_LISTING_PAGES = 1 << 14;
 const MAX_NAME_LENGTH = 64;
 const MAX_VERSION_ID_LENGTH = 1_024;
@@ -68,7 +75,10 @@ export class S3Store implements ObjectStore {
     await createBucket(this.client, this.#bucket, { declinesHistory: true, ...options });
   }
 
-  /** False also if the key may not list versions. */
+  /**
+   * Whether the bucket has versions, even if versioning is suspended. False if the key may not list
+   * them. The result is cached.
+   */
   async isVersioned(): Promise<boolean> {
     const check = async () => {
       const { body } = await this.send({ method: "GET", query: { versioning: "" } });
@@ -80,7 +90,10 @@ export class S3Store implements ObjectStore {
     return this.#isVersioned;
   }
 
-  /** Returns the remote's time. Both clocks must agree, so that neither can lock data for years. */
+  /**
+   * Returns the remote's time, from an offset that is measured once. Throws if it differs too much
+   * from this host's, so that a single wrong clock cannot lock data for years.
+   */
   async readClock(): Promise<number> {
     const clock = this.#clock;
     this.#offsetMs ??= Date.parse((await this.#listOne()).headers.date ?? "") - clock.nowMs();
@@ -138,7 +151,14 @@ export class S3Store implements ObjectStore {
     return objects;
   }
 
-  /** Yields the subdirectories and each name's versions, newest first. Returns their number. */
+  /**
+   * Yields the subdirectories and each name's versions, newest first, and returns their number.
+   * Skips names that are too long to be Kelp's.
+   *
+   * - `includesDeleted`: if false, lists only current objects.
+   * - `initial`: lists only the names that start with this.
+   * - `isUnlimited`: does not count responses that have entries towards MAX_LISTING_PAGES.
+   */
   async *scan(
     directory: string,
     { includesDeleted = true, initial = "", isUnlimited = false } = {},
@@ -170,7 +190,10 @@ export class S3Store implements ObjectStore {
     return count;
   }
 
-  /** A locked object stays visible. A key that may not delete versions adds delete markers instead. */
+  /**
+   * Deletes all versions of the objects. Locked versions stay, without an error. If the key may not
+   * delete versions, this adds delete markers instead.
+   */
   async remove(names: readonly string[]): Promise<void> {
     for (const directory of new Set(names.map(directoryOf))) {
       let rest = names.filter((name) => directoryOf(name) === directory);
@@ -179,6 +202,7 @@ export class S3Store implements ObjectStore {
         const isDoomed = ({ name }: StoredVersion) => doomed.has(directory + name);
         const isPermitted = await this.removeVersions(directory, isDoomed);
         if (isPermitted) continue;
+        // Delete only the names that are still visible, so that delete markers do not pile up.
         rest = (await this.list(directory)).map(({ name }) => directory + name);
       }
       const pages = [rest.filter((name) => doomed.has(name)).map((name) => this.#locate(name))];
@@ -186,7 +210,10 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  /** Returns false if a deletion has failed for another reason than a lock. */
+  /**
+   * Deletes the versions in a directory for which `selects` is true, at most MAX_LISTED_OBJECTS.
+   * Returns false if a deletion was refused for another reason than a lock.
+   */
   async removeVersions(directory: string, selects: (version: StoredVersion) => boolean) {
     const versions: ObjectVersion[] = [];
     for await (const version of this.scan(directory)) {
@@ -209,7 +236,7 @@ export class S3Store implements ObjectStore {
 
   /** `key` is relative to the prefix. A request without one addresses the bucket. */
   async send({ key, ...request }: S3Request, data?: Uint8Array) {
-    // The request may enable versioning.
+    // A write to the bucket itself may enable versioning, so forget the cached answer.
     if (key === undefined && data) this.#isVersioned = undefined;
     const response = await this.client.send({
       ...request,
@@ -241,10 +268,10 @@ export const lockHeaders = (untilMs: number): Headers => ({
 export const tooManyObjects = (directory: string) =>
   new OperationError("FAILED", `the remote lists too many objects in ${directory}`);
 
-/** A substring would keep the whole response in memory. */
+/** Copies a substring, which would otherwise keep the whole response in memory. */
 const copyString = (text: string) => Buffer.from(text).toString();
 
-/** ETags are only compared, and the server chooses their length. */
+/** Hashes an ETag to a fixed length, because the remote could send one of any size. */
 function shortenEtag(etag: string): string {
   return hash("sha256", etag.replaceAll('"', ""), "base64").slice(0, 12);
 }

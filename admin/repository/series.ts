@@ -1,14 +1,19 @@
 /**
- * The backups of one volume, bucket or file system (see tree.ts), or of the cluster state.
+ * A series holds the backups of one subject: a volume, a bucket, a file system, or the cluster
+ * state. A backup of a volume or the state is an "image", a range of bytes (see image-writer.ts). A
+ * backup of a bucket or file system is a "tree" (see tree.ts). Both are stored as chunks, which are
+ * grouped into pages of 1,024 positions.
  *
  *   SERIES/manifest/ID           the indexes of backup ID, and the list of kept backups
- *   SERIES/PAGE/ID-index-HASH    the chunks of one page, which covers 1 GiB
- *   SERIES/PAGE/ID-chunk-HASH    1 MiB of data; chunks of zeros are not stored
+ *   SERIES/PAGE/ID-index-HASH    the chunks of one page, which covers 1 GiB of an image
+ *   SERIES/PAGE/ID-chunk-HASH    1 MiB of an image; chunks of zeros are not stored
  *   SERIES/PAGE/locks            when the locks of the page's objects end (see locks.ts)
  *   shared/SERIES/...            the chunks that several volumes refer to (see shared-series.ts)
  *
- * An object's name has the ID of the backup that uploaded it. The manifest is written last and
- * describes the whole image, so there is no chain of increments to replay.
+ * SERIES is a keyed hash of the series' name. An object's name has the ID of the backup that
+ * uploaded it, and later backups reuse the object. The manifest is written last and describes the
+ * whole backup, so there is no chain of increments to replay. The "base" of a new backup is the
+ * series' newest manifest.
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { MAX_GRANTS, volumeRateLimit } from "../../block/volume/record.ts";
@@ -42,6 +47,7 @@ export const MAX_PINS = 16;
 const MAX_CONCURRENT_PAGES = 8;
 /** Maximum shared series that one backup refers to. */
 export const MAX_SHARED_SERIES = 16;
+/** The name of the object that records the S3 object locks of a page. */
 export const LOCK_RECEIPT = "locks";
 export const SHARED_DIRECTORY = "shared/";
 /** The name of the cluster state's series, which is not a valid name for a volume. */
@@ -49,7 +55,7 @@ export const STATE = "@state";
 
 export type SeriesKind = "state" | "volume" | "bucket" | "fs";
 
-/** A series is named `s3://BUCKET`, `fs:NAME`, STATE, or after a volume, whose name has no colon. */
+/** A series is named `s3://BUCKET`, `fs:NAME`, STATE, or VOLUME. Volume names have no colon. */
 export function kindOfSeries(name: string): SeriesKind {
   if (name === STATE) return "state";
   if (!name.includes(":")) return "volume";
@@ -60,7 +66,10 @@ const backupSummary = record({
   id: u53,
   createdMs: u53,
   size: u53,
-  /** "partial" is unfinished, or lacks damaged records. "absent" stands for a removal or exclusion. */
+  /**
+   * "partial" is unfinished, or lacks damaged records. "absent" has no data: it marks a subject
+   * that was removed or excluded, so that its earlier backups expire.
+   */
   kind: oneOf("complete", "partial", "absent"),
 });
 export type BackupSummary = TypeOf<typeof backupSummary>;
@@ -68,17 +77,26 @@ export type BackupSummary = TypeOf<typeof backupSummary>;
 const backupNote = record({
   /** The retention that the backup was made with (invariant P35). */
   keepMs: u53,
-  /** "unverified": made without a timeline (invariant P10). "suspect": names were also reused. */
+  /**
+   * "unverified": made by a build that did not detect rollbacks of the cluster (invariant P10).
+   * "suspect": a later backup also found other data under the name of one of the cluster's objects.
+   */
   doubt: optional(oneOf("unverified", "suspect")),
 });
 export type BackupNote = TypeOf<typeof backupNote>;
 export type KeptBackup = BackupSummary & Partial<BackupNote>;
 
-/** `id` is the last complete backup before the cause. The next backup began at `supersededMs`. */
+/**
+ * Keeps backup `id` beyond its retention (see pins.ts). That is the last complete backup before the
+ * cause, if there was one. The next backup began at `supersededMs`.
+ */
 const backupPin = record({ cause: str, id: optional(u53), supersededMs: u53 });
 export type Pin = TypeOf<typeof backupPin>;
 
-/** The backups from `firstId` to `lastId` may refer to the shared series. The last one used `bytes` of it. */
+/**
+ * The backups from `firstId` to `lastId` may refer to the shared series `name`. The last one used
+ * `bytes` of it, and the highest use was `peakBytes`.
+ */
 const sharedUse = record({ name: str, firstId: u53, lastId: u53, bytes: u53, peakBytes: u53 });
 
 export const backupManifest = extendedRecord(
@@ -100,7 +118,7 @@ export const backupManifest = extendedRecord(
     scrubCount: optional(u53),
   },
   {
-    /** Covers this backup and the earlier ones, by ID. */
+    /** The notes of this backup and the earlier ones, by ID. */
     notes: optional(map(u53, backupNote, { max: MAX_BACKUPS + MAX_PINS + 1 })),
   },
   {
@@ -119,18 +137,19 @@ export const backupManifest = extendedRecord(
     surveyFrom: optional(u32),
     /** The size of the data that is not in a shared series, before compression. */
     ownBytes: optional(u53),
-    /** Covers this backup and the earlier ones (invariant P33). */
+    /** The shared series that this backup and the earlier ones use (invariant P33). */
     shared: optional(list(sharedUse, { max: MAX_SHARED_SERIES * (MAX_BACKUPS + MAX_PINS + 1) })),
   },
   { rateLimit: optional(volumeRateLimit) },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
 
-/** Oldest first. */
+/** Returns the backups that a manifest keeps, including its own, oldest first. */
 export function listKept(newest: Manifest | undefined): KeptBackup[] {
   if (newest === undefined) return [];
   const { name, earlier, backup, notes } = newest;
-  // Every backup of the state reads all of it.
+  // A backup without a note is from an earlier build, which could miss changes after a rollback.
+  // That does not affect the state, because every backup reads all of it.
   const legacy = name === STATE ? {} : ({ doubt: "unverified" } as const);
   return [...earlier, backup].map((each) => ({ ...each, ...(notes?.get(each.id) ?? legacy) }));
 }
@@ -148,6 +167,7 @@ const treeFields = { ...entryFields, size: optional(u32), usedBytes: optional(u3
 /** `shared` names the shared series that has the object. */
 const indexEntry = record({ ...treeFields, shared: optional(str) });
 export type IndexEntry = TypeOf<typeof indexEntry>;
+/** The entries of one page. An index is encoded in the oldest version that has all its fields. */
 export const backupIndex = extended(
   extended(
     versioned(1, record({ chunks: list(record(entryFields), { max: PAGE_CHUNKS }) })),
@@ -158,12 +178,15 @@ export const backupIndex = extended(
   ({ chunks }) => chunks.some(({ shared }) => shared !== undefined),
 );
 
-/** Returns the number at the start of a name. For a foreign name it is NaN, which no comparison matches. */
+/**
+ * Returns the number at the start of a name, such as a backup ID or a page. Returns NaN for any
+ * other name. Callers skip such names by relying on `<` and `>` being false for NaN.
+ */
 export function numberOf(name: string): number {
   return Number(/^\d{1,15}\b/.exec(name)?.[0]);
 }
 
-/** Each page costs several round trips, and 20 TB has 20,000 pages. */
+/** Visits pages concurrently: each costs several round trips, and 20 TB has 20,000 pages. */
 export function forEachPage<T>(pages: Iterable<T>, visit: (page: T) => Promise<void>) {
   return forEachConcurrently(pages, new Semaphore(MAX_CONCURRENT_PAGES), visit);
 }
@@ -180,6 +203,7 @@ export class Series {
     return new Series(repository, `${SHARED_DIRECTORY}${repository.digest(name)}/`);
   }
 
+  /** Lists the subjects' series, or the shared series if `parent` is SHARED_DIRECTORY. */
   static async list(repository: Repository, parent = ""): Promise<Series[]> {
     const entries = await repository.store.list(repository.directory + parent);
     return entries
@@ -214,7 +238,10 @@ export class Series {
     return { damaged };
   }
 
-  /** A versioned MinIO bucket still lists a directory after all its objects are deleted. */
+  /**
+   * Whether the series has no objects. This looks into each subdirectory, because a versioned MinIO
+   * bucket still lists a directory after all its objects are deleted.
+   */
   async isEmpty(): Promise<boolean> {
     const { store } = this.repository;
     for (const { name } of await store.list(this.directory))
@@ -222,11 +249,15 @@ export class Series {
     return true;
   }
 
+  /** Returns undefined if the manifest is missing or damaged. */
   readManifest(id: number): Promise<Manifest | undefined> {
     return this.repository.readRecord(this.pathOf("manifest", id), backupManifest);
   }
 
-  /** A page without an index has no chunks. Returns undefined if the index is missing or damaged. */
+  /**
+   * Returns the entries of the index `name`, or undefined if it is missing or damaged. An undefined
+   * `name` stands for a page without an index, which has no entries.
+   */
   async readIndex(
     page: number,
     name: string | undefined,
@@ -236,7 +267,11 @@ export class Series {
     return data && decode(backupIndex, data).chunks;
   }
 
-  /** Returns undefined unless the data has the hash in the chunk's name (invariant P11). */
+  /**
+   * Returns a chunk's data if it has the hash in the chunk's name (invariant P11). Returns
+   * undefined if the chunk is missing or damaged, and also for an entry of zeros, which has no
+   * object.
+   */
   async readChunk(
     page: number,
     { position, object, size, shared }: IndexEntry,
@@ -252,7 +287,11 @@ export class Series {
     });
   }
 
-  /** Downloads the share of a page's chunks that is due after `base`, and yields the names of the damaged ones. */
+  /**
+   * Downloads a share of a page's chunks, and yields the names of the damaged ones. The share
+   * rotates with each backup, so `scrubCycle` backups cover all chunks. With 0 or undefined,
+   * nothing is downloaded.
+   */
   async *scrub(
     page: number,
     entries: readonly IndexEntry[],
@@ -271,19 +310,29 @@ export class Series {
     for await (const damaged of results) yield* damaged;
   }
 
-  /** Includes the position, so that the remote does not learn which chunks are equal. */
+  /**
+   * Returns the hash for the name of a tree's chunk. It includes the position, so that the remote
+   * does not learn which chunks are equal.
+   */
   hashTreeChunk(position: number, digest: string): string {
     return this.repository.digest(`${position} ${digest}`, this.directory);
   }
 
-  /** The hashes of an image's indexes, and of early builds' chunks, have no scope. */
+  /**
+   * Reads an object whose name must end with the hash of its data, either in `scope` or without a
+   * scope. An image's indexes, and the chunks of early builds, are hashed without one.
+   */
   #readHashed(page: number, name: string, scope: string) {
     return this.repository.readMatching(this.pathOf(page, name), (data) =>
       [scope, ""].some((each) => name.endsWith(this.repository.digest(data, each))),
     );
   }
 
-  /** Yields the entries of the chunks that `readChunks` would yield, except those that `other` has too. */
+  /**
+   * Yields the entries of an image's stored chunks at or after offset `from`, except those that
+   * `other` has at the same position. It skips a damaged index silently, so use it only for
+   * estimates.
+   */
   async *listChunks({ pages }: Manifest, from = 0, other?: { series: Series; manifest: Manifest }) {
     const indexes = readAhead([...pages], async ([page, name]) => {
       const known = await other?.series.readIndex(page, other.manifest.pages.get(page));
@@ -298,7 +347,9 @@ export class Series {
   }
 
   /**
-   * Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error.
+   * Yields an image's chunks at or after offset `from`, except those of zeros. A damaged chunk or
+   * index is passed to `onDamage` and skipped. Without `onDamage`, it throws.
+   *
    * A chunk is not downloaded if `readLocal` returns data that has its hash (invariant P34).
    */
   async *readChunks(
@@ -335,10 +386,15 @@ export class Series {
   }
 
   /**
-   * Deletes the objects that only the backups before `id` need. A backup never refers to an older object that
-   * its predecessor has dropped, so manifest `id` alone decides this, and a deletion is harmless
-   * however late it arrives (invariant P12). Data behind a damaged record stays until a later call.
-   * A pinned backup refers to no later object, so all objects up to its ID stay (invariant P26).
+   * Deletes the objects that only the backups before `id` need.
+   *
+   * A backup never refers to an older object that its predecessor has dropped. Manifest `id` alone
+   * therefore decides what is garbage, and a deletion is harmless however late it arrives
+   * (invariant P12). If that manifest or one of its indexes is unreadable, the objects that it
+   * covers stay until a later call.
+   *
+   * A pinned backup refers to no object with a higher ID than its own, so all chunks and indexes up
+   * to the highest pinned ID stay (invariant P26).
    */
   async prune(id: number, pinnedIds: readonly number[] = []): Promise<void> {
     const manifest = await this.readManifest(id);
@@ -354,7 +410,9 @@ export class Series {
     await this.removeUpTo(id - 1, "manifest", pinnedIds.map(String));
   }
 
-  /** Deletes the objects in a directory whose IDs are above `afterId` and at most `id`. */
+  /**
+   * Deletes a directory's objects with IDs above `afterId` and at most `id`, other than `except`.
+   */
   async removeUpTo(
     id: number,
     page: number | "manifest",

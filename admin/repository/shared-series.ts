@@ -1,20 +1,28 @@
 /**
- * Stores the chunks that a snapshot shares with its clones only once (invariant P33).
+ * Shared series store the chunks that a volume's snapshot shares with its clones only once
+ * (invariant P33). See series.ts for the terms.
  *
- * A shared series has no backups of its own. Its chunks are uploaded, checked and locked by the backups
- * whose indexes name them. It is retired as a whole, so its only manifests are of the kind "absent".
+ * A shared series has no backups of its own. Its chunks are uploaded, checked and locked by the
+ * backups whose indexes name them. Once no kept backup uses it, it is "retired": a run stores a
+ * manifest of the kind "absent" in it, and then deletes its objects. It has no other manifests.
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import type { Repository } from "./repository.ts";
 import { MAX_SHARED_SERIES, type Manifest, Series, SHARED_DIRECTORY } from "./series.ts";
 
-/** A former clone copies its chunks out of a shared series once it uses less than this part of what it did. */
+/**
+ * A volume that no longer shares a snapshot keeps referring to that snapshot's series until it uses
+ * less than this fraction of its peak. Its next backup then stores those chunks itself.
+ */
 const MIN_USED_FRACTION = 0.5;
 
 export interface SharedSeries {
   readonly series: Series;
-  /** Objects up to this manifest's ID may be deleted at any time (invariant P12). */
+  /**
+   * The manifest of the last retirement, if there was one. Do not reuse objects up to its ID: they
+   * may be deleted at any time (invariant P12).
+   */
   readonly retirement: Manifest | undefined;
 }
 
@@ -23,7 +31,11 @@ export function listShared(manifest: Manifest | undefined) {
   return manifest?.shared?.filter(({ lastId }) => lastId === manifest.backup.id) ?? [];
 }
 
-/** Opens the series that backup `id` may refer to: those of its predecessor, and then the `wanted` ones. */
+/**
+ * Opens the shared series that backup `id` may refer to: those that only its base used, and then
+ * the `wanted` ones. Omits a series that has a damaged manifest, or whose retirement could delete
+ * the uploads of backup `id`.
+ */
 export async function openShared(
   repository: Repository,
   { id, base }: { readonly id: number; readonly base: Manifest | undefined },
@@ -42,7 +54,10 @@ export async function openShared(
   return new Map((await waitForAll(opened)).flat());
 }
 
-/** Returns `Manifest.shared`. `usedBytes` has the new backup's data in each shared series. */
+/**
+ * Returns the new manifest's `shared` list: the base's entries that a kept backup still needs, and
+ * those of the new backup. `usedBytes` has the new backup's data in each shared series.
+ */
 export function updateShared(
   base: Manifest | undefined,
   { backup: { id }, earlier }: Manifest,
@@ -61,8 +76,9 @@ export function updateShared(
 }
 
 /**
- * Lists the shared series that no kept backup refers to. `wanted` has those of the subjects, whose
- * unfinished backups have no manifest yet. The caller must hold the lock of the backups.
+ * Lists the shared series that can be retired, because no kept backup refers to them. `wanted`
+ * names further series to keep: those to which a backup without a manifest yet may upload. The
+ * caller must hold the coordinator lock that excludes other backup runs.
  */
 export async function listUnusedShared(repository: Repository, wanted: readonly string[]) {
   const all = await Series.list(repository, SHARED_DIRECTORY);
@@ -73,7 +89,7 @@ export async function listUnusedShared(repository: Repository, wanted: readonly 
   if (unused.size === 0) return [];
   const users = await Series.list(repository);
   for await (const { newest, damaged } of readAhead(users, (series) => series.readNewest())) {
-    // A manifest that cannot be read may refer to any of them.
+    // Retire nothing: a manifest that cannot be read may refer to any shared series.
     if (damaged.length > 0) return [];
     for (const { name } of newest?.shared ?? []) keep(name);
     if (unused.size === 0) break;
@@ -81,7 +97,7 @@ export async function listUnusedShared(repository: Repository, wanted: readonly 
   return [...unused.values()];
 }
 
-/** Returns `Result.space`. */
+/** Returns `Result.space` (see plan.ts), or undefined if the manifest records no sizes. */
 export function measureSpace(manifest: Manifest) {
   const { ownBytes } = manifest;
   const shared = new Map(listShared(manifest).map(({ name, bytes }) => [name, bytes]));

@@ -1,6 +1,9 @@
 /**
- * Assembles the nodes of a tree from items and whole leaves, in order of key. Nodes end at keys that a
- * hash selects, so unchanged ranges keep their nodes.
+ * Assembles the nodes of a tree (see tree.ts) from the bottom up. The caller adds items, and whole
+ * leaves of the base (the previous backup), in ascending order of key.
+ *
+ * Nodes end at keys that a hash selects. An insertion therefore does not shift the later nodes, and
+ * unchanged ranges keep theirs.
  */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -23,8 +26,11 @@ export interface BuilderOptions {
   readonly heap: ChunkHeap;
   /** Returns a readable node of the base that has this digest. */
   findNode(digest: string): BlobRef | undefined;
-  /** Returns the token for a new leaf without flaws. Only the first leaf has no `from`. */
+  /**
+   * Returns `LeafSummary.token` for a new leaf without flaws. Only the first leaf has no `from`.
+   */
   getToken(range: KeyRange): Promise<string | undefined>;
+  /** See `Census` in tree-writer.ts. */
   isCounted(key: ByteString): boolean;
 }
 
@@ -35,24 +41,28 @@ export class TreeBuilder {
   readonly #options: BuilderOptions;
   /** The unfinished node of each level, from the leaf upwards. */
   readonly #levels: { items: TreeItem[]; bytes: number }[] = [];
-  /** The range of a leaf, and so its token, is known only once the next leaf has begun. */
-  #lastLeaf: { key: ByteString; blob: BlobRef; summary: LeafSummary } | undefined;
+  /**
+   * A leaf that is stored, but not yet in its parent. Its summary needs a token for its key range,
+   * and the end of that range is known only once the next leaf begins.
+   */
+  #pendingLeaf: { key: ByteString; blob: BlobRef; summary: LeafSummary } | undefined;
 
   constructor(options: BuilderOptions) {
     this.#options = options;
   }
 
   async addItem(item: TreeItem): Promise<void> {
-    if (this.#lastLeaf !== undefined) await this.#endLastLeaf(item.key);
+    if (this.#pendingLeaf !== undefined) await this.#linkPendingLeaf(item.key);
     this.totals.size += item.blob?.length ?? 0;
     if (item.flaw !== undefined) this.totals.missingCount += 1;
     if (this.#options.isCounted(item.key)) this.count += 1;
     await this.#addToNode(0, item);
   }
 
+  /** Adds a leaf of the base as it is, without reading it. */
   async addLeaf({ item, summary }: IntactLeaf): Promise<void> {
     await this.#closeNode(0);
-    await this.#endLastLeaf(item.key);
+    await this.#linkPendingLeaf(item.key);
     this.totals.size += summary.size;
     this.totals.missingCount += summary.flawCount;
     this.count += summary.count;
@@ -60,9 +70,12 @@ export class TreeBuilder {
     await this.#addToNode(1, item);
   }
 
+  /**
+   * Stores the unfinished nodes. Returns the root's position, and a height of 0 if it is a leaf.
+   */
   async finish(): Promise<{ root: number; height: number }> {
-    if (this.#levels.length > 1 || this.#lastLeaf !== undefined) await this.#closeNode(0);
-    await this.#endLastLeaf(undefined);
+    if (this.#levels.length > 1 || this.#pendingLeaf !== undefined) await this.#closeNode(0);
+    await this.#linkPendingLeaf(undefined);
     for (let level = 1; level < this.#levels.length - 1; level++) await this.#closeNode(level);
     const root = await this.#storeNode(this.#levels.at(-1)?.items ?? []);
     this.#options.heap.use(root);
@@ -82,6 +95,7 @@ export class TreeBuilder {
     if (isEnd || isFull) await this.#closeNode(level);
   }
 
+  /** Stores a level's unfinished node, unless it is empty. A leaf becomes `#pendingLeaf`. */
   async #closeNode(level: number): Promise<void> {
     const items = this.#levels[level]?.items ?? [];
     this.#levels[level] = { items: [], bytes: 0 };
@@ -90,14 +104,16 @@ export class TreeBuilder {
     const blob = await this.#storeNode(items);
     if (level > 0) return await this.#addToNode(level + 1, { key, value: EMPTY_BYTES, blob });
     const counted = items.filter((item) => this.#options.isCounted(item.key));
-    this.#lastLeaf = { key, blob, summary: summarizeLeaf(items, counted.length) };
+    this.#pendingLeaf = { key, blob, summary: summarizeLeaf(items, counted.length) };
   }
 
-  async #endLastLeaf(until: ByteString | undefined): Promise<void> {
-    if (this.#lastLeaf === undefined) return;
-    const { key, blob, summary } = this.#lastLeaf;
-    this.#lastLeaf = undefined;
-    const from = this.#levels.length > 1 ? key : undefined;
+  /** Adds the pending leaf to its parent. `until` is the next leaf's first key, if there is one. */
+  async #linkPendingLeaf(until: ByteString | undefined): Promise<void> {
+    if (this.#pendingLeaf === undefined) return;
+    const { key, blob, summary } = this.#pendingLeaf;
+    this.#pendingLeaf = undefined;
+    const hasEarlierLeaf = this.#levels.length > 1;
+    const from = hasEarlierLeaf ? key : undefined;
     const token = summary.flawCount > 0 ? undefined : await this.#options.getToken({ from, until });
     await this.#addToNode(1, { key, value: encode(leafSummary, { ...summary, token }), blob });
   }

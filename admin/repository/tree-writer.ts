@@ -1,9 +1,16 @@
 /**
- * Writes a tree by merging the source's items with those of the previous backup, in bounded memory.
+ * Writes a tree (see tree.ts) by merging the items of the "source", a live bucket or file system,
+ * with those of the "base", the previous backup. Memory use is bounded.
  *
- * A leaf whose key range has the same version in the source is taken over unread (invariant P28). In
- * the others, an item with the same key and value keeps its blob. A blob that is lost, or is in a sparse
- * or scattered pack, is read from the source again, so repair and repacking download nothing.
+ * - A leaf whose key range has the same version in the source is "taken over": the new tree refers
+ *   to it without reading it (invariant P28).
+ * - In other leaves, an item with the same key and value keeps its blob.
+ * - A blob that is lost, or is in a sparse or scattered pack (see chunk-heap.ts and
+ *   leaf-summary.ts), is read from the source again. Repair and repacking therefore download no
+ *   blobs.
+ *
+ * An item can have "children", such as the extents of a file. They are the items whose keys start
+ * with its key, and are unrelated to the children of a B-tree node.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
@@ -31,7 +38,7 @@ export interface SourceItem {
   readonly size?: number;
   /** Returns the blob, which is not empty, or undefined if it is damaged in the cluster. */
   readonly read?: (() => Promise<Uint8Array | undefined>) | undefined;
-  /** Lists the items whose keys start with this one's, and may omit those before `from`. They have no children. */
+  /** Lists the item's children, and may omit those before `from`. A child cannot have children. */
   readonly listChildren?: ((from: ByteString) => SourceItems) | undefined;
 }
 
@@ -40,21 +47,29 @@ export interface TreeSource {
   readonly scope: string;
   /** Describes the bucket or file system itself. */
   readonly header: Uint8Array;
-  /** May yield items before `from`, and must if `from` is among their children. */
+  /**
+   * Lists the items other than children, starting at `from` or earlier. If `from` is the key of a
+   * child, the listing must include its parent.
+   */
   listItems(from: ByteString): SourceItems;
   /** Whether a key belongs to a child. Required if any item has children. */
   readonly isChild?: ((key: ByteString) => boolean) | undefined;
   /**
-   * Returns the version of a key range, or undefined if it is unknown. Two sources with equal versions
-   * have the same items in that range, and the same parent if it starts among children. The writer
-   * asks in roughly ascending order, from a few hundred leaves before it lists the range until just after.
-   * A listing may withdraw a version, so the writer records only the answer that follows it.
+   * Returns the version of a key range, or undefined if it is unknown. Two sources with equal
+   * versions have the same items in that range, and the same parent if it starts among children.
+   *
+   * The writer asks in roughly ascending order, from a few hundred leaves before it lists the range
+   * until just after. Listing a range may make its version unknown, so the writer stores only the
+   * answer that it gets after the listing.
    */
   readonly readVersion?: ((range: KeyRange) => Promise<string | undefined>) | undefined;
   readonly census?: Census;
 }
 
-/** Lets a source check a total, although it lists only a part of its items. */
+/**
+ * Lets a source detect lost items by their total number. The source cannot count them itself,
+ * because it does not list the leaves that are taken over.
+ */
 export interface Census {
   isCounted(key: ByteString): boolean;
   /** Receives the count of the complete tree. Returns a flawed last item if that is too low. */
@@ -63,7 +78,7 @@ export interface Census {
 
 /** A long backup is a sequence of slices, each of which but the last is stored as a partial backup. */
 export interface Slice {
-  /** This run has written the base's items before this key from the same source. */
+  /** Where this slice starts. Earlier slices of the same run have written the keys before it. */
   readonly from: ByteString;
   /** Receives the size of the blobs so far. Returns true to end the slice, or throws to abandon it. */
   isOver(doneBytes: number): boolean;
@@ -71,6 +86,7 @@ export interface Slice {
   isComparisonDue(key: ByteString): boolean;
 }
 
+/** A blob that is being read from the source. `old` is the base's item with the same key. */
 interface BlobLoad {
   readonly data: Promise<Uint8Array | undefined>;
   readonly size: number;
@@ -84,7 +100,13 @@ interface QueuedItem {
   readonly leaf?: IntactLeaf;
 }
 
-/** Interrupts a listing. The tree is complete up to `key`, or to the end if that is undefined. */
+/**
+ * The reason to abandon a listing of the source. The tree is complete up to `key`, or to the end if
+ * that is undefined. Either the slice has ended, or leaves were taken over and a new listing must
+ * start at `key`.
+ *
+ * A method that returns `Stop | undefined` returns undefined if the listing can go on.
+ */
 interface Stop {
   readonly key: ByteString | undefined;
   readonly endsSlice?: boolean;
@@ -96,6 +118,7 @@ export class TreeWriter {
   readonly #source: TreeSource;
   readonly #slice: Slice;
   readonly #builder: TreeBuilder;
+  /** Items wait here, in order of key, so that their blobs can be read concurrently. */
   readonly #queue: QueuedItem[] = [];
   readonly #reads = { count: 0, bytes: 0 };
   #lastKey: ByteString | undefined;
@@ -116,11 +139,15 @@ export class TreeWriter {
     });
   }
 
-  /** Unless `readsSource` is set, only removes the references to lost chunks. */
+  /**
+   * Writes one slice. `resumeKey` in the result is where the next slice starts, or undefined if the
+   * tree is complete. Without `readsSource`, this only copies the base without its references to
+   * lost chunks, and the result is always partial.
+   */
   async write(readsSource: boolean) {
     const { from } = this.#slice;
     try {
-      await this.#base.skipLeaf();
+      await this.#base.skipLeaf(); // The first call only loads `nextLeaf`.
       await this.#keepUntil(from);
       this.#resumeKey = readsSource ? await this.#mergeChanges(from) : from;
       if (this.#resumeKey !== undefined) await this.#keepUntil(undefined);
@@ -140,7 +167,10 @@ export class TreeWriter {
     if (item !== undefined) await this.#enqueue({ item });
   }
 
-  /** Returns the key at which the slice has ended, if it has. */
+  /**
+   * Merges the source from `from` onwards. Returns the key at which the slice has ended, or
+   * undefined if the source is exhausted. The base's remaining items are then dropped.
+   */
   async #mergeChanges(from: ByteString): Promise<ByteString | undefined> {
     let stop: Stop | undefined = (await this.#skipUnchanged()) ?? { key: from };
     const source = this.#source;
@@ -153,8 +183,11 @@ export class TreeWriter {
   }
 
   /**
-   * `needsParent` means that the tree has the parent of `from`, but only some of its children. If the
-   * source omits that parent, a gap keeps later backups from reusing them as complete (invariant P20).
+   * Merges one listing, and skips its items before `from`, which the tree already has.
+   *
+   * `needsParent` means that the tree has the parent of `from`, but only some of its children. If
+   * the source no longer lists that parent, this adds a gap, so that later backups do not reuse
+   * those children as if they were complete (invariant P20).
    */
   async #merge(
     items: SourceItems,
@@ -176,6 +209,7 @@ export class TreeWriter {
     return undefined;
   }
 
+  /** Adds one item of the source and its children, or ends the slice at that item. */
   async #mergeItem(item: SourceItem): Promise<Stop | undefined> {
     const { key, value, read, size = 0 } = item;
     const base = this.#base;
@@ -186,8 +220,10 @@ export class TreeWriter {
     const isFull = this.#heap.addedChunks >= MAX_SLICE_CHUNKS;
     const isOver = this.#slice.isOver(this.#builder.totals.size);
     const hasAdvanced = key > this.#slice.from;
+    // A slice never ends at its first key, so that every slice makes progress.
     if ((isOver || isFull) && hasAdvanced) {
-      // This item also keeps an unfinished list of children from being reused (invariant P20).
+      // Mark the end of the slice with a stale item. If it is among children, it also keeps their
+      // unfinished list from being reused (invariant P20).
       this.#resumeKey = key;
       await this.#enqueue({ item: { ...(old ?? createGap(key)), flaw: "stale" } });
       return { key, endsSlice: true };
@@ -205,7 +241,10 @@ export class TreeWriter {
     return await this.#merge(item.listChildren(key), key);
   }
 
-  /** Takes over the children of an unchanged item, and lists them from the first that is not reusable. */
+  /**
+   * Keeps the base's children of an unchanged item. From the first child that is not reusable, it
+   * lists them from the source instead.
+   */
   async #keepChildren(parent: SourceItem, from: ByteString): Promise<Stop | undefined> {
     const base = this.#base;
     for (;;) {
@@ -226,7 +265,10 @@ export class TreeWriter {
     return await this.#merge(parent.listChildren?.(next) ?? [], next);
   }
 
-  /** Drops the base's items before `key`, which the source no longer has, or stops after unchanged leaves. */
+  /**
+   * Drops the base's items before `key`, which the source no longer has. Returns a Stop if it has
+   * taken over unchanged leaves on the way.
+   */
   async #dropBefore(key: ByteString): Promise<Stop | undefined> {
     const base = this.#base;
     for (;;) {
@@ -243,7 +285,10 @@ export class TreeWriter {
     }
   }
 
-  /** At the end of a leaf, takes over the following ones while they are unchanged, and opens the next. */
+  /**
+   * If the base's open leaf is exhausted, takes over the following leaves while they are unchanged,
+   * and opens the first other one. Returns a Stop if it has taken over any.
+   */
   async #skipUnchanged(): Promise<Stop | undefined> {
     const base = this.#base;
     let stop: Stop | undefined;
@@ -251,14 +296,16 @@ export class TreeWriter {
       const { until } = base.nextLeaf;
       const leaf = await this.#findUnchanged(base.nextLeaf, this.#lastKey === undefined);
       await base.prefetch(async (later) => (await this.#findUnchanged(later)) !== undefined);
-      // A leaf that deletions have left small is merged with its successor.
+      // Open even an unchanged leaf if only a few items precede it, so that the two are merged.
+      // Deletions would otherwise leave ever smaller leaves.
       const followsSmall = this.#itemsSinceLeaf > 0 && this.#itemsSinceLeaf < MIN_NODE_ITEMS;
       if (leaf === undefined || followsSmall) {
         await base.openLeaf();
         continue;
       }
       await this.#keepLeaf(leaf);
-      // This only reports progress and allows cancellation, because skipping is fast.
+      // Ignore the result, because skipping is fast. The call reports progress, and throws on
+      // cancellation.
       this.#slice.isOver(this.#builder.totals.size);
       stop = { key: until };
     }
@@ -275,6 +322,9 @@ export class TreeWriter {
     return token === leaf.summary.token ? leaf : undefined;
   }
 
+  /**
+   * Returns `LeafSummary.token` for a range, or undefined if it cannot be proven unchanged later.
+   */
   async #getToken(range: KeyRange): Promise<string | undefined> {
     const { from, until } = range;
     const resumeKey = this.#resumeKey;
@@ -285,7 +335,7 @@ export class TreeWriter {
     return this.#heap.digest(JSON.stringify([from, until, version]));
   }
 
-  /** Takes over the base's items before `until`, whether or not they have changed. */
+  /** Keeps the base's items before `until`, or all the rest, whether or not they have changed. */
   async #keepUntil(until: ByteString | undefined): Promise<void> {
     const isBefore = (key: ByteString) => until === undefined || key < until;
     const endsInTime = (leaf: Leaf) => {
@@ -319,7 +369,7 @@ export class TreeWriter {
     assert(this.#lastKey === undefined || this.#lastKey < item.key, "items must be in order");
     this.#lastKey = item.key;
     this.#itemsSinceLeaf += 1;
-    if (load === undefined && this.#queue.length === 0) return await this.#add(queued);
+    if (load === undefined && this.#queue.length === 0) return await this.#addToBuilder(queued);
     this.#queue.push(queued);
     if (load !== undefined) {
       this.#reads.count += 1;
@@ -334,10 +384,10 @@ export class TreeWriter {
   }
 
   #dequeue(): Promise<void> {
-    return this.#add(this.#queue.shift() as QueuedItem);
+    return this.#addToBuilder(this.#queue.shift() as QueuedItem);
   }
 
-  async #add({ item, load, leaf }: QueuedItem): Promise<void> {
+  async #addToBuilder({ item, load, leaf }: QueuedItem): Promise<void> {
     if (leaf !== undefined) await this.#builder.addLeaf(leaf);
     else if (load === undefined) await this.#builder.addItem(item);
     else await this.#builder.addItem(await this.#storeBlob(item, load));
@@ -349,7 +399,8 @@ export class TreeWriter {
     this.#reads.count -= 1;
     this.#reads.bytes -= load.size;
     if (data === undefined) {
-      // The backup may have the only good copy, even if it was due to be read again.
+      // The source's copy is damaged. Keep the base's blob of an unchanged item, even if it was due
+      // to be read again: it may be the only good copy.
       const isKept = old?.blob !== undefined && equalBytes(old.value, value);
       return isKept ? { key, value, blob: old.blob } : { key, value, flaw: "missing" };
     }

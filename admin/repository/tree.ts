@@ -1,9 +1,14 @@
 /**
- * The format of a bucket's or file system's backup: a B-tree of items, each with an optional blob.
+ * The format of a bucket's or file system's backup: a B-tree of items. An item has a key, a value
+ * with its metadata, and optionally a "blob" with its data.
  *
- * Nodes, large blobs and packs of small blobs are the chunks of a series, and refer to each other by
- * position. Retention, pruning, locks and scrubs therefore work as they do for a volume, and a restore
- * needs no listing to find an item (invariant P19).
+ * Everything is stored in the chunks of a series (see series.ts), which are addressed by position.
+ * Each node and each large blob has its own chunk. Small blobs share chunks, called "packs".
+ * Retention, pruning, locks and scrubs therefore work as they do for a volume, and a restore needs
+ * no listing to find an item (invariant P19).
+ *
+ * A "gap" is a flawed item that stands for an unknown range of items, such as those of an
+ * unreadable node.
  */
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -23,31 +28,35 @@ import { type ByteString, byteString } from "../../fs/store/schema.ts";
 import { type IndexEntry, type Manifest, PAGE_CHUNKS, type Series } from "./series.ts";
 
 export const MAX_NODE_ITEMS = 4_096;
-/** Smaller blobs are packed. */
+/** A blob of at least this size gets its own chunk. Smaller blobs are packed. */
 export const MIN_UNPACKED_BYTES = 256 << 10;
-/** The writer repacks a leaf whose blobs are scattered over more packs than these. */
+/** The packs that a reader caches. The writer repacks a leaf whose blobs would not fit in them. */
 export const CACHED_PACKS = 48;
 const CACHED_NODES = 32;
 const CACHED_INDEXES = 16;
 
-/** Only a blob that has its own chunk has a digest. */
+/** A range of the chunk at `position`. Only a blob that has its own chunk has a digest. */
 const blobRef = record({ position: u32, offset: u32, length: u32, digest: optional(str) });
 export type BlobRef = TypeOf<typeof blobRef>;
 
-/** In an inner node, the blob is a child, and the key is the child's first. See also leaf-summary.ts. */
+/**
+ * In an inner node, the blob is a child node, and the key is that child's first key. If the child
+ * is a leaf, the value is its summary (see leaf-summary.ts).
+ */
 const treeItem = record({
   key: byteString,
   value: bytes,
   blob: optional(blobRef),
   /**
-   * "missing" has lost its blob. With an empty value, it stands for unknown items up to the next key.
-   * "stale" occurs only in partial backups, and must be read from the source again.
+   * "missing": the item has lost its blob. With an empty value it is a gap, up to the next key.
+   * "stale": the item must be read from the source again. This occurs only in partial backups.
    */
   flaw: optional(oneOf("missing", "stale")),
 });
 export type TreeItem = TypeOf<typeof treeItem>;
 export const treeNode = versioned(1, list(treeItem, { max: MAX_NODE_ITEMS }));
 
+/** `from` is inclusive and `until` exclusive. An undefined bound is open. */
 export interface KeyRange {
   readonly from?: ByteString | undefined;
   readonly until?: ByteString | undefined;
@@ -99,6 +108,7 @@ export class TreeReader {
         const item = items[at] as TreeItem;
         if (until !== undefined && item.key >= until) break;
         if (item.key >= from) found.push(item);
+        // A gap that starts before `from` extends into the range.
         else if (item.flaw && item.value.byteLength === 0) found.push(createGap(from));
       }
       if (found.length > 0) yield found;
@@ -110,12 +120,17 @@ export class TreeReader {
     return this.#listLeaves({ position: this.tree.root }, this.tree.height, scan);
   }
 
-  /** Returns undefined if the leaf is unreadable. */
+  /**
+   * Returns a node's items, or undefined if it is unreadable or its keys are outside its bounds.
+   */
   async readLeaf({ position, ...bounds }: Leaf): Promise<readonly TreeItem[] | undefined> {
     const items = position === undefined ? undefined : await this.#readNode(position);
     return items && fitsBounds(items, bounds) ? items : undefined;
   }
 
+  /**
+   * Returns the key's item, a gap if the key is in an unknown range, or undefined if it is absent.
+   */
   async get(key: ByteString): Promise<TreeItem | undefined> {
     for await (const [item] of this.scan({ from: key, until: `${key}\0` })) return item;
     return undefined;
@@ -133,7 +148,7 @@ export class TreeReader {
     return item?.key ?? "";
   }
 
-  /** Throws with the reason DamagedBackup. */
+  /** Throws with the reason DamagedBackup if the item has no blob, or its chunk is unreadable. */
   async readBlob({ blob }: TreeItem): Promise<Uint8Array> {
     if (blob !== undefined) {
       const { position, offset, length } = blob;
@@ -151,6 +166,7 @@ export class TreeReader {
       yield node;
       return;
     }
+    // `readLeaf` also reads inner nodes, which have the same format.
     const items = await this.readLeaf(node);
     if (items === undefined) {
       yield { position: undefined, from: node.from, until: node.until };
@@ -165,6 +181,7 @@ export class TreeReader {
     }
   }
 
+  /** Returns undefined if the node is unreadable, or its keys are not strictly ascending. */
   #readNode(position: number) {
     return this.#nodes.get(`${position}`, async () => {
       const data = await this.#readChunk(position);
@@ -188,7 +205,10 @@ export class TreeReader {
   }
 }
 
-/** This keeps a forged tree from repeating a node. Only the root has no `from`, and can be empty. */
+/**
+ * Whether a node starts at `from` and ends before `until`. This keeps a forged tree from repeating
+ * a node. Only the root has no `from`, and only the root may be empty.
+ */
 function fitsBounds(items: readonly TreeItem[], { from, until }: KeyRange): boolean {
   if (from === undefined) return true;
   if (items[0]?.key !== from) return false;

@@ -1,6 +1,10 @@
 /**
  * Operations on the caller's own S3 keys. The admin API accepts no credentials with a policy
  * (invariant G16), so a caller already has all the rights of a key that it creates here.
+ *
+ * These call `run` of the admin operations directly, which skips those operations' role checks.
+ * Always pass the caller's own ID as `user`, and do not forward other fields, such as
+ * `readsAllBuckets`.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { OperationContext } from "../core/context.ts";

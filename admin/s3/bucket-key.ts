@@ -14,7 +14,7 @@ import { openUsers, readUser } from "./users.ts";
 export const putBucketKey = defineOperation({
   name: "user.bucket-key.put",
   summary: "Create a bucket and a key for only that bucket, unless they exist",
-  // A repeated call returns a stored secret, which the admin API must not do.
+  // Keep this out of the admin API: a repeated call returns a stored secret.
   allow: [],
   input: {
     user: text,
@@ -41,6 +41,7 @@ export const putBucketKey = defineOperation({
     };
     const findKey = (holder: User) => findSameKey(holder, wanted, secretKey);
     const addKey = (old: User) => (findKey(old) ? old : { ...old, keys: [...old.keys, wanted] });
+    // Check that the key can be added before creating the bucket.
     const problem = validateUser(addKey(owner));
     if (problem !== undefined) throw usageError(problem);
     await users.checkAccessKeyFree(accessKey, owner);
@@ -56,13 +57,18 @@ export const putBucketKey = defineOperation({
       const updated = await users.update(owner.id, addKey);
       key = findKey(updated) ?? wanted;
     }
+    // `key` is the object `wanted` itself only if this call has added it.
     return { bucket: name, accessKey, secretKey: key.secretKey.reveal(), isNew: key === wanted };
   },
   audit: ({ user, bucket }, { accessKey, isNew }) =>
     isNew ? `added access key ${accessKey} for bucket ${bucket} to user ${user}` : undefined,
 });
 
-/** Throws if the user has a different key with that ID, which must be neither changed nor shown. */
+/**
+ * Returns the user's key with the wanted access key ID, or undefined if there is none. Throws if
+ * that key has other rights, or a secret other than a given `secretKey`. Such a key must be neither
+ * changed nor shown.
+ */
 function findSameKey({ keys }: User, wanted: UserKey, secretKey: string | undefined) {
   const key = keys.find(({ accessKey }) => accessKey === wanted.accessKey);
   if (key === undefined) return undefined;

@@ -1,6 +1,11 @@
 /**
  * Lists, configures and shares the buckets of any owner, directly in the index pool. An ordinary
  * user can change only its own buckets, and cannot change their quotas (invariant G22).
+ *
+ * No gateway authorizes these changes, so make each one through `editBucket`. The *index pool*
+ * holds the buckets' metadata. A caller *manages* a bucket if it is the owner, or has any role but
+ * that of an ordinary user. A *grant* shares a bucket or a prefix with a user or a group. A
+ * *conversion* is a background job that moves a bucket's objects to a storage class.
  */
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
@@ -95,6 +100,7 @@ export const listBuckets = defineOperation({
       user === undefined ? buckets.listAll(after) : await listVisible(context, user, after);
     const page: BucketEntry[] = [];
     for await (const { tenant, name, owner, createdMs } of listing) {
+      // A bucket beyond a full page shows that there is a next page.
       const last = page[PAGE_SIZE - 1];
       if (last !== undefined) return { buckets: page, next: formatBucketName(last) };
       page.push({ tenant, name, owner, createdMs });
@@ -104,6 +110,7 @@ export const listBuckets = defineOperation({
   audit: "read-only",
 });
 
+/** Lists the buckets after `after` that the user owns or has a grant on, in `listAll` order. */
 async function listVisible(context: OperationContext, user: string, after: string) {
   const { buckets } = await openIndex(context);
   const found: BucketEntry[] = [];
@@ -152,6 +159,7 @@ async function openBucket(context: OperationContext, name: string) {
   return { ...storage, bucket, isManager, callerGrants };
 }
 
+/** Throws DENIED unless the caller manages the bucket. A grant is not enough. */
 export async function openManagedBucket(context: OperationContext, name: string) {
   const opened = await openBucket(context, name);
   if (!opened.isManager) throw foreignBucketError(name);
@@ -169,6 +177,7 @@ async function describeBucket(context: OperationContext, fullName: string): Prom
   const { buckets, bucket, isManager, callerGrants } = await openBucket(context, fullName);
   const { tenant, name, owner, createdMs, versioning } = bucket;
   const access = getAccessSettings(bucket);
+  // Show the usage only to a caller who may list the whole bucket.
   const canListAll = isManager || callerGrants.some(({ prefix }) => prefix === "");
   const usage = canListAll ? await buckets.usage(bucket).catch(ignoreUnavailable) : undefined;
   const historyBytes = isManager ? usage?.historyBytes : undefined;
@@ -185,6 +194,9 @@ async function describeBucket(context: OperationContext, fullName: string): Prom
   };
 }
 
+/**
+ * An error handler that yields undefined for a cluster error or damaged data, and rethrows others.
+ */
 export function ignoreUnavailable(error: unknown): undefined {
   if (!isClusterError(error) && !isServiceError(error, "DATA_DAMAGED")) throw error;
   return undefined;
@@ -197,6 +209,7 @@ async function describeSettings(
   const grants = [];
   for (const { granteeId, ...grant } of readGrants(bucket)) {
     const current = await findGrantee(context, grant).catch(ignoreNotFound);
+    // A grant is orphaned if its user has been removed, even if a new user has taken the name.
     grants.push({ ...grant, isOrphaned: current?.granteeId !== granteeId });
   }
   const tags = readSetting(bucket, "tags", storedTags) ?? [];
@@ -232,6 +245,7 @@ async function describeConversion(
   if (progress === undefined) return { ...view, state: "running" };
   const { isConverted, isScanning, failures, firstFailure, blockedBy } = progress;
   if (isConverted) {
+    // The token changes when an upload commits that the finished scan may have missed.
     const needsRescan = !equalBytes(rescanToken, progress.rescanToken);
     return { ...view, state: needsRescan ? "running" : "done" };
   }
@@ -292,6 +306,7 @@ export const cancelConversion = defineOperation({
   input: { bucket: fullBucketName },
   output: bucketView,
   async run(context, { bucket: name }) {
+    // Setting the current class again, without conversion options, ends the conversion.
     await editBucket(context, name, (buckets, bucket) =>
       buckets.setStorageClass(bucket, getClassSetting(bucket).name),
     );
@@ -328,6 +343,7 @@ export const updateBucket = defineOperation({
     // Versioning comes first, because it is the only change that the bucket's state can forbid.
     if (isVersioned !== undefined) {
       await editBucket(context, name, (buckets, bucket) => {
+        // As in S3, versioning that was once enabled can only be suspended.
         const disabled = bucket.versioning === "off" ? "off" : "suspended";
         return buckets.setVersioning(bucket, isVersioned ? "enabled" : disabled);
       });
@@ -423,7 +439,8 @@ export const revokeAccess = defineOperation({
   output: bucketView,
   async run(context, { bucket: name, ...selector }) {
     await editBucket(context, name, async (buckets, bucket) => {
-      // A user can be given by its ID, and a removed one by the name in its grant.
+      // Grants store the grantee's name. Match by name first, which also works for a removed user.
+      // Otherwise look the grantee up, because the selector may be a user ID.
       const isNamed = readGrants(bucket).some(
         ({ type, name }) => type === selector.type && name === selector.name,
       );
@@ -450,7 +467,10 @@ export const revokeAccess = defineOperation({
     `revoked the access of ${type} ${name} to ${describeTarget(bucket, prefix)}`,
 });
 
-/** Authorizes each attempt, because another user may have created a bucket with the same name. */
+/**
+ * Runs `edit` on a bucket that the caller manages, and runs it again after a conflicting change.
+ * Each attempt is authorized, because another user may have created a bucket with the same name.
+ */
 export function editBucket(
   context: OperationContext,
   name: string,
@@ -462,6 +482,7 @@ export function editBucket(
   });
 }
 
+/** Returns the bucket's other grants. An undefined `prefix` drops all grants of the grantee. */
 function withoutGrants(
   bucket: Bucket,
   { type, name, prefix }: Shape<typeof grantSelector>,

@@ -1,4 +1,7 @@
-/** Sends S3 requests to a gateway, which authorizes them as it does for any S3 client. */
+/**
+ * Relays the admin API's S3 requests to a gateway, which authorizes them as it does for any S3
+ * client. The admin API signs each request as the user, so the browser holds no secret key.
+ */
 
 import { randomBytes } from "node:crypto";
 import { addAbortListener, once } from "node:events";
@@ -32,12 +35,13 @@ export interface S3Access {
   readonly credentials: { readonly accessKey: string; readonly secretKey: string };
   /** The tenant of the credentials' user. */
   readonly tenant: string | undefined;
+  /** The original client's connection, which the gateway uses in place of the admin API's. */
   readonly client: Pick<HttpRequest, "remoteAddress" | "proxy" | "tlsVersion">;
 }
 
 /**
- * Returns credentials that act as the user. Users who sign in through OIDC need not have a key, and
- * then get temporary credentials.
+ * Returns credentials that act as the user: its oldest unrestricted key, or else temporary
+ * credentials that last `lifetimeS`. Users who sign in through OIDC need not have a key.
  */
 export function credentialsOf(keyring: Keyring, user: User, lifetimeS = PRESIGNED_SECONDS) {
   const key = findUnscopedKey(user);
@@ -92,7 +96,14 @@ const openHttpsAgent = perSession(async ({ keyring }) => {
   return new https.Agent({ secureContext, keepAlive: true, timeout: GATEWAY_TIMEOUT_MS });
 });
 
-/** Resolves when the response headers have arrived. Throws NO_GATEWAY. */
+/**
+ * Sends one request, and resolves when the response headers have arrived, whatever the status.
+ * Throws NO_GATEWAY if no gateway responds.
+ *
+ * The request goes to "/". Its presigned path and query travel encrypted in the Authorization
+ * header, together with the client's address, so the gateway cannot get one without the other
+ * (invariant A21). The encrypted header does not cover `transfer.headers` or the body.
+ */
 export async function sendToGateway(
   context: OperationContext,
   { endpoint, credentials, client }: S3Access,
@@ -115,7 +126,8 @@ export async function sendToGateway(
   const options = { headers: transfer.headers, method, agent, timeout: IDLE_TIMEOUT_MS };
   const outgoing = (agent ? https : http).request(`${endpoint}/`, options);
   outgoing.on("error", () => {}).on("timeout", () => outgoing.destroy());
-  // With the `signal` option, a late abort would emit an unhandled error on a pooled socket.
+  // Do not pass the `signal` option to `request`: a late abort would emit an unhandled error on a
+  // pooled socket.
   addAbortListener(transfer.signal, () => outgoing.destroy());
   outgoing.setHeader("authorization", RELAY_SCHEME + sealed);
   transfer.body.pipe(outgoing);
@@ -125,6 +137,7 @@ export async function sendToGateway(
       : "did not respond. Try again.";
     throw gatewayError(`The S3 gateway at ${host} ${problem}`, cause);
   });
+  // Without this header, the response is not from a gateway that has decrypted the request.
   if (response.headers[RELAYED_HEADER]) return response;
   outgoing.destroy();
   throw gatewayError(`The S3 gateway at ${host} is down. See kelp health.`);

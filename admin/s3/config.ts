@@ -1,4 +1,9 @@
-/** Operations on the central configuration, including the storage classes that it defines. */
+/**
+ * Operations on the central configuration, including the storage classes that it defines.
+ *
+ * A setting is stored for a scope, `who`: "global", a daemon type or one daemon. The most specific
+ * scope wins. The storage classes are one gateway setting that maps each class to a pool.
+ */
 import {
   errorWithHint,
   type OperationError,
@@ -66,6 +71,7 @@ export const setSetting = defineOperation({
     await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
       throw toUsageError(error);
     });
+    // `covered` lists the entries of more specific scopes, which still override the new value.
     const covered = findOverrides(await listCentralConfig(client), { who, name });
     return { who, name, value: text, covered };
   },
@@ -118,7 +124,7 @@ export const setStorageClass = defineOperation({
     if (CLASSES.parse(CLASSES.format(classes))?.get(name) !== pool) {
       throw usageError(`cannot define storage class "${name}": expected ${CLASSES.expects}`);
     }
-    // The application tag lets gateways use the pool. Renaming or deleting it then needs --force.
+    // Tag the pool, so that gateways can use it. Renaming or deleting it then needs --force.
     await context.execute({
       type: "poolSet",
       name: pool,
@@ -128,7 +134,8 @@ export const setStorageClass = defineOperation({
     await writeClasses(client, classes);
     return { name, pool };
   },
-  // Every bucket owner can then move data to the pool, which may be less redundant.
+  // Announce this, because every bucket owner can now move data to a pool that may be less
+  // redundant.
   announce: () => "protection",
   audit: ({ name, pool }) => `set storage class ${name} to pool ${pool}`,
 });
@@ -152,7 +159,10 @@ export const removeStorageClass = defineOperation({
   audit: ({ name }) => `removed storage class ${name}`,
 });
 
-/** Uploads to a bucket fail if its default class does not exist. */
+/**
+ * Throws if the class is the default of any bucket, because uploads to that bucket would fail once
+ * the class is removed. A built-in class passes, because it exists without a definition.
+ */
 async function checkNotDefault(context: OperationContext, name: string): Promise<void> {
   if (BUILT_IN_CLASSES.includes(name)) return;
   const gatewayPools = await readRecordedPools(context.session.client);
@@ -188,6 +198,9 @@ function findTable(who: string): ConfigTable | undefined {
   return Object.hasOwn(tables, kind) ? tables[kind] : undefined;
 }
 
+/**
+ * Returns the definitions of the settings that apply to `who`. Throws for an unknown daemon type.
+ */
 export function requireTable(who: string): ConfigTable {
   // A global setting applies to every daemon type that defines it.
   if (who === GLOBAL) return Object.assign({}, ...Object.values(CONFIG_TABLES));

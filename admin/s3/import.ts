@@ -1,4 +1,9 @@
-/** Imports the buckets of a remote, and reports what was not carried over. */
+/**
+ * Imports the buckets of a remote, and reports what was not carried over.
+ *
+ * A *remote* is another S3 server whose URL and key the cluster stores. The import runs in the
+ * calling process, and writes the objects without a gateway.
+ */
 import { listBuckets } from "../../client/s3/listing.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
@@ -118,7 +123,8 @@ async function listBucketNames(client: S3Client): Promise<string[]> {
   const names: string[] = [];
   let pageCount = 0;
   for await (const page of listBuckets(client)) {
-    // A longer name is rejected later in any case.
+    // A longer name is rejected later in any case. Without the copy, each string would keep its
+    // whole page in memory.
     for (const { name } of page) names.push(structuredClone(truncate(name, 256)));
     pageCount += 1;
     if (Math.max(names.length, pageCount) > MAX_IMPORTED_BUCKETS)
@@ -159,6 +165,7 @@ async function runJob(
     reporter.onOmission({ bucket, ...omission });
   };
   try {
+    // List the source once in advance, to learn the totals for the progress bar.
     for await (const { versions } of groupByKey(new S3Source(client, bucket))) {
       total.versions += versions.length;
       for (const { size } of versions) total.bytes += size;

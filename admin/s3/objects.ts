@@ -11,7 +11,7 @@ import { perSession } from "../core/context.ts";
 import { newGatewayId, openIndex, openMasterKeys, readGatewayConfig } from "./gateway.ts";
 import { openUsers } from "./users.ts";
 
-/** Users' quotas and storage classes are read once. */
+/** Users' quotas and storage classes are read once per session, and later changes are not seen. */
 export const openObjects = perSession(async (session) => {
   const { client, pools, index, buckets } = await openIndex({ session });
   await client.ready();
@@ -32,7 +32,7 @@ export const openObjects = perSession(async (session) => {
     quotas: new Quotas(buckets, index.clock),
     users: { byId: (id: string) => usersById.get(id) },
     readers: new ReadTracker({ ...shared, name: `command.${randomUuid(machine)}` }),
-    // The command shows the error to the operator.
+    // Damage needs no separate report, because the command shows the error to the operator.
     reportDamage: () => {},
     maxRetentionMs: () => config.values.retentionMax,
     findClassPool: (name: string) => findClassPool({ config, map: client.map, pools }, name),

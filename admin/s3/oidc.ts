@@ -1,4 +1,9 @@
-/** Operations on OpenID Connect providers, and on the identities of users. */
+/**
+ * Operations on OpenID Connect providers, and on the identities of users.
+ *
+ * An *identity* is an issuer and a subject. Binding one to a user lets that subject's tokens act as
+ * the user (invariant A6).
+ */
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -79,7 +84,8 @@ export const putProvider = defineOperation({
     await endSessions(session, name);
     return await toView(context, provider);
   },
-  // Even without admin groups, the provider's keys can sign in as any admin bound to its issuer.
+  // Always announce: even without admin groups, the provider's keys can sign in as any admin that
+  // is bound to its issuer.
   announce: () => "access",
   audit: (_, { name, issuer, adminGroups }) =>
     `set OIDC provider ${name} to ${issuer}, with the admin groups ${JSON.stringify(adminGroups)}`,
@@ -160,12 +166,16 @@ async function checkProvider(provider: Provider): Promise<void> {
   await check(`cannot use the issuer ${issuer}`, () => fetchDiscovery(provider));
 }
 
-/** Gateways can read the keys, so a private key would let them forge an admin's token. */
+/**
+ * Throws unless the JWKS has only valid public keys. Gateways can read the key set, so a private
+ * key would let them forge an admin's token.
+ */
 function checkPublicKeys(jwks: string): void {
   const { keys } = JSON.parse(jwks);
   if (!Array.isArray(keys) || keys.length === 0) throw new Error("it has no keys");
   for (const key of keys) {
     createPublicKey({ key, format: "jwk" });
+    // "d" is the private part of a JWK. `createPublicKey` accepts a private key too.
     if ("d" in key) throw new Error("it contains a private key");
   }
 }

@@ -1,4 +1,14 @@
-/** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
+/**
+ * Starts, stops and reverses a bucket's replication. The gateways copy the data.
+ *
+ * The *target* is a bucket on a *remote*, which is another S3 server. A target that Kelp does not
+ * serve is *plain*. Between two Kelp clusters, each bucket has a *role*, source or replica, which
+ * is stored in its *site* record. A *failover* makes a replica writable, and starts a new *term*.
+ *
+ * A *failback* moves the source role to the target. It copies until the *backlog* of queued
+ * versions is small, takes the read-only role "retiring", copies the rest, and *hands over*: the
+ * target becomes the source. See docs/internals/bucket-replication.md.
+ */
 import {
   type IndexPosition,
   positionOfPrefix,
@@ -99,7 +109,7 @@ export const startReplication = defineOperation({
     await withTarget(context, target, (opened) => replicateTo(context, bucket, opened, rule));
     return await describeReplication(context, bucket);
   },
-  // Another target or prefix ends the earlier replication.
+  // Announce this, because another target or prefix ends any earlier replication.
   announce: () => "protection",
   audit: (_, { bucket, target }) => `started replicating bucket ${bucket} to ${target}`,
 });
@@ -158,7 +168,7 @@ export const failOver = defineOperation({
       const warning = `The ${grant.type} ${grant.name} can still read ${name}. After a break-in, run kelp bucket revoke.`;
       context.caller.progress?.printLine(warning);
     }
-    // Gateways refuse writes until their cached record expires.
+    // Wait for the gateways' cached bucket records to expire. Until then, they still refuse writes.
     await sleep(context.clock, CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
@@ -166,7 +176,10 @@ export const failOver = defineOperation({
   audit: (_, { bucket, term }) => `failed over bucket ${bucket}, which is now in term ${term}`,
 });
 
-/** Stores no progress: the bucket's role and configuration determine the next step. */
+/**
+ * Can be repeated after an interruption. It stores no progress: the bucket's role and configuration
+ * determine the next step.
+ */
 export const failBack = defineOperation({
   name: "bucket.failback",
   summary: "Copy a bucket to another Kelp cluster, and make that cluster its source",
@@ -199,13 +212,18 @@ export const failBack = defineOperation({
         handOver(options, bucket, opened.client, drain),
       );
     });
+    // Wait until the gateways' caches have the new role.
     await sleep(context.clock, CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
   audit: ({ target }, { bucket }) => `failed back bucket ${bucket} to ${target}`,
 });
 
-/** Also waits for an attempt at each queued version, so that failures show before writes stop. */
+/**
+ * Waits until writes can be stopped: the backlog is within HANDOVER_BACKLOG, and each version that
+ * was queued at that point has been tried. Failures therefore show while the bucket is still
+ * writable.
+ */
 async function waitForHandover(context: OperationContext, name: string): Promise<void> {
   await waitForBacklog(context, name, HANDOVER_BACKLOG);
   // Versions that are queued after this listing are not waited for.
@@ -229,7 +247,10 @@ async function listUntried(context: OperationContext, name: string, among?: Read
   return untried;
 }
 
-/** Waits until the backlog is within `max`, and none of its versions is failing. */
+/**
+ * Waits until the backlog is within `max` and none of its versions is failing, or until the target
+ * has taken over. Throws if replication is stopped, or is stuck for FAILURE_TIMEOUT_MS.
+ */
 async function waitForBacklog(context: OperationContext, name: string, max: BacklogLimit) {
   const { clock, caller } = context;
   const showProgress = createBacklogProgress(context);
@@ -241,7 +262,7 @@ async function waitForBacklog(context: OperationContext, name: string, max: Back
     if (hasHandedOver(view)) return;
 
     // Failed SSE-C versions do not block a failback, so the queue is counted again without them.
-    const copyable = isStuck(view, max) ? await countCopyable(context, name) : undefined;
+    const copyable = isStuck(view, max) ? await confirmAndCountCopyable(context, name) : undefined;
     const backlog = copyable ?? view;
     if (!isStuck(backlog, max)) stuckSinceMs = polledAtMs;
     const hasStopped = view.target === undefined;
@@ -257,7 +278,7 @@ async function waitForBacklog(context: OperationContext, name: string, max: Back
   }
 }
 
-/** Whether the successor has already taken over. */
+/** Whether the target has already become the source, which ends this bucket's replication to it. */
 function hasHandedOver({ target, role }: ReplicationView): boolean {
   return target === undefined && (role === "retiring" || role === "replica");
 }
@@ -267,7 +288,9 @@ function isStuck({ pendingVersions, failedVersions }: Backlog, max: BacklogLimit
   return failedVersions > 0 && pendingVersions - failedVersions <= max.versions;
 }
 
+/** Whether the backlog is known, within `max`, and not held up by a failure. */
 function isDrained({ isCounting, problem }: ReplicationView, backlog: Backlog, max: BacklogLimit) {
+  // The shards are still queuing the existing versions, so the counts are too low.
   if (isCounting) return false;
   if (backlog.failedVersions > 0) return false;
   if (problem && backlog.pendingVersions > 0) return false;
@@ -292,15 +315,16 @@ async function* iteratePending(context: OperationContext, name: string) {
   for (let from: IndexPosition | undefined = positionOfPrefix(""); from !== undefined; ) {
     const { items, end, to } = await listPending(bucket, { from, limit: MAX_PAGE_ITEMS });
     yield* items;
+    // `end` resumes within the current index shard, and `to` is the start of the next shard.
     from = end ?? to;
   }
 }
 
 /**
- * Counts the backlog without its SSE-C versions, which the operator must agree to leave behind.
- * Returns undefined if any other version has failed.
+ * Counts the backlog without its SSE-C versions, which cannot be copied. Throws unless the operator
+ * agrees to leave those behind. Returns undefined if any other version has failed.
  */
-async function countCopyable(
+async function confirmAndCountCopyable(
   context: OperationContext,
   name: string,
 ): Promise<Backlog | undefined> {
@@ -339,6 +363,7 @@ async function withTarget(
   await use({ remote, client, bucket }).finally(() => client.close());
 }
 
+/** Prepares the target, enables versioning, and replaces the bucket's replication configuration. */
 async function replicateTo(
   context: OperationContext,
   name: string,
@@ -347,6 +372,7 @@ async function replicateTo(
 ) {
   const { remote, client, bucket: targetName } = target;
   checkUnreserved(remote);
+  // The ID of the target bucket. It stays undefined for a plain target.
   let targetId: string | undefined;
   await editSite(context, name, async (options, bucket) => {
     checkWritable(bucket);
@@ -361,7 +387,7 @@ async function replicateTo(
     }
   });
   await enableVersioning(context, name);
-  // The backups may have reserved the remote while the target was prepared.
+  // Check again: the backups may have reserved the remote while the target was prepared.
   checkUnreserved(await requireRemote(context, remote.name));
   const document = encodeReplicationXml({ remote: remote.name, bucket: targetName }, rule);
   const replication = { remote, bucket: targetName, targetId, rules: [rule], document };
@@ -370,16 +396,21 @@ async function replicateTo(
   );
 }
 
-/** Only a bucket that has never had versioning gets a rule, which then expires nothing that it kept. */
+/**
+ * Enables versioning, and adds a lifecycle rule that expires noncurrent versions. Only a bucket
+ * that has never had versioning gets the rule, so it cannot expire versions that were kept before.
+ */
 async function enableVersioning(context: OperationContext, name: string): Promise<void> {
   const say = (text: string) => context.caller.progress?.printLine(text);
   const { id, noncurrentDays: days } = EXPIRY;
-  // The rule comes first, because a repeated command could not tell who had enabled versioning.
+  // Add the rule first. If the command were interrupted after enabling versioning, a repeat would
+  // take the bucket for one that already had versioning, and add no rule.
   await editBucket(context, name, async (buckets, bucket) => {
     const rules = getLifecycleRules(bucket);
     if (rules.some((rule) => rule.noncurrentDays !== undefined || rule.id === id)) return;
     if (bucket.versioning !== "off" || rules.length >= MAX_LIFECYCLE_RULES)
       return say(`To expire old versions: kelp bucket lifecycle ${name} --version-days ${days}`);
+    // All lifecycle rules of a bucket must have the same `minimumSize`.
     const added = { ...EXPIRY, ...ALL_OBJECTS, minimumSize: rules[0]?.minimumSize };
     await buckets.set(bucket, "lifecycle", encode(storedLifecycle, [...rules, added]));
     say(`Old versions in ${name} expire after ${days} days; see kelp bucket lifecycle ${name}.`);
@@ -391,6 +422,7 @@ async function enableVersioning(context: OperationContext, name: string): Promis
   });
 }
 
+/** Throws if a plain target is used for a failback, or if another user's grant covers it. */
 function checkPlainTarget({ remote, bucket, isFailback }: Target, { owner }: Bucket): void {
   if (isFailback) {
     const hint = "Copy to it with kelp bucket replicate.";
@@ -435,7 +467,8 @@ async function prepareTarget(target: Target, source: Bucket): Promise<{ isKelp: 
   );
   if (status === "Enabled") return { isKelp };
   if (isKelp && status === "") {
-    // The handshake would refuse a bucket with objects, but versioning could not be turned off again.
+    // Refuse a bucket with objects now. The handshake would refuse it too, but only after
+    // versioning was enabled, which cannot be undone.
     const firstPage = await listEntries(client, { bucket, key: "" }).next();
     if (firstPage.value?.[0]) throw refuse("is not empty", "Choose a new bucket.");
   }
@@ -450,6 +483,7 @@ async function prepareTarget(target: Target, source: Bucket): Promise<{ isKelp: 
   return { isKelp };
 }
 
+/** Changes the bucket's role or replication, and then wakes the gateway that replicates. */
 async function editSite(
   context: OperationContext,
   name: string,
@@ -487,6 +521,7 @@ async function describeReplication(
     pendingBytes: backlog?.bytes ?? 0,
     failedVersions: backlog?.failed ?? 0,
     isCounting: backlog?.isBackfilling ?? false,
+    // 0 if the backlog is empty. Undefined if it is unknown, or if the bucket is not replicated.
     lagMs: backlog?.versions && report?.oldestMs && Math.max(0, nowMs - report.oldestMs),
     problem: isStale ? "no gateway is replicating; see kelp health" : report?.problem?.message,
     failures: failures.map(({ key, reason }) => ({ key, error: reason })),

@@ -1,6 +1,9 @@
 /**
  * The part of RGW's admin API that CloudStack uses. A *manager* is the user whose API key signs the
  * calls. It reaches only the users that it has created, and their buckets (invariant A17).
+ *
+ * The manager can read the S3 secret keys of its users. These operations must therefore never allow
+ * "apiAdmin": the role read-only could then run those that are audited as "read-only".
  */
 
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
@@ -30,14 +33,19 @@ const CONCURRENT_READS = 32;
 const DATE_RESOLUTION_MS = 1_000;
 
 const allow = ["rgwAdmin"] as const;
-/** Other IDs could name a tenant, a Keystone project, or a user that a policy already mentions. */
+/**
+ * Only UUIDs are accepted. Other IDs could name a tenant, a Keystone project, or a user that a
+ * policy already mentions.
+ */
 const uid = json.matching(/^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/);
 const bucket = json.string({ minLength: 1, maxLength: 256 });
 
 const managerOf = ({ caller }: OperationContext) => assertDefined(caller.userId, "the manager");
 
+/** Returns undefined if the user does not exist, or if the caller does not manage it. */
 async function findManagedUser(context: OperationContext, id: string): Promise<User | undefined> {
   const user = await findUser(context, id);
+  // Compare the ID, because `findUser` also finds users by name.
   return user?.id === id && user.managedBy === managerOf(context) ? user : undefined;
 }
 
@@ -47,7 +55,10 @@ async function listManagedIds(context: OperationContext): Promise<Set<string>> {
   return new Set(managed.map(({ id }) => id));
 }
 
-/** A key that an operator has given other rights, such as reading all buckets, is not revealed. */
+/**
+ * Returns the user in RGW's format, with the secret of its oldest unrestricted key. A key that an
+ * operator has given other rights, such as reading all buckets, is not revealed.
+ */
 function toRgwUser(user: User) {
   const { id, displayName, isSuspended } = user;
   const key = findUnscopedKey(user);
@@ -116,12 +127,16 @@ export const listManagedBuckets = defineOperation({
   audit: "read-only",
 });
 
-/** The bucket of another user is refused, because the client takes 404 for success. */
+/**
+ * Throws DENIED for the bucket of a user that the caller does not manage. Do not report it as
+ * missing: the client takes 404 for success.
+ */
 async function openManagedBucket(context: OperationContext, name: string) {
   const { buckets } = await openIndex(context);
   const read = () => buckets.get({ tenant: "", name });
   const cached = await read();
-  // The cached record may lack a new object lock, or belong to an earlier bucket with this name.
+  // Bypass the cache: its record may lack a new object lock, or belong to an earlier bucket with
+  // this name. In that case `reload` fails, and a second read finds the current bucket.
   let found = await buckets.reload(cached).catch(ignoreMissingBucket);
   if (found === undefined) found = await read();
   const owner = await findManagedUser(context, found.owner);
@@ -156,7 +171,8 @@ export const removeManagedBucket = defineOperation({
   output: "internal",
   async run(context, { bucket: name, purgesObjects, signedAtMs }, gatewayUrl: URL) {
     const { bucket, owner } = await openManagedBucket(context, name);
-    // A replayed or delayed call was meant for an earlier bucket with this name.
+    // Refuse a replayed or delayed call, which was meant for an earlier bucket with this name.
+    // `signedAtMs` comes from the client's clock.
     if (bucket.createdMs >= signedAtMs + DATE_RESOLUTION_MS)
       throw refusalError(
         `bucket ${name} was created after the request was signed`,
@@ -177,7 +193,8 @@ export const removeManagedBucket = defineOperation({
       new Map(),
       retryTimingOf(context.session.machine),
     );
-    // During the purge, the bucket may change its owner, or a new bucket may take its name.
+    // Tie each request to this owner and this bucket. During the purge, the bucket may change its
+    // owner, or a new bucket may take its name.
     const headers = {
       "x-amz-expected-bucket-owner": owner.id,
       [BUCKET_ID_HEADER]: publicIdOf(bucket),
@@ -187,17 +204,18 @@ export const removeManagedBucket = defineOperation({
       check();
       await client.send({ method: "DELETE", bucket: name, headers });
     };
-    // Trying the deletion first saves the objects of a bucket that its owner may not delete.
+    // Try the deletion before any purge, so that a bucket that its owner may not delete keeps its
+    // objects.
     const removal = remove().catch(async (error: unknown) => {
       const hasObjects = error instanceof S3ClientError && error.s3Code === "BucketNotEmpty";
-      // A purge that stopped at a lock would leave the bucket half empty.
+      // Never purge a bucket with object lock: stopping at a lock would leave it half empty.
       const mayPurge = purgesObjects && !bucket.settings.has("objectLock");
       if (!hasObjects || !mayPurge) throw error;
       await context.audit(`began to purge bucket ${name}`);
       await emptyBucket(client, name, { headers, check, onDeleted: () => {} });
       await remove();
     });
-    // An earlier request that has timed out may finish first.
+    // 404 counts as success, because an earlier request that timed out may have deleted the bucket.
     await ignoreStatus(removal, 404).finally(() => client.close());
   },
   audit: ({ bucket }) => `deleted bucket ${bucket}`,

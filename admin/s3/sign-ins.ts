@@ -46,7 +46,9 @@ const signInRecord = versioned(
   record({
     userId: str,
     method: oneOf(...METHODS),
+    /** The access key or the name of the OIDC provider, as in `SignIn`. */
     source: str,
+    /** Ties the token to the user and the credential that signed in. See `digestCredential`. */
     digest: str,
     /** Selects the limit that the sign-in counts towards. It grants nothing. */
     isPrivileged: bool,
@@ -72,10 +74,14 @@ export function roleOf({ user, method }: SignIn): UserRole {
   return method === "s3Key" ? "user" : user.role;
 }
 
-/** The admin API does not evaluate policies, so it must refuse their holders (invariant G16). */
+/**
+ * Returns the reason that the admin API must refuse this sign-in, or undefined if it is allowed.
+ * The admin API does not evaluate policies, so it refuses their holders (invariant G16).
+ */
 export function findRefusal({ user, method, source }: SignIn): string | undefined {
   if (user.isSuspended) return `User ${user.name} is suspended.`;
-  // An API admin could otherwise become a provisioner through OIDC or its own session (invariant A9).
+  // Refuse links and OIDC for a provisioner. An API admin could otherwise become one through OIDC
+  // or its own session (invariant A9). An S3 key passes, because it has only the role user.
   if (user.role === "provisioner" && method !== "apiKey" && method !== "s3Key")
     return `User ${user.name} is a provisioner, which needs an API key.`;
   const isScoped =
@@ -84,7 +90,10 @@ export function findRefusal({ user, method, source }: SignIn): string | undefine
   return "The dashboard and the admin API do not accept a key that reads all buckets, or a key or user that has a policy.";
 }
 
-/** Returns why work that `signIn` has started must stop, given its user's current record. */
+/**
+ * Returns the reason that work started by `signIn` must stop, or undefined if it may continue.
+ * `user` is the current record, or undefined if the user has been removed.
+ */
 export function findRevocation(signIn: SignIn, user: User | undefined): string | undefined {
   const { name, createdMs } = signIn.user;
   if (user?.createdMs !== createdMs) return `User ${name} has been removed.`;
@@ -93,6 +102,7 @@ export function findRevocation(signIn: SignIn, user: User | undefined): string |
     return signIn.method === "oidc"
       ? `User ${name} has lost its OIDC identity.`
       : `Key ${signIn.source} has been revoked.`;
+  // Any change of the role stops the work, except a promotion to admin.
   if (roleOf(current) !== roleOf(signIn) && roleOf(current) !== "admin")
     return `User ${name} has lost the role ${roleOf(signIn)}.`;
   return findRefusal(current);
@@ -118,7 +128,9 @@ export class SignIns {
     this.#secret = keyring.secret("signIns");
   }
 
-  /** Returns the token. */
+  /**
+   * Stores a session or a link, and returns its token. May end older ones to stay within limits.
+   */
   async create(kind: Kind, signIn: SignIn, token = randomToken(this.#random)): Promise<string> {
     const client = this.#client;
     const { user, method, source } = signIn;
@@ -137,12 +149,13 @@ export class SignIns {
       await this.#makeRoom(created);
       await ignoreError("NODEEXISTS", client.create(this.#pathOf(kind, token), data));
     });
-    // A concurrent `removeAll` may have missed the new znode. Its token is then never disclosed.
+    // Check the provider after the write. If it was removed meanwhile, its `removeAll` may have
+    // missed the new znode. This then throws, so the token is never disclosed.
     await signIn.revalidate?.();
     return token;
   }
 
-  /** Returns undefined if the token is not valid. */
+  /** Returns undefined if the token is not valid. This does not consume a link: call `remove`. */
   async verify(
     kind: Kind,
     token: string,
@@ -150,7 +163,7 @@ export class SignIns {
   ): Promise<SignIn | undefined> {
     const client = this.#client;
     const node = await withRetries(client, async () => {
-      // Another monitor may just have created or deleted the znode.
+      // Sync first, because another monitor may just have created or deleted the znode.
       await client.sync(SIGN_INS_PATH);
       return await ignoreError("NONODE", client.getData(this.#pathOf(kind, token)));
     });
@@ -175,7 +188,11 @@ export class SignIns {
     return withRetries(this.#client, () => this.#prune((all) => all.filter(matches)));
   }
 
-  /** Sign-ins with an S3 key must not displace an admin's session, even that of the same user. */
+  /**
+   * Deletes the records that expire first, so that one more fits within both limits. The limits are
+   * separate by method and privilege, so that sign-ins with an S3 key cannot displace an admin's
+   * session, even that of the same user.
+   */
   #makeRoom({ userId, method, isPrivileged }: SignInRecord): Promise<void> {
     return this.#prune((byExpiry) => {
       const sameUser = byExpiry.filter((each) => each.userId === userId && each.method === method);
@@ -223,7 +240,10 @@ function digestCredential(token: string, signIn: SignIn): string {
   return createHmac("sha256", token).update(text).digest("base64url");
 }
 
-/** Returns undefined if the user lacks the key or the identity. */
+/**
+ * Returns a value that identifies the key or the OIDC identity of the sign-in, or undefined if the
+ * user no longer has it. A link depends on neither. For an S3 key this is the secret: never log it.
+ */
 function credentialOf({ user, method, source }: SignIn): string | undefined {
   const isSource = ({ accessKey }: { accessKey: string }) => accessKey === source;
   switch (method) {

@@ -1,4 +1,8 @@
-/** Hands an existing volume or file system to a provisioner, for example after a restore. */
+/**
+ * Hands an existing volume or file system to a provisioner, for example after a restore. A
+ * *provisioner* is the user of a CSI or Cinder driver, and sees only the records that it owns. A
+ * *grant* lets a client host attach the volume or mount the file system.
+ */
 
 import { checkComplete } from "../../block/volume/record.ts";
 import { sleep } from "../../cluster/base/clock.ts";
@@ -33,7 +37,8 @@ async function assignFileSystem(context: OperationContext, name: string, owner: 
   if (seen.provisioner === owner) return;
   if (seen.provisioner && seen.grants) {
     if (seen.grants.size > 0) throw attachedError("fs", name);
-    // A revocation takes effect within one lease.
+    // The last grant may have been revoked just now. An NFS server can honour it until its lease
+    // expires, so wait for that. The update below fails if the record changes meanwhile.
     await sleep(context.clock, LEASE_WAIT_MS);
   }
   await catalog.update(seen, (record) => {
@@ -60,7 +65,10 @@ async function assignVolume(context: OperationContext, name: string, owner: stri
   });
 }
 
-/** The old provisioner's detach would find nothing to revoke, and report success (invariant K2). */
+/**
+ * A record with grants must not change its provisioner. The old provisioner could no longer see it,
+ * so its detach would report success without revoking anything (invariant K2).
+ */
 function attachedError(kind: string, name: string): OperationError {
   const hint = `detach it through its current provisioner, or run kelp ${kind} revoke`;
   return new OperationError("BUSY", `${name} still has grants; ${hint}`);

@@ -1,10 +1,14 @@
 /**
- * Rotation of the cluster key (invariants S9 and S10).
+ * Rotation of the cluster key (invariants S9 and S10). It has three stages. Each gives the hosts
+ * new key files, and restarts their daemons. A daemon uses its current key, and accepts both.
  *
- *   stage    key files         once every daemon has restarted with them
- *   accept   old, next new
- *   switch   new, previous old   add the new accounts to all ACLs, reseal secrets, back up
- *   retire   new                 remove the old accounts and credentials, back up
+ *   stage    current key   also accepted    once every daemon has restarted
+ *   accept   old           new (`next`)
+ *   switch   new           old (`previous`) add the new accounts to ACLs, reseal secrets, back up
+ *   retire   new                            remove the old accounts and credentials, back up
+ *
+ * The *accounts* are the coordinator logins that are derived from a key. To *reseal* a stored
+ * secret is to encrypt it again with the new key.
  *
  * Processes at adjacent stages work together. The stage is that of the operator's key file, and is
  * not read from the cluster, which a thief of the old key can write. Each stage may be repeated.
@@ -70,6 +74,7 @@ import { resealSecrets } from "./secret-registry.ts";
 /** The registration of a daemon that did not stop cleanly lasts until its session expires. */
 const REGISTRATION_WAIT_MS = 60_000;
 
+/** `confirm` lists the fingerprints of trusted hosts. `skip` names hosts or daemons to omit. */
 const input = { ...restartOptions, confirm: json.array(text), skip: json.array(text) };
 type RotationInput = Shape<typeof input>;
 
@@ -80,6 +85,7 @@ export interface RotationFiles {
   readonly bothKeys?: Keyring | undefined;
 }
 
+/** A keyring with a single key counts as "retire", even if no rotation is in progress. */
 export function stageOf({ next, previous }: Keyring) {
   if (next !== undefined) return "accept";
   return previous === undefined ? "retire" : "switch";
@@ -95,7 +101,7 @@ export const rotateClusterKey = defineOperation({
     const { session, caller } = context;
     const { client, keyring } = session;
     const stage = stageOf(keyring);
-    // The old key may have given a znode an ACL that excludes the owner.
+    // Log in as the superuser: a thief of the old key may have set ACLs that exclude the owner.
     await client.addAuth("digest", loginOf(keyring, "super"));
     if (stage === "accept") await lockRotation(client, keyring);
     if (stage === "retire") await requireLatestKey(session);
@@ -103,13 +109,15 @@ export const rotateClusterKey = defineOperation({
     if (stage === "accept") return { stage, oldCredentials: [], hasSnapshot: false };
     if (stage === "switch") await recordRotation(session);
     await requirePoolRecord(context);
-    // Until the last restart, a command with the old key could still create znodes and secrets.
+    // The stage "retire" repeats the steps below, and needs the old key for them. Until the last
+    // restart, a command with that key could still create znodes and secrets.
     const { bothKeys } = files;
     if (bothKeys !== undefined) {
       await client.addAuth("digest", loginOf(bothKeys.oldest, "owner"));
       await withRetries(client, () => loadRevocations({ client, keyring: bothKeys }));
     }
     caller.progress?.printLine("updating the ACLs");
+    // Ephemeral znodes include the daemons' registrations, whose ACLs show their stage.
     await resetAcls(client, { skipsEphemerals: stage === "switch" });
     caller.progress?.printLine("encrypting the stored secrets");
     await resealSecrets({ ...session, keyring: bothKeys ?? keyring });
@@ -143,7 +151,8 @@ export const rekeyHost = defineOperation({
     if (record?.id !== id) {
       throw refusalError(`host ${host} was removed from the cluster`, "Add it with kelp join.");
     }
-    // The host's daemons can write any name and needs into its layout (invariant S33).
+    // Check `needs` against the host's record. They come from the host's layout file, into which
+    // its daemons can write anything (invariant S33).
     const advice = `If you trust it, rejoin it with kelp host replace ${host}.`;
     if (needs.address !== record.address)
       throw refusalError(`${host} has the address ${record.address}, not ${needs.address}`, advice);
@@ -157,7 +166,10 @@ export const rekeyHost = defineOperation({
   audit: ({ host }) => `issued new key files for host ${host}`,
 });
 
-/** Lists the grants whose CHAP secrets the old key could read. Replacing them here would cut off clients. */
+/**
+ * Lists the grants whose CHAP secrets the old key could read. The operator must replace them,
+ * because doing so here would cut off their clients.
+ */
 async function listIscsiGrants(context: OperationContext) {
   const grants: { volume: string; initiator: string }[] = [];
   const { catalog } = (await openVolumes(context)).volumes;
@@ -173,14 +185,20 @@ async function recordRotation({ client, keyring }: Session): Promise<void> {
   });
 }
 
-/** A backup of the old key looks like the file of the last stage, and would retire the new key. */
+/**
+ * Throws if the cluster is rotating to another key. A backup of the old key file has a single key,
+ * so it looks like the stage "retire", and using it would retire the new key.
+ */
 async function requireLatestKey({ client, keyring }: Session): Promise<void> {
   const rotatingTo = await readRotation(client);
   if (rotatingTo === undefined || rotatingTo === generationIdOf(keyring)) return;
   throw refusalError("a rotation to another key is unfinished", "Name the file of that rotation.");
 }
 
-/** Without the record, the master keys and webhooks would appear not to exist (invariant S10). */
+/**
+ * Throws if the gateways' index pool exists but is not recorded in the coordinator. Its master keys
+ * and webhooks would then appear not to exist, and would not be resealed (invariant S10).
+ */
 async function requirePoolRecord(context: OperationContext): Promise<void> {
   const map = await context.map();
   const recorded = await readRecordedPools(context.session.client);
@@ -191,6 +209,10 @@ async function requirePoolRecord(context: OperationContext): Promise<void> {
   throw errorWithHint("FAILED", `pool ${poolName} is not recorded as the index pool`, hint);
 }
 
+/**
+ * Gives the hosts the key files of this stage, and restarts their daemons. Throws unless every
+ * running daemon that is not skipped has then reached the stage.
+ */
 async function distributeKeys(
   context: OperationContext,
   input: RotationInput,
@@ -200,6 +222,7 @@ async function distributeKeys(
   const { keyring } = session;
   const hosts = await queryHosts(context, input.skip);
   if (hosts.length > 0) await requireRestartable(context, input);
+  // Only the stage "accept" sends secrets, so only it needs to check who receives them.
   if (keyring.next !== undefined) {
     const requests = new Map(hosts.map(({ agent, request }) => [agent.uuid, request]));
     await requireEntitledHosts(context, requests, (host) => `Stop it, and add --skip ${host}.`);
@@ -216,7 +239,8 @@ async function distributeKeys(
   const agents = hosts.map(({ agent }) => agent);
   if (outdated.size > 0) await restartSelected(context, input, agents, outdated);
   const whyNot = async () => {
-    // Without a controller, an empty list could mean that no daemon is running.
+    // Throws unless a controller responds. Without one, an empty list of outdated daemons could
+    // mean that no daemon is running.
     await context.request({ type: "queryStatus" }, "status");
     const all = [
       ...(await listOutdatedMonitors(session, files)),
@@ -235,6 +259,11 @@ async function distributeKeys(
   if (problem !== undefined) throw errorWithHint("REJECTED", problem, hint);
 }
 
+/**
+ * Returns the monitors that still accept the old key in the stage "retire", or do not yet accept
+ * the new key in the stage "accept". Returns none in the stage "switch", which changes no accepted
+ * key, and none if the old key is lost.
+ */
 async function listOutdatedMonitors(session: Session, { bothKeys }: RotationFiles) {
   const { keyring } = session;
   if (bothKeys?.previous) return await listMonitorsWithKey(session, bothKeys.previous);
@@ -255,7 +284,8 @@ async function waitForBackups(
   const settings = resolveSettings(controllerConfig, await listCentralConfig(client), "controller");
   const pool = settings.find(({ name }) => name === "snapshot-pool")?.value;
   if (!pool) return false;
-  // Any write to the configuration makes a snapshot due.
+  // Any write to the configuration makes a snapshot due. This write erases nothing, because the
+  // settings are in the znode's children.
   const { mzxid } = await withRetries(client, () => client.setData(PATHS.config, EMPTY_BYTES));
   const snapshots = new SnapshotPool(
     await openOsds(context),
@@ -268,6 +298,10 @@ async function waitForBackups(
   return true;
 }
 
+/**
+ * Returns why the coordinator's backup of the master keys or the webhooks differs from the
+ * original, or undefined if both match or the cluster has no gateway pools.
+ */
 async function findStaleBackup(context: OperationContext): Promise<string | undefined> {
   const opened = await openIndex(context).catch((error: unknown) => {
     if (!isOperationError(error, "NO_GATEWAY")) throw error;
@@ -279,12 +313,13 @@ async function findStaleBackup(context: OperationContext): Promise<string | unde
     if (backup.isDamaged) return `the backup of ${ROOT_TITLES[object]} is incomplete`;
     const copies = (decodeBackup(backup)?.entries ?? []).values();
     for await (const entry of new RootObject(index, object).listOmapEntries()) {
+      // Entries and copies are compared in order. A damaged master key is not backed up.
       if (object === KEY_STORE_OBJECT && parseKeyEntry(entry) === undefined) continue;
       const copy = copies.next().value;
       if (!equalBytes(entry.value, copy?.value ?? EMPTY_BYTES))
         return `the backup of ${ROOT_TITLES[object]} is not up to date`;
     }
-    // A repair would restore these entries as the old key encrypted them.
+    // A repair would restore the remaining copies, which the old key has encrypted.
     if (!copies.next().done) return `${ROOT_TITLES[object]} lacks entries that its backup has`;
   }
   return undefined;

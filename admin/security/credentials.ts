@@ -1,6 +1,9 @@
 /**
- * Operations on credentials and join tokens. None is open to API admins, because a credential or a
- * token can yield the cluster key.
+ * Operations on credentials and join tokens. A *credential* is a file with the certificate and the
+ * secrets that give a daemon or an operator one role. A *join token* lets a host join the cluster.
+ *
+ * The admin API can run none of these operations, because a credential or a token can yield the
+ * cluster key.
  */
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -53,12 +56,14 @@ export const MIN_LIFETIME_MS = 10_000;
 export const MAX_TOKEN_LIFETIME_MS = 365 * 86_400_000;
 export const CREDENTIAL_NAME = /^[a-z0-9][a-z0-9._-]{0,47}$/;
 
+/** A credential with one of these roles can obtain the cluster key. */
 const ADMIN_ROLES = ["admin", "monitor"];
 const name = json.matching(CREDENTIAL_NAME);
 const hosts = json.optional(json.array(text, { maxItems: MAX_HOSTS }));
 const pools = json.array(text, { maxItems: MAX_POOLS });
 const lifetimeMs = json.integer({ minimum: MIN_LIFETIME_MS, maximum: MAX_LIFETIME_MS });
 const terms = { hosts, lifetimeMs: json.optional(lifetimeMs) };
+/** How long the replaced key stays valid after a rotation. */
 const graceMs = json.integer({ minimum: 0, maximum: MAX_LIFETIME_MS });
 
 /** Saves a new key durably before the cluster records it, so that a crash cannot lose the key. */
@@ -68,7 +73,9 @@ export type SaveKey = (
 ) => Promise<{
   /** What to do with the saved key if it is unknown whether the cluster recorded it. */
   readonly hint: string;
+  /** Called once the cluster has recorded the key. */
   commit?(): Promise<void>;
+  /** Called if the cluster has certainly not recorded the key. */
   discard(): Promise<unknown>;
 }>;
 
@@ -107,7 +114,7 @@ export const createCredential = defineOperation({
       );
     if (role === "admin") await requireRoomForAdmin(store);
     const prepared = await store.prepare(name, { role, pools, hosts, lifetimeMs });
-    const record = await commit(store, prepared, save);
+    const record = await saveAndCommit(store, prepared, save);
     return toEntry(name, record, map);
   },
   announce: ({ role }) => ADMIN_ROLES.includes(role) && "access",
@@ -142,6 +149,9 @@ export const rotateCredential = defineOperation({
     if (previous === undefined) throw notFound(name, "List credentials with kelp auth ls.");
     const map = await context.map();
     const { record } = previous;
+    // After a rotation of the cluster key, a thief of the old key may have altered the record.
+    // Unless the new key has authenticated it, the operator must restate its terms (invariant S9).
+    // `role` and `pools` only confirm the record, and never change it.
     const isTrusted = hasTrustedRights(context.session.keyring, name, record);
     if (role || pools.length > 0 || !isTrusted) {
       const confirmed = pools.map((pool) => findPool(map, pool));
@@ -164,7 +174,7 @@ export const rotateCredential = defineOperation({
       );
     }
     const prepared = await store.prepare(name, { ...record, hosts, lifetimeMs }, previous);
-    const rotated = await commit(store, prepared, save, graceMs);
+    const rotated = await saveAndCommit(store, prepared, save, graceMs);
     const entry = toEntry(name, rotated, map);
     return { entry, hasWrappedKey: record.wrappedKey !== undefined };
   },
@@ -184,7 +194,7 @@ export const issueNbdCredential = defineOperation({
     const store = new CredentialStore(session);
     const previous = await readNbdCredential(session, name, rotate);
     const prepared = await store.prepare(name, spec, previous);
-    const { keyId, expiresAtMs } = await commit(store, prepared, save, graceMs);
+    const { keyId, expiresAtMs } = await saveAndCommit(store, prepared, save, graceMs);
     return { name, keyId, expiresAtMs };
   },
   audit: ({ name, rotate }) =>
@@ -231,7 +241,9 @@ export const createJoinToken = defineOperation({
     `created join token ${id} for ${host ? `host ${host} with ` : ""}the roles ${roles.join(", ")}`,
 });
 
-/** Includes the monitor role until the cluster has enough of those hosts to survive losing one. */
+/**
+ * Returns the roles for the next host. They include "monitor" until MONITOR_COUNT hosts have it.
+ */
 export async function suggestHostRoles(client: Session["client"]): Promise<readonly HostRole[]> {
   const hosts = [...(await readJoinedHosts(client)).values()];
   const eligible = hosts.filter(({ roles, isLeaving }) => roles.includes("monitor") && !isLeaving);
@@ -258,8 +270,10 @@ export const removeJoinToken = defineOperation({
 });
 
 /**
- * The token lists hosts that hold the cluster key, those with a running agent first. With
- * `hostName`, it lets that host rejoin once, with the roles in its record.
+ * Stores a new join token and returns it. The token lists the addresses of hosts that hold the
+ * cluster key, those with a running agent first. Without `uses`, any number of hosts may join.
+ *
+ * With `hostName`, the token lets that host rejoin once, with the roles in its record.
  */
 export async function createToken(
   { client, keyring, machine }: CoordinatorAccess & { readonly machine: RandomSource },
@@ -300,6 +314,10 @@ export async function createToken(
   return { id: tokenIdOf(secret), token, roles, expiresAtMs, usesLeft };
 }
 
+/**
+ * Returns the host's record, which it creates again if a disaster recovery has lost it. Throws if
+ * the host is unknown, or if `roles` differ from the recorded ones.
+ */
 async function requireHost(client: Session["client"], name: string, roles?: readonly HostRole[]) {
   const host = await findOrRestoreHost(client, name, roles ?? DEFAULT_TOKEN_ROLES);
   if (!host) throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
@@ -309,14 +327,15 @@ async function requireHost(client: Session["client"], name: string, roles?: read
   return { ...host, name, cluster: assertDefined(await readCluster(client), "the cluster").id };
 }
 
-async function commit(
+/** Saves the key, and then records the credential in the cluster. */
+async function saveAndCommit(
   store: CredentialStore,
   prepared: PreparedCredential,
   save: SaveKey,
   graceMs?: number,
 ): Promise<CredentialRecord> {
   const saved = await save(prepared.text, prepared.record.keyId);
-  // A commit that fails or is interrupted may still take effect, so the key must then remain.
+  // Do not discard the key after an error: a failed or interrupted commit may still take effect.
   const isCommitted = await store.commit(prepared, graceMs).catch((error: Error) => {
     throw errorWithHint("FAILED", error.message, saved.hint, error);
   });
@@ -328,6 +347,10 @@ async function commit(
   return prepared.record;
 }
 
+/**
+ * Returns the credential to replace, or undefined if the name is free. Throws if `rotate` does not
+ * fit that, or if the name belongs to a credential that is not for NBD.
+ */
 async function readNbdCredential({ client }: Session, name: string, rotate = false) {
   const previous = await readCredential(client, name);
   if (previous === undefined) {

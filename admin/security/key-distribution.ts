@@ -1,4 +1,11 @@
-/** Brings the hosts and daemons to the stage of a key rotation that the session's keyring is at. */
+/**
+ * Brings the hosts and daemons to the stage of a key rotation that the session's keyring is at.
+ * cluster-key.ts describes the stages.
+ *
+ * A *generation* is one cluster key, and a *stage ID* identifies the generations of a keyring. Each
+ * host's agent reports its stage ID and a *request*: the key files that it needs, and a public key
+ * to encrypt them for. A *fingerprint* is a hash of the whole request.
+ */
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { sanitize } from "../../cluster/base/format.ts";
@@ -75,8 +82,11 @@ async function queryHost(context: OperationContext, agent: AgentEndpoint, stageI
 }
 
 /**
- * A compromised host without the cluster key chooses its own request and fingerprint, so the
- * operator's confirmation does not limit what it gets. Its record does (invariant S9).
+ * Throws if a host asks for more than its record allows (invariant S9). The operator's confirmation
+ * is not enough, because a compromised host chooses its own request and fingerprint.
+ *
+ * A host with the monitor role is not checked, because it may hold the cluster key. Nor is an agent
+ * without a host record.
  */
 export async function requireEntitledHosts(
   context: OperationContext,
@@ -111,7 +121,8 @@ function isEntitled(
 ): boolean {
   if (role === "client") return name === `agent.${host}`;
   if (role !== "osd") return name === `${role}.${host}` && hostRoles.includes(role);
-  // Any other name would work for all OSDs, or be another spelling of a foreign OSD's ID.
+  // Require the canonical form: any other name would work for all OSDs, or be another spelling of a
+  // foreign OSD's ID.
   if (!/^osd\.(?:0|[1-9]\d*)$/.test(name)) return false;
   const osdHost = osdHosts.get(name);
   // An OSD that was purged, or has never booted, has no host.
@@ -119,12 +130,17 @@ function isEntitled(
   return osdHost === host;
 }
 
-/** Host records and certificates prove nothing, because the old key can forge them (invariant S9). */
+/**
+ * Throws unless the operator has confirmed the fingerprint of each host that is to receive keys.
+ * Host records and certificates prove nothing, because the old key can forge them (invariant S9). A
+ * host that reports this stage needs no confirmation, because `updateHostKeys` sends it nothing.
+ */
 export function requireConfirmedHosts(
   { session, caller }: OperationContext,
   hosts: readonly HostKeys[],
   confirmed: readonly string[],
 ): void {
+  // A host must have either only the old key, or both keys of this rotation.
   const expected = [generationIdOf(session.keyring), stageIdOf(session.keyring)];
   const ahead = hosts.find(({ stageId }) => !expected.includes(stageId));
   if (ahead !== undefined) {
@@ -149,6 +165,11 @@ export function requireConfirmedHosts(
   );
 }
 
+/**
+ * Issues the credentials that the host asks for, records them in the cluster, and returns the files
+ * in plaintext. They include the cluster key if the host asks for it, so call
+ * `requireEntitledHosts` first.
+ */
 export async function issueHostFiles(
   session: ControllerAccess,
   needs: KeyNeeds,
@@ -165,14 +186,16 @@ export async function issueHostFiles(
         "Do not trust this host.",
       );
     }
-    // The old key can alter recorded names. Only kelp up, which is on loopback, has further ones.
+    // Do not trust the recorded host names, which the old key can alter. The exception is `kelp
+    // up`, which runs on loopback and is the only deployment with further names.
     const local =
       needs.address === "127.0.0.1" ? await readCredential(session.client, name) : undefined;
     const servesTls = role === "gateway" || role === "nbd";
     const hosts = servesTls ? (local?.record.hosts ?? [needs.address]) : [];
     files.set(name, await new CredentialStore(session).reissue(name, role, hosts));
   }
-  // A command does not watch the revocation list, and its copy would reject the agent's new key.
+  // Reload the revocation list. A command does not watch it, and its old copy would reject the
+  // agent's new key.
   await withRetries(session.client, () => loadRevocations(session));
   if (needs.hasClusterKey) files.set(CLUSTER_KEY_FILE, session.keyring.exportClusterKeys());
   return files;
@@ -217,6 +240,7 @@ export async function listOutdatedDaemons({
         ignoreError("NONODE", client.getAcl(childPath(path, name))),
       );
       const owners = node?.acl.filter(({ perms }) => perms === PERMS.ALL).map(({ id }) => id.id);
+      // Without `owners`, the daemon has stopped since the listing.
       if (owners === undefined || owners.join() === expected) continue;
       const id = kind === "controller" ? tryDecode(controllerAddress, data)?.name : undefined;
       outdated.push(id ?? `${kind}.${name}`);
@@ -225,7 +249,10 @@ export async function listOutdatedDaemons({
   return outdated;
 }
 
-/** Returns the monitors that accept the key. A monitor without a controller has no registration. */
+/**
+ * Returns the monitors that accept the key, by connecting to each with it. `listOutdatedDaemons` is
+ * not enough, because a monitor without a controller has no registration.
+ */
 export async function listMonitorsWithKey(
   session: Session,
   { clusterKey }: Keyring,

@@ -1,8 +1,9 @@
 /**
- * What a rotation of the cluster key does with each derived secret (invariant S10).
+ * What a rotation of the cluster key does with each secret that is derived from it (invariant S10).
+ * To *reseal* data is to decrypt it with the old or the new key, and encrypt it with the new one.
  *
  * A new secret does not compile until it is listed here. If it protects stored data, its readers
- * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
+ * must try each of `Keyring.secrets`, and its entry must reseal that data.
  */
 
 import { resealChapSecrets } from "../../block/volume/initiators.ts";
@@ -32,10 +33,11 @@ import { createRgwSeal, openUsers } from "../s3/users.ts";
 import { openVolumes } from "../volumes/volumes.ts";
 
 type Treatment =
-  /** Encrypts the stored data with the current generation. It must be safe to repeat. */
+  /** Reseals the stored data. It must be safe to repeat. */
   | ((session: Session) => Promise<void>)
   /** The rotation itself replaces the certificates, ACLs, snapshots or disk keys that depend on the secret. */
   | "replaced"
+  /** `resealUsers` also reseals the data of this secret. */
   | "with the user records"
   /** The secret protects only tokens, which stop working. */
   | "expires"
@@ -50,6 +52,7 @@ export const SECRET_REGISTRY: Readonly<Record<RegisteredName, Treatment>> = {
   oidcSecrets: resealClientSecrets,
   endpointKeys: resealEndpoint,
   backupKey: resealBackupKey,
+  // An update that changes nothing still encrypts the list again.
   alertDestinations: (session) => updateDestinations(session, (all) => all),
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).records.reseal(),
@@ -87,6 +90,11 @@ export const SECRET_REGISTRY: Readonly<Record<RegisteredName, Treatment>> = {
   customerKeys: "inherited",
 };
 
+/**
+ * Reseals all stored data. NO_GATEWAY is ignored, because a cluster without gateway pools has none
+ * of their data. That error also occurs if the pools exist but are not recorded, so the caller must
+ * rule that out first (see `requirePoolRecord` in cluster-key.ts).
+ */
 export async function resealSecrets(session: Session): Promise<void> {
   for (const treatment of Object.values(SECRET_REGISTRY)) {
     if (typeof treatment !== "function") continue;
@@ -122,6 +130,7 @@ function resealClientSecrets({ client, keyring, machine }: Session): Promise<voi
   );
 }
 
+/** Reseals the master keys of server-side encryption, and adds a version to each that has room. */
 async function rewrapMasterKeys(session: Session): Promise<void> {
   const keys = await openMasterKeys({ session });
   for (const { name, versionCount } of await keys.list()) {

@@ -1,4 +1,12 @@
-/** Breaks the disk usage down by purpose. It reads counters, and scans only within a small budget. */
+/**
+ * Breaks the disk usage down by purpose. It reads counters, and scans only within a small budget.
+ *
+ * The usage is divided into *parts*, which SPACE_PARTS in view/space.ts explains. *Subjects* are
+ * buckets, volumes and file systems. *History* is overwritten or deleted data that is kept for
+ * restores. *Ballast* is space that an OSD reserves, and releases when its disk is full.
+ *
+ * A size that cannot be read in time is undefined, and its bytes count towards another part.
+ */
 
 import { withDeadline } from "../../cluster/base/clock.ts";
 import { coalesce, waitForAll } from "../../cluster/base/concurrency.ts";
@@ -23,7 +31,7 @@ const READ_TIMEOUT_MS = 10_000;
 const SCAN_SHARE = 0.5;
 /** No more counters are read after this share of the timeout. */
 const COUNTER_SHARE = 0.8;
-/** Limits the scans of buckets, volumes and file systems separately. */
+/** The budget of reads for scans. Buckets, volumes and file systems each get one of this size. */
 const MAX_READS = 2_000;
 
 const accountView = json.object({
@@ -64,6 +72,7 @@ export const getSpace = defineOperation({
   audit: "read-only",
 });
 
+/** Divides the data of the pools into parts. Only the part "redundancy" counts further replicas. */
 async function divideStoredData(context: OperationContext) {
   const { rows: pools } = await context.request({ type: "queryPoolDf" }, "poolDf");
   const [{ poolSettings }, volumes, files, buckets, garbageBytes, measured] = await Promise.all([
@@ -84,7 +93,8 @@ async function divideStoredData(context: OperationContext) {
   const historyBytes = sampledBytes + (buckets?.historyBytes ?? 0);
   const isHistoryPartial = !(buckets && volumes.isComplete && files.isComplete);
   const isEstimate = isHistoryPartial || sampledBytes > 0;
-  // The index pool also holds small objects, which already count for their buckets.
+  // The index pool also holds small objects, which already count for their buckets. So the indexes
+  // get the S3 bytes that nothing else explains, up to the size of that pool.
   const indexPoolBytes = pools.find(({ pool }) => pool === buckets?.indexPool)?.storedBytes ?? 0;
   let indexBytes: number | undefined;
   if (buckets !== undefined && garbageBytes !== undefined) {
@@ -109,6 +119,7 @@ async function divideStoredData(context: OperationContext) {
   return { parts, subjects, ...totals, pools };
 }
 
+/** Returns the OSDs' total disk usage, and the parts of it that belong to no pool. */
 export function measureOsds(osds: readonly OsdDfRow[]) {
   const stores = osds.filter(({ storeBytes }) => storeBytes !== undefined);
   const pendingCompactionBytes = stores.every((osd) => osd.garbageBytes !== undefined)
@@ -137,6 +148,9 @@ function sumBy<T>(items: readonly T[], measure: (item: T) => number): number {
 /**
  * Returns a function that resolves with undefined if `read` fails or is slow. A session runs one
  * `read` at a time, so that they do not accumulate while OSDs are unavailable.
+ *
+ * Concurrent callers share a result, so `read` runs with the role admin instead of a caller's role.
+ * Do not use this for results that an ordinary user can receive.
  */
 function shareRead<T>(name: string, read: (context: OperationContext) => Promise<T>) {
   const open = perSession(async (session) =>
@@ -171,6 +185,7 @@ const readSubjects = shareRead("the largest users of space", async ({ session, c
   const context = new OperationContext(session, { ...caller, signal: scans.signal });
   const timer = clock.after(timeoutMs * SCAN_SHARE, () => scans.abort());
   const endMs = clock.nowMs() + timeoutMs * COUNTER_SHARE;
+  // Returns false if time ran out before all subjects of the kind were added.
   const addAll = async (kind: HistoryKind) => {
     for await (const entry of measureSubjects(context, kind, MAX_READS)) {
       tally.add(entry);

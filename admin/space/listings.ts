@@ -66,7 +66,10 @@ async function sumParts({ index }: Bucket, key: string, upload: string): Promise
   }
 }
 
-/** Omits the changes that the caller may not see (invariant H13). */
+/**
+ * Lists the versions that the bucket's history keeps after they were overwritten or deleted. Omits
+ * the changes that the caller may not see (invariant H13).
+ */
 export async function* listRetained(
   visible: VisibleBuckets,
   bucket: Bucket,
@@ -92,17 +95,22 @@ async function* listIndex<Item>(
     const query = { bucket: id, from, prefix, delimiter: "", limit: MAX_PAGE_ITEMS };
     const page: ShardPage<Item> = await fetchPage(query);
     yield* page.items;
+    // `end` resumes within the current index shard, and `to` is the start of the next shard.
     from = page.end ?? page.to;
   }
 }
 
-/** `prefix` is the directory's path. The hard links of a file each count for a share of it. */
+/**
+ * Lists everything below the directory with this inode number, whose path is `prefix`. Each hard
+ * link of a file counts for an equal share of its size.
+ */
 export async function* listFiles(
   files: FileReader,
   directory: number,
   prefix: string,
 ): AsyncGenerator<SizedItem> {
-  // A recursive generator would pass each item through every level of a deep tree.
+  // Use an explicit stack: a recursive generator would pass each item through every level of a deep
+  // tree.
   const stack = [{ prefix, entries: listEntries(files, directory) }];
   for (let top = stack.at(-1); top !== undefined; top = stack.at(-1)) {
     const { done, value } = await top.entries.next();

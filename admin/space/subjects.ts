@@ -1,6 +1,8 @@
 /**
- * Measures each bucket, volume and file system. Counters give most totals, but the other sizes take
- * a scan, and stay unknown once the budget of reads is spent or the caller's signal has aborted.
+ * Measures each *subject*: a bucket, a volume or a file system.
+ *
+ * Counters give most totals, but the other sizes take a scan. Scans draw on a *budget* of reads. A
+ * size stays unknown once the budget is spent or the caller's signal has aborted.
  */
 import { isRemoved, visibleNameOf } from "../../block/volume/record.ts";
 import { estimateUsageReads } from "../../block/volume/usage.ts";
@@ -30,13 +32,16 @@ type Report = (sizes: Sizes) => void;
 
 const LISTERS = { bucket: listBuckets, volume: listVolumes, fs: listFileSystems };
 
-/** An entry lacks the sizes that could not be read. */
+/**
+ * Yields an entry for each subject of this kind. An entry lacks the sizes that could not be read.
+ */
 export async function* measureSubjects(
   context: OperationContext,
   kind: HistoryKind,
   maxReads = Infinity,
 ): AsyncGenerator<SpaceEntry> {
   const pools = [...(await context.map()).poolSettings.values()];
+  // Without a pool for this kind of subject, there is nothing to list.
   if (!pools.some(({ application }) => application === APPLICATIONS[kind])) return;
   let spentReads = 0;
   const trySpend: TrySpend = (reads) => {
@@ -52,7 +57,7 @@ export async function* measureSubjects(
   }
 }
 
-/** Returns an error handler that makes a size unknown. */
+/** Returns an error handler that logs the failure to measure `name`, and yields undefined. */
 export function logUnknown({ session, caller }: OperationContext, name: string) {
   return (error: unknown): undefined => {
     const { problem } = toProblem(error);
@@ -98,7 +103,8 @@ async function sumNoncurrent(bucket: Bucket, objectCount: number, trySpend: TryS
   let listedCount = 0;
   for await (const version of listVersions(bucket, "")) {
     listedCount += 1;
-    // `objectCount` omits delete markers, so further versions have not been paid for.
+    // The budget was charged for `objectCount` versions, which omits delete markers. Charge for any
+    // further ones as they are listed.
     const reads = listedCount > objectCount ? 1 / VERSIONS_PER_READ : 0;
     if (!trySpend(reads)) return undefined;
     if (version.kind === "versionBytes") bytes += version.bytes;
@@ -113,7 +119,8 @@ async function* listVolumes(context: OperationContext, trySpend: TrySpend) {
     const measure = async (report: Report) => {
       if (trySpend(estimateUsageReads(volume)))
         return report(splitVolumeUsage(await volumes.measure(volume, checkSignal)));
-      // The controller measures volumes with history, but not their other snapshots.
+      // The budget does not cover a scan, so use the controller's last figures. It measures only
+      // volumes with history, and not their other snapshots.
       const { measured } =
         (await readSavedUsage(context.session.client, "volume", volume.id)) ?? {};
       const liveBytes = isRemoved(volume) ? 0 : measured?.liveBytes;

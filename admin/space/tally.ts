@@ -1,4 +1,9 @@
-/** Sums sizes by target, and finds the largest targets in bounded memory. */
+/**
+ * Sums sizes by target, and finds the largest targets in bounded memory.
+ *
+ * A *target* names a bucket, a volume, a file system or a path in one. When too many are tracked,
+ * the smaller half is dropped. The total still includes them.
+ */
 import {
   type Breakdown,
   NO_SIZES,
@@ -17,7 +22,8 @@ export class Tally {
 
   add(entry: SpaceEntry): void {
     const known = this.#entries.get(entry.target) ?? { ...entry, ...NO_SIZES };
-    // A removed bucket, volume or file system can have the name of a live one.
+    // A removed bucket, volume or file system can have the name of a live one. Their shared entry
+    // counts as removed only if both are.
     const isRemoved = known.isRemoved && entry.isRemoved;
     this.#entries.set(entry.target, { ...known, ...addSizes(known, entry), isRemoved });
     this.#total = addSizes(this.#total, entry);
@@ -27,6 +33,7 @@ export class Tally {
     this.#hasDropped = true;
   }
 
+  /** Returns the largest entries and the total. Pass false if some entries were never added. */
   finish(isComplete = true): Breakdown {
     const largest = this.#sort().slice(0, MAX_LISTED_ENTRIES);
     // An entry that was dropped and added again lacks a part of its size.
@@ -41,7 +48,10 @@ export class Tally {
   }
 }
 
-/** A volume that is too large to measure at once may still have the controller's figures. */
+/**
+ * Returns the size to sort by. A volume that is too large to scan has no total, but may have live
+ * and history sizes from the controller.
+ */
 function knownBytes({ totalBytes, liveBytes = 0, historyBytes = 0 }: Sizes): number {
   return totalBytes ?? liveBytes + historyBytes;
 }

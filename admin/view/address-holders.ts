@@ -1,8 +1,17 @@
+/**
+ * Describes the floating addresses for the CLI and the dashboard.
+ *
+ * A floating address is an IP address that moves to another host if its holder fails. The
+ * candidates are the hosts that may hold one.
+ */
 import type { EndpointView } from "./endpoint-schemas.ts";
 
 type Row = [title: string, value: string];
 
-/** Returns the rows in which the CLI and the dashboard show the floating addresses and their holders. */
+/**
+ * Returns table rows for the addresses, their holders, the standbys and their problems. Without
+ * `candidates`, the holders are unknown and are left out.
+ */
 export function describeHolders({ addresses, candidates }: EndpointView, title: string): Row[] {
   const rows: Row[] = [];
   for (const [index, address] of addresses.entries()) {

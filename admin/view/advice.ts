@@ -1,6 +1,6 @@
 /**
- * The advice of the incidents that do not simply repeat that of a health check. A test follows each
- * of these commands (invariant C34).
+ * The next steps and commands of the incidents that need other advice than that of their health
+ * check. A test runs each of these commands (invariant C34).
  */
 
 export interface Advice {
@@ -50,8 +50,10 @@ export const ADVICE = {
 
 export type AdviceKind = keyof typeof ADVICE;
 
+/** Returns the advice of `kind`, with SUBJECT replaced. It does not quote `subject` for a shell. */
 export function advise(kind: AdviceKind, subject: string | number): Advice {
   const { nextStep, command }: Advice = ADVICE[kind];
+  // A replacer function keeps `$` patterns in the subject from being expanded.
   const fill = (text: string) => text.replaceAll("SUBJECT", () => `${subject}`);
   return { nextStep: fill(nextStep), command: command && fill(command) };
 }

@@ -1,7 +1,10 @@
-/** The views of off-site backups. */
+/** The admin API's responses about off-site backups. */
 import { count, json, optionalText, text, timeMs, type View } from "./json-schema.ts";
 
-/** The times of the newest complete backup and of the last restore test, and the error of the last attempt. */
+/**
+ * `newestMs` is the time of the newest complete backup, and `provenMs` that of the last restore
+ * test. `error` is the error of the last attempt.
+ */
 const outcome = {
   newestMs: json.optional(timeMs),
   provenMs: json.optional(timeMs),

@@ -1,16 +1,20 @@
-/** The names and presets that `kelp bucket` and the dashboard share. */
+/** Bucket names, the CORS preset and status text that `kelp bucket` and the dashboard share. */
 
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import type { BucketEntry, ConversionView, CorsRuleView } from "./bucket-schemas.ts";
 
 type BucketName = Pick<BucketEntry, "tenant" | "name">;
 
-/** Parses `[TENANT:]NAME`. Unlike in S3, the name can be that of any Swift container. */
+/**
+ * Parses `[TENANT:]NAME`. Without a colon, the tenant is empty. The name is not validated, because
+ * it can be that of any Swift container.
+ */
 export function parseBucketName(text: string): BucketName {
   const colon = text.indexOf(":");
   return { tenant: text.slice(0, Math.max(0, colon)), name: text.slice(colon + 1) };
 }
 
+/** Omits the tenant if it is `ownTenant`, unless a colon in the name would be taken for one. */
 export function formatBucketName({ tenant, name }: BucketName, ownTenant = ""): string {
   return tenant === ownTenant && !name.includes(":") ? name : `${tenant}:${name}`;
 }
@@ -18,8 +22,8 @@ export function formatBucketName({ tenant, name }: BucketName, ownTenant = ""): 
 /** Lets pages from `origins` send any request. Multipart uploads must be able to read the ETag. */
 export function createCorsRule(origins: readonly string[]): CorsRuleView {
   const methods = ["GET", "HEAD", "PUT", "POST", "DELETE"] as const;
-  // A browser sends its origin without the slash that a copied URL has.
   return {
+    // Remove the trailing slash of a copied URL, because a browser sends its origin without one.
     origins: origins.map((origin) => origin.trim().replace(/\/$/, "")),
     methods,
     headers: ["*"],

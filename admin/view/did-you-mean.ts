@@ -66,6 +66,7 @@ function poolNames({ poolSettings }: OsdMap): string[] {
   return [...poolSettings.values()].map(({ name }) => name);
 }
 
+/** Omits the shadow buckets, which CRUSH generates for each device class. */
 function itemNames(crush: CrushMap): string[] {
   const shadows = shadowIdsOf(crush);
   return [...crush.itemNames].flatMap(([id, name]) => (shadows.has(id) ? [] : [name]));

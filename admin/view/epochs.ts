@@ -1,6 +1,9 @@
 /**
  * The map history as `kelp map history` and the admin API show it: the map entries that an epoch
  * changed, with their previous values if the undo record still exists.
+ *
+ * The map is a set of key-value entries, which are grouped into sections such as "osd" or "pool".
+ * An epoch's undo record has the previous values of the entries that an undo would restore.
  */
 import { toHex } from "../../cluster/base/bytes.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
@@ -114,6 +117,10 @@ export type EpochReport = Omit<
   "isConfiguration" | "isUndoable" | "undoNeedsCli" | "rowCount"
 >;
 
+/**
+ * In a row, null stands for an entry that is absent or cannot be decoded. `before` is omitted if
+ * `undo` does not cover the entry.
+ */
 export function buildEpochReport(record: EpochRecord, undo: UndoRecord | undefined): EpochReport {
   const { epoch, wallMs, controller, causes, requests } = record;
   const undoEntries = new Map(undo?.undoEntries.map((entry) => [entryId(entry), entry]));

@@ -15,8 +15,9 @@ import { formatInstant } from "./history.ts";
 const RESTRICTIONS: readonly BucketSetting[] = ["ownership", "policy", "publicAccessBlock"];
 
 /**
- * Lists the settings that are not proven to be older than `sinceMs` (invariant H18). Without a time,
- * it also lists the changes that expose nothing, such as the removal of a default retention.
+ * Returns a line for each setting that may expose objects and is not proven to be older than
+ * `sinceMs` (invariant H18). If `sinceMs` is 0, it also lists the changes that expose nothing, such
+ * as the removal of a default retention.
  */
 export function describeExposure(bucket: Bucket, owner: User | undefined, sinceMs = 0): string[] {
   const active = [...TRACKED_SETTINGS.keys()].filter((name) => isActive(bucket, owner, name));
@@ -33,6 +34,7 @@ export function describeExposure(bucket: Bucket, owner: User | undefined, sinceM
   });
 }
 
+/** Whether the encoded ACL grants anything to a grantee other than the user `owner`. */
 export function isShared(acl: Uint8Array | undefined, owner: string): boolean {
   const grants = acl ? decode(storedAcl, acl).grants : [];
   return grants.some(({ grantee }) => grantee.type !== "user" || grantee.id !== owner);
@@ -50,6 +52,7 @@ function isActive(bucket: Bucket, owner: User | undefined, name: BucketSetting):
     }
     case "objectLock":
       return readSetting(bucket, name, lockConfiguration)?.defaultRetention !== undefined;
+    // These two only restrict other settings (see RESTRICTIONS).
     case "ownership":
     case "publicAccessBlock":
       return false;

@@ -1,4 +1,9 @@
-/** File systems and NFS servers as the CLI and the admin API show them. */
+/**
+ * File systems and NFS servers as the CLI and the admin API show them.
+ *
+ * Each file system is exported by a group of NFS servers, of which one is active. The group's
+ * tenure is the durable record of which server that is.
+ */
 
 import { isIPv6 } from "node:net";
 import { addressesOf, type Endpoint, ipOf } from "../../cluster/coordination/endpoint.ts";
@@ -25,6 +30,10 @@ export function listNfsServers(daemons: Registrations): NfsServerEntry[] {
   })).sort((a, b) => Number(b.isActive) - Number(a.isActive) || a.address.localeCompare(b.address));
 }
 
+/**
+ * `daemons` are the registered NFS servers of all groups. `tenure` is that of the file system's
+ * group.
+ */
 export async function describeFileSystem(
   { client, fileSystems }: FileSystemConnection,
   daemons: Registrations,
@@ -40,6 +49,7 @@ export async function describeFileSystem(
   const usage = counters && {
     bytes: counters.usedBytes,
     files: counters.inodeCount,
+    // Without snapshots, `snapshotRevision` is undefined, and so is the result.
     snapshotBytes: counters.snapshotRevision && (counters.snapshotBytes ?? 0),
   };
   const { requiresPrivilegedPort = false, trustsLoopback = false } = settings;
@@ -81,13 +91,19 @@ function deriveState(
   }
   // A deposed server also reports a failure, which does not matter once there is another owner.
   if (ownerGroup.failedIds.includes(id)) return "failed";
+  // A repair owns the file system, so the server cannot serve it yet.
   if (owner?.server === REPAIR_SERVER) return "starting";
   return record.isCloning ? "cloning" : "active";
 }
 
+/**
+ * Returns the mount addresses that follow a failover, or undefined if there is no floating address
+ * or no server. NFS uses only the first floating address.
+ */
 function describeFloatingAddress(endpoint?: Endpoint, server?: NfsServerEntry) {
   const [ip, ...extras] = addressesOf(endpoint).map(ipOf);
   if (endpoint === undefined || ip === undefined || server === undefined) return undefined;
+  // Replaces the host in the server's address, and keeps its port.
   const addressAt = (host: string) =>
     server.address.replace(/^.*:/, isIPv6(host) ? `[${host}]:` : `${host}:`);
   // The name may point at a reverse proxy or at further addresses, which serve only HTTP.

@@ -31,7 +31,7 @@ export function describeMissingFragments(pieces: readonly ObjectPiece[]): string
     : `Fragments are missing from ${degraded.length} of these stripes. Reads use the remaining ones.`;
 }
 
-/** Divides the cluster's degraded count by the type of pool. */
+/** Splits the cluster's degraded count into erasure-coded fragments and replicas. */
 export function countDegraded({ degraded, erasurePools }: ClusterStatus) {
   const fragments = erasurePools.reduce((sum, pool) => sum + pool.degraded, 0);
   return { fragments, replicas: degraded - fragments };

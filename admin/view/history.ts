@@ -1,4 +1,9 @@
-/** The names and views of history that the CLI, the admin API and the dashboard share. */
+/**
+ * The names and views of history that the CLI, the admin API and the dashboard share.
+ *
+ * History keeps the earlier data of a subject (a bucket, a volume or a file system) for a period,
+ * so that it can be restored. A target names a subject, or a path in one.
+ */
 import { formatBytes, formatCount, formatDuration } from "../../cluster/base/format.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { count, json, optionalText, text, timeMs, type View } from "./json-schema.ts";
@@ -12,6 +17,7 @@ export const TARGET_SYNTAX = "s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]";
 export const PATH_HINT =
   "End a folder in a bucket with a slash. To see what is kept, run kelp history.";
 
+/** Parses TARGET_SYNTAX, or throws a usage error. `path` is empty for a whole subject. */
 export function parseTarget(target: string) {
   const kind = HISTORY_KINDS.find((each) => target.startsWith(SCHEMES[each]));
   const rest = kind ? target.slice(SCHEMES[kind].length) : "";
@@ -34,7 +40,7 @@ export function formatPeriod(periodMs = 0): string {
   return periodMs === 0 ? "off" : formatDuration(periodMs);
 }
 
-/** A budget of 0 stands for the default. */
+/** Formats a period and a space budget. A period of 0 means off, and a budget of 0 the default. */
 export function formatSettings(input: { [K in "periodMs" | "budgetBytes"]?: number | undefined }) {
   const { periodMs, budgetBytes } = input;
   if (budgetBytes === undefined) return formatPeriod(periodMs);

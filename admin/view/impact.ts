@@ -54,6 +54,7 @@ export function describeErasure(preview: ErasurePreview): ImpactLine[] {
     `${Math.round((100 * k) / (k + m))}% of raw space`;
   const free = usableBytes === undefined ? "" : `, ${formatBytes(usableBytes)} free`;
   const limit = `at most ${formatQuantity(fragmentsPerDomain, "fragment")} per ${failureDomain}`;
+  // Reads need k fragments, so this many can fail. Writes need k + 1, and survive one fewer.
   const spareCount = placedCount - profile.k;
   const lines = [
     line("Usable space", efficiency(profile) + free),

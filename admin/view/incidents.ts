@@ -1,6 +1,12 @@
 /**
- * Groups health checks into incidents (invariant C29). A check belongs to the causes that the active
- * controller has found for it, or else to the incident of its topic or code.
+ * Groups health checks into incidents (invariant C29).
+ *
+ * - A cause is one underlying problem, such as a failed disk. It explains a check if the check's
+ *   code is among its `codes` or its `consequences`.
+ * - The findings are the causes that the active controller has identified (see admin/incidents).
+ *   For each check that they do not explain, this module infers a cause.
+ * - A topic is a fixed group of related check codes (see controller/health/health-codes.ts).
+ * - An incident is a cause as the operator sees it, with its severity and its next step.
  */
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { ClusterStatus, HealthCheck } from "../../cluster/message/query.ts";
@@ -25,6 +31,7 @@ const CAUSE_FIELDS = {
   id: str,
   headline: str,
   details: textList,
+  /** What Kelp is doing about the cause, such as rebuilding. */
   activity: optional(str),
   nextStep: str,
   command: optional(str),
@@ -34,6 +41,7 @@ const CAUSE_FIELDS = {
 };
 
 const severity = oneOf("HEALTH_WARN", "HEALTH_ERR");
+/** `safety` is a sentence that says whether any data is lost or at risk. */
 export const incidentCodec = record({ ...CAUSE_FIELDS, severity, safety: str, isMuted: bool });
 export type Incident = TypeOf<typeof incidentCodec>;
 
@@ -41,9 +49,12 @@ const cause = record({
   ...CAUSE_FIELDS,
   /** Codes that follow from the cause, whereas `codes` report the cause itself. */
   consequences: textList,
-  /** A repaired cause is shown only while it still explains a check. */
+  /** The cause has ended. Its incident is shown only while it still explains a check. */
   isRepaired: bool,
-  /** When the cause began or was repaired. Absent once an OSD is known to have failed alone. */
+  /**
+   * When the cause began or was repaired. It is cleared once an OSD is known to have failed without
+   * its host (see admin/incidents/outages.ts).
+   */
   sinceMs: optional(f64),
 });
 export type Cause = TypeOf<typeof cause>;
@@ -63,6 +74,7 @@ export type Findings = TypeOf<typeof findings>;
 type Status = Pick<ClusterStatus, "health"> & Partial<ClusterStatus>;
 
 const KNOWN_CODES = new Map(Object.entries(HEALTH_CODES));
+/** Returns the health check codes of the given topics. */
 export const codesOf = (...topics: (keyof typeof TOPICS)[]): string[] =>
   [...KNOWN_CODES].flatMap(([code, { topic }]) => (topic && topics.includes(topic) ? code : []));
 
@@ -73,6 +85,7 @@ const OFFLINE_CODES = [...DISKLESS_CODES, "OSD_DOWN", "OSD_HOST_DOWN", "OSD_UNRE
 /** Muting the cause of an offline OSD covers these consequences, and no others. */
 const ROUTINE_CODES = [...OFFLINE_CODES, "PG_DEGRADED", "PG_UNDERSIZED", "OBJECT_MISPLACED"];
 const POSSIBLE_LOSS_CODES = [...codesOf("corruption"), "OBJECT_UNFOUND", "PG_UNVERIFIED"];
+/** For the check of a full disk, the other checks that the disk can cause. */
 export const FULL_CONSEQUENCES = new Map<string, readonly string[]>([
   ["OSD_FULL", ["POOL_FULL", "OBJECT_MISPLACED", ...codesOf("jobs")]],
   ["OSD_BACKFILLFULL", ["OBJECT_MISPLACED"]],
@@ -84,9 +97,13 @@ const CONSEQUENCES = new Map<string, readonly string[]>([
 const NO_SPACE_CODES = ["PG_RECOVERY_FULL", "PG_BACKFILL_FULL"];
 /** An incident names this many disks at each stage of fullness. */
 export const MAX_FULL_DISKS = 3;
+/** The next step of an incident that resolves itself. Code compares `nextStep` with this text. */
 export const NO_ACTION = "No action is needed.";
 
-/** A newly elected controller has no `findings`. The most urgent incident comes first. */
+/**
+ * Returns the incidents, most urgent first. Without `findings`, as just after the election of a
+ * controller, all causes are inferred from the checks.
+ */
 export function groupIncidents(status: Status, findings?: Findings): Incident[] {
   const { checks } = status.health;
   const causes = completeCauses(findings?.causes ?? [], checks);
@@ -131,11 +148,14 @@ function explains({ codes, consequences }: Cause, { code }: HealthCheck): boolea
   return codes.includes(code) || consequences.includes(code);
 }
 
-/** Takes a check as the cause of the unexplained checks of its topic. */
+/**
+ * Makes `check` the cause of all unexplained checks of its topic, or only of itself if it has none.
+ */
 function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Cause {
   const { code, summary } = check;
   const { headline = summary, topic } = KNOWN_CODES.get(code) ?? {};
   const own = topic ? unexplained.filter((each) => codesOf(topic).includes(each.code)) : [check];
+  // PG_AVAILABILITY is only a warning while a new controller waits for the first PG reports.
   const isStarting = code === "PG_AVAILABILITY" && check.severity === "HEALTH_WARN";
   const isExpected = isStarting || code === "OBJECT_MISPLACED";
   const advice = isExpected ? { nextStep: NO_ACTION } : adviseOnCheck(check, topic);
@@ -167,6 +187,7 @@ function parseObstacle({ code, details }: HealthCheck) {
   return { reason, remedy };
 }
 
+/** Returns the first details of a check, or its summary if it has none. */
 function selectDetails({ code, summary, details }: HealthCheck): string[] {
   const shown = details.slice(0, codesOf("capacity").includes(code) ? MAX_FULL_DISKS : 1);
   if (shown.length < details.length) shown.push('"kelp health --detail" lists more.');
@@ -183,6 +204,10 @@ interface Obstacle extends Advice {
   readonly isElsewhere: boolean;
 }
 
+/**
+ * Returns what keeps the incident's data from being copied, if it has a recovery check. If another
+ * incident covers a pausing flag or a full disk, the operator is referred to that incident.
+ */
 function findObstacle(
   cause: Cause,
   explained: readonly HealthCheck[],
@@ -205,7 +230,7 @@ function findObstacle(
 
 /** Returns the obstacle that the incident's own RECOVERY_BLOCKED check reports. */
 function findOwnObstacle(cause: Cause, explained: readonly HealthCheck[]): Obstacle | undefined {
-  // A planned outage is itself the reason why its copies are not rebuilt.
+  // Copies are deliberately not rebuilt during a planned outage, so that is no obstacle.
   const isPlanned = cause.isExpected && !cause.isRepaired && cause.consequences.length > 0;
   if (isPlanned) return undefined;
   const blocked = findCheck(explained, "RECOVERY_BLOCKED");
@@ -225,6 +250,7 @@ interface Blocker {
   readonly reason: string;
 }
 
+/** Finds a map flag that pauses the copying for the `explained` checks. `all` has every check. */
 function findPausingFlag(
   explained: readonly HealthCheck[],
   all: readonly HealthCheck[],
@@ -252,8 +278,9 @@ function describeWork(explained: readonly HealthCheck[], { progress }: Status) {
 }
 
 /**
- * Says how much `kelp df` shows as available, if the incident lacks space. That figure ignores the
- * OSDs that have not reported, so it is given only while the tolerance is known.
+ * Says how much can still be written, if the incident is about space or waits for it. The figure
+ * ignores OSDs that have not reported, so it is given only if `tolerance` is set, which shows that
+ * the reports are complete.
  */
 function describeRoom(explained: readonly HealthCheck[], { health, usable, tolerance }: Status) {
   const waitsForSpace =
@@ -267,7 +294,7 @@ function describeRoom(explained: readonly HealthCheck[], { health, usable, toler
 
 const joinSentences = (...texts: (string | undefined)[]) => texts.filter(Boolean).join(" ");
 
-/** `explained` has the checks that belong to `cause`, and `causes` has those of all incidents. */
+/** `explained` are the checks that `cause` explains. `causes` are the causes of all incidents. */
 function buildIncident(
   cause: Cause,
   explained: readonly HealthCheck[],
@@ -308,7 +335,10 @@ function chooseAdvice(
   return obstacle ?? cause;
 }
 
-/** Every check must be muted, except for the routine consequences of an offline OSD. */
+/**
+ * Whether all of the incident's checks are muted. If the cause is an offline OSD, its routine
+ * consequences need no mute of their own.
+ */
 function isIncidentMuted(cause: Cause, checks: readonly HealthCheck[]): boolean {
   const own = checks.filter(({ code }) => cause.codes.includes(code));
   const isOffline = own.some(({ code }) => OFFLINE_CODES.includes(code));
@@ -317,7 +347,10 @@ function isIncidentMuted(cause: Cause, checks: readonly HealthCheck[]): boolean 
   return mustBeMuted.length > 0 && mustBeMuted.every(({ isMuted }) => isMuted);
 }
 
-/** The tolerance is known only while every PG has reported its copies (invariant C23). */
+/**
+ * Says whether data is lost or at risk. `tolerance` is the number of further failures that the data
+ * survives. It is known only while every PG has reported its copies (invariant C23).
+ */
 function describeSafety({ health, tolerance }: Status, disklessCount: number): string {
   const find = (...codes: string[]) => findCheck(health.checks, ...codes);
   if (find(...codesOf("loss"))) return "Some data is damaged or lost.";
@@ -325,6 +358,7 @@ function describeSafety({ health, tolerance }: Status, disklessCount: number): s
     return "Some data is unavailable, and may exist only on disks that are down. Erase none of them.";
   const unknown = "It is not known whether all data is intact.";
   if (tolerance === undefined || find(...POSSIBLE_LOSS_CODES)) return unknown;
+  // The tolerance still counts the copies of OSDs that are up although their disk has failed.
   const spareDisks = tolerance.data.disks - disklessCount;
   if (spareDisks < 0) return unknown;
   const risk = spareDisks === 0 ? ", but the next disk failure could lose some" : "";
@@ -332,6 +366,7 @@ function describeSafety({ health, tolerance }: Status, disklessCount: number): s
   return `No data is lost${risk}.${readOnly}`;
 }
 
+/** The incident for a lost monitor quorum, during which there are no health checks. */
 export function quorumIncident(details: readonly string[]): Incident {
   return {
     id: "quorum",

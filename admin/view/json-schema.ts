@@ -1,6 +1,8 @@
 /**
  * Typed builders for the subset of JSON Schema that Kelp uses, and a validator for that subset.
- * Every command validates its input, and loading a schema library takes as long as a command.
+ *
+ * Kelp uses no schema library, because every CLI command validates its input, and loading a library
+ * would take as long as the command itself.
  */
 import { type Codec, jsonSchemaOf } from "../../cluster/wire/codec.ts";
 
@@ -23,7 +25,9 @@ interface Keywords {
   readonly oneOf?: readonly Schema[];
 }
 
+/** Exists only in types. It carries the type of a schema's values, which `View` extracts. */
 declare const VALUE: unique symbol;
+/** This marker and PATTERN are symbols, so that they do not appear in a serialized schema. */
 const OPTIONAL = Symbol("optional");
 const PATTERN = Symbol("pattern");
 
@@ -84,7 +88,10 @@ export const json = {
       Object.entries(fields).map(([name, each]) => [name, json.optional(each)]),
     ) as { [K in keyof F]: OptionalSchema<View<F[K]>> },
   fromCodec: <T>(codec: Codec<T>): Schema<T> => jsonSchemaOf(codec),
-  /** For responses. `findProblem` ignores the keywords that are not in `Keywords`. */
+  /**
+   * Wraps a handwritten schema. Use it only for responses: `findProblem` ignores the keywords that
+   * are not in `Keywords`, such as `$ref`, and would accept invalid input.
+   */
   raw: <T>(schema: object): Schema<T> => schema,
 };
 
@@ -95,7 +102,10 @@ export const optionalFlag = json.optional(json.boolean());
 export const count = json.integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 export const timeMs = json.integer({ description: "Milliseconds since 1970-01-01 UTC." });
 
-/** Describes the first mismatch. An undefined property counts as absent, as it would in JSON. */
+/**
+ * Describes the first mismatch, or returns undefined if `value` is valid. `path` names the value in
+ * that description. An undefined property counts as absent, as it would in JSON.
+ */
 export function findProblem(schema: Schema, value: unknown, path: string): string | undefined {
   const { oneOf, type, [PATTERN]: pattern } = schema;
   if (oneOf !== undefined) {
@@ -104,6 +114,7 @@ export function findProblem(schema: Schema, value: unknown, path: string): strin
     if (variant === undefined) return `${path}/type must be one of ${tags.join(", ")}`;
     return findProblem(variant, value, path);
   }
+  // A field that is base64 in JSON may also be given as bytes.
   if (schema.contentEncoding !== undefined && value instanceof Uint8Array) return undefined;
   if (schema.enum?.includes(value) === false)
     return `${path} must be one of ${schema.enum.join(", ")}`;
@@ -122,6 +133,8 @@ function tagOf({ properties = {} }: Schema): unknown {
 
 /** Checks the properties of an object, or the items of an array. */
 function findMemberProblem(schema: Schema, value: object, path: string): string | undefined {
+  // `other` applies to the members that `properties` does not name, and so to all items of an
+  // array. If it is false, such members are rejected. If it is undefined, they are not checked.
   const { properties = {}, required = [], items, additionalProperties: other = items } = schema;
   const members = new Map(Object.entries(value).filter(([, each]) => each !== undefined));
   for (const [name, member] of members) {

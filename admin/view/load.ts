@@ -1,4 +1,9 @@
-/** The views and terms of the cluster's load, which the CLI and the dashboard share. */
+/**
+ * The views and labels of the cluster's load, which the CLI and the dashboard share.
+ *
+ * `Top` lists the bottlenecks and the busiest consumers of a period. A `Span` is a time range that
+ * a chart highlights, such as an incident or a rebuild.
+ */
 import { formatBytes, formatCount, formatPercent } from "../../cluster/base/format.ts";
 import {
   CONSUMER_KINDS,

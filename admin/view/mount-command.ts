@@ -10,14 +10,19 @@ export function splitServerAddress(address: string): { host: string; port: numbe
   return host === undefined || Number(port) > 65_535 ? undefined : { host, port: Number(port) };
 }
 
-/** `directory` must already be quoted for the shell. */
+/**
+ * Quotes none of its arguments for the shell, except an IPv6 host. `name` must be a valid file
+ * system name, the host must have passed `splitServerAddress`, and `directory` must already be
+ * quoted.
+ */
 export function formatMountCommand(
   name: string,
   { host, port }: { readonly host: string; readonly port: number },
   platform: Platform,
   directory = `./${name}`,
 ): string {
-  // Root on any permitted host can claim any user, and so create setuid programs.
+  // Mount with nosuid and nodev, because root on any permitted host can claim any user, and so
+  // create setuid programs.
   const options = [...listOptions(platform, port), "nosuid", "nodev"].join();
   const source = host.startsWith("[") ? `'${host}:/${name}'` : `${host}:/${name}`;
   return `sudo mount -t nfs -o ${options} ${source} ${directory}`;

@@ -31,7 +31,8 @@ interface ObjectName {
 }
 
 /**
- * Returns at most `limit` stripes, or `erasureLimit` erasure-coded ones, whose OSDs it has to query.
+ * Returns the object's index shard, followed by its first stripes. It lists at most `limit`
+ * stripes. Erasure-coded stripes have their own limit, because each one costs a query of its OSDs.
  * Throws KEY_NOT_FOUND for a missing object or version.
  */
 export async function locateObject(
@@ -52,6 +53,7 @@ export async function locateObject(
   const stripes = mapToStripes(segments, { offset: 0, length: size });
   for (const { pool = pools.data, object: stripe, length } of stripes) {
     const erasure = erasureProfileOf(map, pool);
+    // The comparison is strict because `pieces` also holds the index shard.
     if (pieces.length > (erasure ? erasureLimit : limit)) break;
     if (!map.pools.has(pool)) {
       const message = `The object's data was in pool ${pool}, which has been deleted.`;

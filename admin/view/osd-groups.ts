@@ -18,6 +18,10 @@ export interface OsdGroup {
   readonly incoming: Map<string, { pgs: number; isActive: boolean }>;
 }
 
+/**
+ * Returns a group for each OSD, or for each host if there are more than `maxCount` OSDs. `shareOf`
+ * gives the length of a group's bar, from 0 to 1.
+ */
 export function groupOsds(cluster: ClusterState, maxCount = MIN_GROUPS) {
   const isByHost = cluster.osds.length > maxCount;
   const groups = isByHost
@@ -36,7 +40,8 @@ export function groupOsds(cluster: ClusterState, maxCount = MIN_GROUPS) {
       isActive: sum.isActive || activePgs > 0,
     });
   }
-  // Bars compare data, because all OSDs that share a disk have the same utilization.
+  // Bars show stored bytes, because all OSDs that share a disk have the same utilization. The group
+  // of merged hosts shows their average.
   const bytesPerHost = ({ dataBytes, osds }: OsdGroup) =>
     dataBytes / new Set(osds.map(({ host }) => host)).size;
   const most = Math.max(1, ...groups.map(bytesPerHost));
@@ -68,6 +73,8 @@ function selectHosts({ osds, flows }: ClusterState, maxCount: number): [string, 
   const hosts = [...byHost].sort(([left], [right]) => compare(left, right));
   if (hosts.length <= maxCount) return hosts;
   const targets = new Set(flows.map(({ to }) => to));
+  // In order: an OSD that is down but still in, one that is down or out, and one that receives
+  // data.
   const priorities: ((row: OsdDfRow) => boolean)[] = [
     ({ isUp, reweight }) => !isUp && reweight > 0,
     ({ isUp, reweight }) => !isUp || reweight === 0,

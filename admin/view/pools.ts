@@ -40,6 +40,7 @@ export function listPools(map: OsdMap): PoolEntry[] {
       ...info,
       ...scalingOf(map, id),
       ...layoutSettingsOf(map, id),
+      // Replaces the `rule` of `settings`, so it must follow that spread.
       rule,
       isAutomatic: map.automaticPools.get(id) === true,
       erasure: erasureProfileOf(map, id),

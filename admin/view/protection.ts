@@ -1,4 +1,4 @@
-/** The overview of what has an off-site copy. */
+/** The overview of which buckets, volumes, file systems and cluster state have an off-site copy. */
 import { formatBytes, formatPercent } from "../../cluster/base/format.ts";
 import { backupScheduleView } from "./backup-schemas.ts";
 import { count, json, optionalText, text, type View } from "./json-schema.ts";
@@ -58,7 +58,10 @@ export const protectionView = json.object({
 });
 export type ProtectionView = View<typeof protectionView>;
 
-/** Returns the name that `kelp restore` accepts. The series of volumes are stored without a scheme. */
+/**
+ * Converts the name of a series (the backups of one subject) to the name that `kelp restore`
+ * accepts. Only the series of volumes are named without a prefix such as "s3://".
+ */
 export function seriesToTarget(name: string): string {
   return name.includes(":") ? name : `volume:${name}`;
 }
@@ -83,6 +86,7 @@ export function listScheduleNotes(view: Pick<ProtectionView, "schedule" | "risks
   if (excluded.length > 0) notes.push(`Excluded: ${excluded.map(seriesToTarget).join(", ")}.`);
   if (included?.length) notes.push(`Also included: ${included.join(", ")}.`);
   notes.push(`New backups are ${isLocked ? "" : "not "}under object lock.`);
+  // Undefined risks are unknown, so only an empty list allows this claim.
   if (risks?.length === 0) notes.push("This cluster's key for the remote cannot delete them.");
   return notes;
 }

@@ -1,4 +1,7 @@
-/** Describes the rebuild limit for the CLI, the dashboard and the forecast. */
+/**
+ * Describes the rebuild limit for the CLI, the dashboard and the forecast. It is the amount of
+ * stored data up to which the other disks have room to rebuild a failed one (invariant C32).
+ */
 import { formatBytes } from "../../cluster/base/format.ts";
 
 export function describeRebuildLimit(limitBytes: number, storedBytes: number): string {

@@ -1,4 +1,9 @@
-/** What `kelp watch` and the dashboard say about recovery and the demo load. */
+/**
+ * What `kelp watch` and the dashboard say about recovery and the demo load.
+ *
+ * An episode is one period of recovery or rebalancing. A pending mark-out is a down OSD that the
+ * controller will mark out, which starts the rebuild of its data.
+ */
 import {
   formatBytes,
   formatCount,
@@ -69,7 +74,7 @@ export function describeRecovery({ status, flows, activity }: ClusterState): Rec
   const { title, fraction, etaMs } = event;
   let timeLeft =
     etaMs === undefined ? "estimating time left" : `about ${formatEstimate(etaMs)} left`;
-  // The estimate assumes that all of the remaining work can proceed.
+  // Hide the estimate if something delays recovery: it assumes that all remaining work can proceed.
   if (notices.length > 0) timeLeft = "time left unknown";
   if (episode?.isStalled) timeLeft = "stalled";
   return {
@@ -111,6 +116,7 @@ function describeMarkOuts(markOuts: readonly PendingMarkOut[]): Statement[] {
   });
 }
 
+/** Rounds up to a multiple of `stepMs`, and never shows zero. */
 export function formatCountdown(durationMs: number, stepMs = 1_000): string {
   return formatDuration(Math.max(1, Math.ceil(durationMs / stepMs)) * stepMs);
 }

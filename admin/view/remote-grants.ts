@@ -1,4 +1,7 @@
-/** The text form of a remote's grants, as in "ann=photos,group:lab=lab-*". */
+/**
+ * The text form of a remote's grants, as in "ann=photos,group:lab=lab-*". A remote is another S3
+ * service, and each grant names buckets on it that a user or a group may use.
+ */
 import type { RemoteView } from "./remote-schemas.ts";
 
 type Grants = RemoteView["grants"];

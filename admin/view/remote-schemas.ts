@@ -1,4 +1,4 @@
-/** The schemas of remotes. */
+/** The admin API's view of a remote: another S3 service, used for replication or backups. */
 import { count, json, noExtraProperties, text, type View } from "./json-schema.ts";
 
 export const remoteGrantView = json.object(

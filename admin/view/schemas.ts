@@ -2,6 +2,9 @@
  * The requests and responses of the admin API. The schemas validate requests, feed the OpenAPI
  * document and give the dashboard its types. Controller responses are passed through unchanged, as
  * the CLI's `--json` does, so their schemas come from the wire codecs.
+ *
+ * Responses are neither validated nor filtered by their schemas. A handler must itself leave out
+ * the fields that the caller may not see, such as secret keys.
  */
 import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { erasureProfileCodec, poolSettings } from "../../cluster/map/pool-info.ts";
@@ -33,6 +36,10 @@ import type { PoolEntry } from "./pools.ts";
 /** Schemas that appear once in the OpenAPI document, under their ID. */
 export const SHARED_SCHEMAS: { readonly $id: string }[] = [];
 
+/**
+ * Adds `schema` to SHARED_SCHEMAS, and returns a reference to it. Use the result only for
+ * responses: `findProblem` does not follow references, and would accept any input.
+ */
 export function share<T>($id: string, schema: Schema<T>): Schema<T> {
   SHARED_SCHEMAS.push({ $id, ...schema });
   return json.raw({ $ref: `${$id}#` });

@@ -22,6 +22,7 @@ export function parseSettingName(text: string): string {
   return keyToName(text).replaceAll("_", "-");
 }
 
+/** Returns the value that each setting of `table` has for the daemon or daemon type `who`. */
 export function resolveSettings(
   table: ConfigTable,
   entries: readonly CentralEntry[],

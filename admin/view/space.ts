@@ -1,4 +1,4 @@
-/** The views and terms of the account of space, which the CLI and the dashboard share. */
+/** The views and labels of the space report (`kelp df`), which the CLI and the dashboard share. */
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { count, json, optionalFlag, text, type View } from "./json-schema.ts";
 import type { VolumeUsage } from "./volume-schemas.ts";
@@ -69,6 +69,7 @@ export function describeSilentOsds(count: number): string | undefined {
   return count > 0 ? `without the unknown usage of ${formatQuantity(count, "OSD")}` : undefined;
 }
 
+/** Whether some entries or sizes are unknown, so that a scan would add to the report. */
 export function needsScan({ total, isComplete }: Breakdown): boolean {
   return !isComplete || SIZE_NAMES.some((name) => total[name] === undefined);
 }

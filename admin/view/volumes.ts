@@ -55,6 +55,8 @@ export async function describeVolume(
     ...summarizeVolume(volume, map),
     id,
     objectSize,
+    // `pages` is the bitmap of the object map's pages. A volume from an earlier build may lack it,
+    // and then counts as written.
     isUnwritten: volume.parent === undefined && volume.pages?.length === 0,
     isParentRemoved: volume.parent !== undefined && (await isParentRemoved(catalog, volume.parent)),
     snapshots: snapshots.map(({ name, size, createdMs, layer }) => {
@@ -72,6 +74,10 @@ export async function describeVolume(
   };
 }
 
+/**
+ * Also measures the removed volumes whose data this clone still uses. Those are kept as hidden
+ * volumes.
+ */
 export async function describeUsage(volumes: Volumes, volume: VolumeRecord): Promise<VolumeUsage> {
   const removedAncestors: VolumeUsage["removedAncestors"][number][] = [];
   for (const ancestor of (await volumes.catalog.readChain(volume)).filter(isHidden)) {
@@ -81,11 +87,16 @@ export async function describeUsage(volumes: Volumes, volume: VolumeRecord): Pro
   return { ...(await volumes.measure(volume)), removedAncestors };
 }
 
+/** Returns VOLUME@SNAPSHOT, or only VOLUME if the snapshot is hidden from users. */
 function formatParent(parent: Parent): string {
   const snapshot = isHidden({ name: parent.snapshot }) ? undefined : parent.snapshot;
   return formatSpec({ name: visibleNameOf(parent), snapshot });
 }
 
+/**
+ * Whether a clone's source volume or snapshot was removed. A hidden snapshot does not count as
+ * removed.
+ */
 async function isParentRemoved(catalog: Pick<Catalog, "find">, parent: Parent): Promise<boolean> {
   const volume = await catalog.find(parent);
   if (volume === undefined || isRemoved(volume)) return true;

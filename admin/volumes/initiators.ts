@@ -12,7 +12,10 @@ const SECRET_BYTES = 12;
 
 const volume = json.string({ minLength: 1, maxLength: 128 });
 
-/** Not for API admins, who have no access to the data of volumes. */
+/**
+ * Returns the initiator's CHAP secret in plaintext. API admins may therefore not call this: they
+ * have no access to the data of volumes.
+ */
 export const grantInitiator = defineOperation({
   name: "volume.initiator.grant",
   summary: "Let an iSCSI initiator use a volume",
@@ -30,6 +33,7 @@ export const grantInitiator = defineOperation({
     const initiator = parseInitiatorName(name);
     const { volumes, createSeal } = await openVolumes(context);
     const seal = createSeal();
+    // Report a missing volume before a missing server.
     await volumes.catalog.require({ name: volume });
     const portals = listPortals(await readRegistrations(context.session.client, "nbd"));
     if (portals.length === 0)
@@ -44,6 +48,7 @@ export const grantInitiator = defineOperation({
       isExclusive,
     };
     const record = await volumes.grantInitiator(volume, initiator, request, context.caller.signal);
+    // Read the secret from the record, because an existing grant keeps its old one.
     const secret = seal.open(record.initiators?.get(initiator)?.secret);
     if (secret === undefined) {
       const hint = "Use a credential of the current cluster key, or revoke the grant first.";

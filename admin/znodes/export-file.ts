@@ -5,6 +5,9 @@
  *
  * The first znode is the root of the export, and every other znode comes after its parent. The end
  * packet holds the SHA-256 of all earlier packets, so an incomplete file never verifies.
+ *
+ * The checksum is not a signature, and nothing is encrypted. The file has the znodes' data, the
+ * password hashes in their ACLs, and the password of the import.
  */
 import { createHash } from "node:crypto";
 import { equalBytes, utf8 } from "../../cluster/base/bytes.ts";
@@ -74,7 +77,10 @@ export interface ExportSource {
   readonly read: () => AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 }
 
-/** An export that has been verified. It can be read repeatedly. */
+/**
+ * An export that has been verified. Each call of `batches` reads the source again. If that has
+ * changed meanwhile, the checksum fails only at the end, after earlier batches have been yielded.
+ */
 export interface ExportFile extends ExportHeader {
   readonly znodeCount: number;
   readonly batches: () => AsyncIterable<readonly ExportedZnode[]>;
@@ -90,6 +96,7 @@ export async function verifyExport(source: ExportSource): Promise<ExportFile> {
   }
 }
 
+/** Yields batches before the checksum is verified. Returns the header once the file is verified. */
 async function* decodeExport(source: ExportSource): AsyncGenerator<ExportedZnode[], ExportHeader> {
   const parser = new ExportParser(source.name);
   let batch: ExportedZnode[] = [];
@@ -142,6 +149,7 @@ class ExportParser {
     }
   }
 
+  /** Call this at the end of the input. Throws unless the file was complete. */
   finish(): ExportHeader {
     if (this.#expected === "signature") {
       throw this.#fail(this.#unparsedBytes === 0 ? "is empty" : NOT_AN_EXPORT);
@@ -151,6 +159,7 @@ class ExportParser {
     return this.#header;
   }
 
+  /** Advances the parser by one packet. Returns undefined if the packet is not a znode. */
   #parsePacket(body: Uint8Array): ExportedZnode | undefined {
     const expected = this.#expected;
     if (expected === "nothing") throw this.#corrupt("data follows the checksum");

@@ -1,4 +1,9 @@
-/** Reads a subtree for `kelp znode export`, with pipelined requests and parents before children. */
+/**
+ * Reads a subtree for `kelp znode export`, with pipelined requests and parents before children.
+ *
+ * The export is not a point-in-time copy. Ephemeral znodes are skipped, as are znodes that are
+ * deleted during the walk.
+ */
 
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -90,7 +95,10 @@ async function readZnode(options: ExportOptions, path: string): Promise<ReadResu
   }
 }
 
-/** `exists` needs no permission, so an unreadable ephemeral znode does not fail the export. */
+/**
+ * Handles a znode that may not be read: skips it if it is ephemeral or gone, and otherwise throws.
+ * `exists` needs no permission.
+ */
 async function skipIfEphemeral(client: ZooKeeperClient, path: string): Promise<ReadResult> {
   const stat = await client.exists(path);
   if (stat === undefined) return { type: "missing" };
@@ -102,7 +110,11 @@ function isEphemeral({ ephemeralOwner }: Stat): boolean {
   return ephemeralOwner !== 0n;
 }
 
-/** Without ADMIN permission, getACL returns "x" for each hash. No password matches that. */
+/**
+ * Whether the server has hidden the password hash of this ACL entry. Without ADMIN permission,
+ * getACL returns "x" for each hash. An entry that was imported in that form would match no
+ * password.
+ */
 export function isMasked({ id }: Acl): boolean {
   return id.scheme === "digest" && id.id.endsWith(":x");
 }

@@ -8,6 +8,9 @@
  * 4. Remove the temporary ACL entries.
  *
  * Each pass writes only what differs on the server, so a batch or a whole import can be repeated.
+ *
+ * Until pass 4, anyone who has the file's password has full access to the znodes with a temporary
+ * entry. That is how a repeated import regains access after an interruption.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
@@ -83,6 +86,7 @@ const MAX_MULTI_BYTES = 128 << 10;
 /** Maximum ACLs remembered as valid. */
 const MAX_CHECKED_ACLS = 1_000;
 
+/** Runs all passes. The client keeps the import's digest identity afterwards. */
 export async function importTree(options: ImportOptions): Promise<ImportCounts> {
   const { client, file, root } = options;
   await client.addAuth("digest", `kelp-import:${file.password}`);
@@ -111,6 +115,7 @@ async function* readBatches(
   { file, root, onProgress }: ImportOptions,
   step?: string,
 ): AsyncGenerator<ExportedZnode[]> {
+  // The two chroots only translate paths: one strips the old root, and the other adds the new one.
   const from = new Chroot(file.root);
   const to = new Chroot(root);
   let done = 0;
@@ -123,6 +128,10 @@ async function* readBatches(
 
 // Pass 1: checks.
 
+/**
+ * Throws if the import cannot succeed. The result says whether passes 3 and 4 are needed:
+ * `counterSum` is the sum of the sequence counters to reach.
+ */
 async function checkTarget(
   options: ImportOptions,
 ): Promise<{ hasRestrictedAcl: boolean; counterSum: number }> {
@@ -208,7 +217,10 @@ function existsRefusal(path: string): OperationError {
   return refusal(path, "it already exists", "Pass --overwrite, or choose another path with --to.");
 }
 
-/** Servers validate the ACL of a setACL request before they look for its znode. */
+/**
+ * Throws if the server rejects the ACL. It sets the ACL on a random path that does not exist, which
+ * changes nothing: servers validate the ACL before they look for the znode.
+ */
 async function checkAcl(
   { client, random }: ImportOptions,
   { path, acl }: ExportedZnode,
@@ -303,6 +315,7 @@ function isSameData(left: Uint8Array | undefined, right: Uint8Array | undefined)
 // Pass 3: sequence counters. A counter is the number of children ever created, and no request sets
 // it. The import therefore creates and deletes a child, within a multi so that no client sees it.
 
+/** Returns the value that the znode's sequence counter must reach. 0 requires no work. */
 function requiredCounter({ counters }: ImportOptions, znode: ExportedZnode): number {
   return { children: znode.minCounter, exact: znode.counter, none: 0 }[counters];
 }
@@ -318,6 +331,7 @@ async function advanceCounters(options: ImportOptions, total: number): Promise<v
       let remaining = gaps.reduce((sum, { size }) => sum + size, 0);
       for (const ops of buildCounterMultis(gaps, options.random)) {
         await client.multi(ops);
+        // Each step of a counter takes two operations, a create and a delete.
         remaining -= ops.length / 2;
         onProgress("advancing sequence counters", done - remaining, total);
       }
@@ -384,6 +398,7 @@ function temporaryAcl(acl: readonly Acl[]): readonly Acl[] {
   return isOpen(acl) ? acl : [...acl, ...CREATOR_ALL_ACL];
 }
 
+/** Whether everyone has all permissions. Any other ACL counts as restricted. */
 function isOpen(acl: readonly Acl[]): boolean {
   return acl.some(({ perms, id }) => id.scheme === "world" && perms === PERMS.ALL);
 }

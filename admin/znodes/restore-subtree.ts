@@ -45,6 +45,11 @@ export interface SubtreeOptions extends TransferOptions {
   readonly maxRequestSize: number | undefined;
 }
 
+/**
+ * Overwrites the server's subtree, and deletes the znodes in it that the snapshot lacks. This is
+ * not atomic. It refuses a subtree that overlaps a Kelp cluster's znodes, in the snapshot or on the
+ * server.
+ */
 export async function restoreSubtree(
   options: SubtreeOptions,
 ): Promise<ImportCounts & { readonly deleted: number }> {
@@ -61,6 +66,7 @@ export async function restoreSubtree(
   const read = () => encodeExport(header, exportSubtree(tree, root));
   const file = await verifyExport({ name: "the snapshot", read });
 
+  // The two chroots only translate a path below `to` into the same path below `path`.
   const source = new Chroot(path);
   const target = new Chroot(to);
   const isInSnapshot = (serverPath: string) => {
@@ -87,6 +93,7 @@ export function findClusterRoots({ znodes }: Tree): string[] {
   return roots;
 }
 
+/** Returns undefined if the znode is absent, ephemeral, or in the server's own subtree. */
 function findRestorable({ znodes }: Tree, path: string): ZnodeId | undefined {
   const id = znodes.find(path);
   if (id === undefined || isInSubtree(path, SYSTEM_PATH)) return undefined;
@@ -142,7 +149,10 @@ async function isClusterRoot(client: ZooKeeperClient, path: string): Promise<boo
   return (await client.exists(new Chroot(parentOf(path)).toServer(PATHS.mapEpoch))) !== undefined;
 }
 
-/** Daemons rely on map epochs and user revisions that only increase (invariant L9). */
+/**
+ * A cluster's znodes must not be rolled back online, because daemons rely on map epochs and user
+ * revisions that only increase (invariant L9).
+ */
 function clusterRefusal(path: string, cluster: string): OperationError {
   const advice = "To restore a cluster, use kelp cluster recover.";
   return refusal(path, `it overlaps the Kelp cluster at ${cluster}`, advice);

@@ -7,7 +7,10 @@ import { delayRetry, isTransient } from "../../cluster/zookeeper/recipe/retry.ts
 
 /** Maximum znodes whose requests are in flight together. */
 export const MAX_BATCH_ZNODES = 128;
-/** Bounded, because a server disconnects a client each time that it sends an oversized request. */
+/**
+ * Retries are bounded, because a server disconnects a client each time that it sends an oversized
+ * request, which looks like a transient error.
+ */
 const MAX_ATTEMPTS = 8;
 
 /** The server's own subtree, with its membership and quotas. */
@@ -26,7 +29,10 @@ export function isInSubtree(path: string, root: string): boolean {
   return root === ROOT_PATH || path === root || path.startsWith(`${root}/`);
 }
 
-/** Retries `attempt` after a transient error. A retry sees all writes of the earlier attempts. */
+/**
+ * Retries `attempt` after a transient error. A failed attempt may have been applied in part, so
+ * `attempt` must be safe to repeat. A retry first syncs, so that it sees all earlier writes.
+ */
 export async function retry<T>(
   client: ZooKeeperClient,
   attempt: (isRetry: boolean) => Promise<T>,

@@ -1,4 +1,15 @@
-/** Renews the keeper's lease while this host may hold the floating address, and starts its servers. */
+/**
+ * The agent's part in the floating address, an IP address that VRRP moves between hosts.
+ *
+ * A candidate is a host that may hold the address (see `selectCandidates`). While this host is a
+ * healthy candidate, its agent renews a lease with the keeper, the local process that runs
+ * keepalived (keeper.ts). The lease only lets the host take part in VRRP, which then elects the
+ * holder. Each agent publishes a report with the addresses that its host holds, and its problem, if
+ * any. A successor is another candidate that reports no problem and is not in maintenance.
+ *
+ * A candidate also runs the servers that clients expect at the address: the dashboard and, if
+ * another host has one, an NFS server.
+ */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -47,6 +58,7 @@ export interface CandidateOptions {
   readonly layout: () => JoinedLayout;
   /** Returns undefined until the hosts have been read. */
   readonly hosts: () => Hosts | undefined;
+  /** Resolves with undefined on success, or else with the reason for the failure. */
   readonly requestKeeper: (request: KeeperRequest) => Promise<string | undefined>;
   /** Runs a command on this host's agent. Throws if it is refused. */
   readonly runCommand: (message: AgentMessage) => Promise<unknown>;
@@ -67,10 +79,12 @@ export class AddressCandidate {
   /** Created when an address is first set. The watches end with the session. */
   #watches: ReturnType<typeof watchCluster> | undefined;
   #registration: Registration | undefined;
+  /** The JSON of the latest report, so that an unchanged one is not published again. */
   #reported: string | undefined;
   #hasReadEndpoint = false;
   /** Unknown at first, because the previous agent may have left a lease. */
   #lease: "unknown" | "held" | "released" = "unknown";
+  /** The number of `withdrawDuring` calls that are keeping the addresses off this host. */
   #withdrawalCount = 0;
 
   constructor(options: CandidateOptions) {
@@ -80,13 +94,13 @@ export class AddressCandidate {
     this.#name = options.layout().member.name;
     this.#eligibility = new Eligibility(() => clock.nowMs());
     this.#spreader = new Spreader(this.#name);
-    const poll = () => this.#queue.run(() => this.#renew());
+    const poll = () => this.#queue.run(() => this.#renewOrRelease());
     this.#poller = new Poller(clock, { intervalMs: POLL_MS, poll, onFailure });
     const setup = options.jobs.start({
       name: "floating address setup",
       deletesData: false,
       intervalMs: DAEMON_POLL_MS,
-      run: () => this.#startDaemons(),
+      run: () => this.#reconcileServers(),
     });
     const onChange = (): void => {
       this.#hasReadEndpoint = true;
@@ -102,24 +116,29 @@ export class AddressCandidate {
     return this.#address !== undefined && others.some(([, { roles }]) => roles.includes("nfs"));
   }
 
-  /** Keeps the addresses on other hosts during `work`, if there is one that can take them. */
+  /**
+   * Gives up this host's addresses, and runs `work`. The first poll afterwards renews the lease. If
+   * there is no successor, even after a holder has waited for one, `work` runs and the host keeps
+   * its addresses.
+   */
   async withdrawDuring<Result>(work: () => Promise<Result>): Promise<Result> {
     for (let waitedMs = 0; waitedMs < SUCCESSOR_TIMEOUT_MS; waitedMs += POLL_MS) {
-      const needsSuccessor = this.#isHolder && !this.#hasSuccessor;
+      const needsSuccessor = this.#holdsAnyAddress && !this.#hasSuccessor;
       if (!needsSuccessor || this.#candidates.size < 2) break;
       await sleep(this.#options.client.clock, POLL_MS);
     }
     if (!this.#hasSuccessor) return await work();
     this.#withdrawalCount += 1;
     try {
-      await this.#queue.run(() => this.#renew());
+      // The withdrawal counts as a lasting fault, so this releases the lease.
+      await this.#queue.run(() => this.#renewOrRelease());
       return await work();
     } finally {
       this.#withdrawalCount -= 1;
     }
   }
 
-  /** An agent that restarts leaves the lease to its successor. */
+  /** Releases the lease, unless the agent is restarting and its next process will renew it. */
   async close({ isRestarting = false } = {}): Promise<void> {
     this.#poller.stop();
     void this.#watches?.maps.stop();
@@ -140,12 +159,13 @@ export class AddressCandidate {
     return this.#hasReadEndpoint && this.#options.hosts() !== undefined;
   }
 
-  get #isHolder(): boolean {
+  get #holdsAnyAddress(): boolean {
     return addressesOf(this.#endpoint.current).map(ipOf).some(holdsIp);
   }
 
+  /** Until this process has renewed or released the lease, holding an address implies one. */
   get #hasLease(): boolean {
-    return this.#lease === "unknown" ? this.#isHolder : this.#lease === "held";
+    return this.#lease === "unknown" ? this.#holdsAnyAddress : this.#lease === "held";
   }
 
   get #statuses() {
@@ -160,7 +180,8 @@ export class AddressCandidate {
     );
   }
 
-  async #renew(): Promise<void> {
+  /** Renews the lease if this host may hold the addresses, or releases it. Then reports. */
+  async #renewOrRelease(): Promise<void> {
     if (!this.#isLoaded) return;
     const { client, layout, requestKeeper } = this.#options;
     const address = this.#address;
@@ -180,6 +201,7 @@ export class AddressCandidate {
       let claim: string | undefined;
       if (fault === undefined) claim = this.#spreader.chooseClaim(addresses, this.#statuses, nowMs);
       const settings = { address: addresses.join(), claim, source: layout().address, candidates };
+      // Set this first: a request that reports a failure may still have extended the lease.
       this.#lease = "held";
       const keeperProblem = await requestKeeper({ type: "renew", leaseMs: LEASE_MS, ...settings });
       problem = keeperProblem ?? problem;
@@ -191,6 +213,7 @@ export class AddressCandidate {
     this.#report({ address, isHolder: holdsIp(ipOf(address)), heldExtras, problem });
   }
 
+  /** Returns undefined if the host is healthy. The first call also starts the watches. */
   async #findFault(): Promise<Fault | undefined> {
     const { client } = this.#options;
     const host = this.#name;
@@ -204,6 +227,8 @@ export class AddressCandidate {
     const port = this.#endpoint.current?.port;
     const usesPort = port === portOf(layout, `gateway.${host}`);
     const isPortServed = gateways.some((each) => each.endsWith(`:${port}`));
+    // If no gateway listens on the endpoint's port, do not disqualify this host: that would
+    // disqualify all of them.
     if (isPortServed && !usesPort) return lasting(`its gateway does not use port ${port}`);
     const gateway = gateways.find((each) => each === addressOf(layout, `gateway.${host}`));
     const { status, wantedTimeoutMs: sessionTimeoutMs } = client;
@@ -218,6 +243,7 @@ export class AddressCandidate {
     else this.#lease = "released";
   }
 
+  /** Publishes the report if it has changed. Undefined clears this host's report. */
   #report(report: AddressReport | undefined): void {
     const { client, log, fail: onFailure } = this.#options;
     const text = report && JSON.stringify(report);
@@ -230,7 +256,11 @@ export class AddressCandidate {
     this.#registration.update(data);
   }
 
-  async #startDaemons(): Promise<void> {
+  /**
+   * Starts or stops the dashboard. If this host is a candidate for an address, also creates the
+   * client records and adds any missing NFS server. Does nothing during a key rotation.
+   */
+  async #reconcileServers(): Promise<void> {
     const { client, keyring, layout, setDashboard } = this.#options;
     if (!this.#isLoaded || keyring.isRotating) return;
     await setDashboard(this.#address !== undefined);
@@ -239,7 +269,11 @@ export class AddressCandidate {
     if (this.needsNfs && !findEntry(layout(), `nfs.${this.#name}`)) await this.#addNfsStandby();
   }
 
-  /** A gateway's credential cannot create or delete these znodes. */
+  /**
+   * Keeps one znode per floating IP, in which gateways record their clients' connections:
+   * CONNECTIONS_PATH for the first IP, and a child for each other one. The agent creates and
+   * deletes them, because a gateway's credential cannot.
+   */
   async #updateClientRecords(): Promise<void> {
     const { client } = this.#options;
     const ips = this.#endpoint.current?.extraAddresses?.map(ipOf) ?? [];
@@ -249,7 +283,10 @@ export class AddressCandidate {
       if (!ips.includes(ip)) await ignoreError("NONODE", client.delete(pathOf(ip)));
   }
 
-  /** The role is recorded first, so that SERVER_DOWN reports a server that cannot start. */
+  /**
+   * Adds an NFS server to this host, on the port of the default group's servers if one is
+   * registered. The role is recorded first, so that SERVER_DOWN reports a server that cannot start.
+   */
   async #addNfsStandby(): Promise<void> {
     const { client, layout, runCommand } = this.#options;
     const role = "nfs";
@@ -276,11 +313,11 @@ export class AddressCandidate {
 
 function watchCluster({ client, log, fail: onFailure }: CandidateOptions) {
   const options = { client, log, onChange: () => {}, onFailure };
+  // Only log a failure: the agent must keep running while a corrupt map is being repaired.
   const onMapFailure = (error: unknown) => log.warn("cannot follow the cluster map", { error });
   return {
     reports: new MemberList({ ...options, path: ADDRESS_PATH }),
     gateways: new RegistrationWatch({ ...options, kind: "gateway" }),
-    // The agent must keep running while a corrupt map is being repaired.
     maps: new MapSubscription({ client, log, onMap: () => {}, onFailure: onMapFailure }),
   };
 }

@@ -1,6 +1,10 @@
 /**
  * Turns an agent's request into keepalived.conf. That file can name programs to run, so nothing but
  * IP addresses and numbers is taken from the request (invariant N13).
+ *
+ * Each floating address gets its own VRRP instance. The candidates are the hosts that may hold the
+ * addresses. An instance does not preempt the current holder unless this host claims its address
+ * (see spreader.ts).
  */
 import { createHash } from "node:crypto";
 import { isIP, SocketAddress } from "node:net";
@@ -14,16 +18,20 @@ import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 const ADVERT_SECONDS = 0.5;
 /** Gratuitous ARP is repeated, because a second holder may have redirected the clients. */
 const ARP_REFRESH_SECONDS = 2;
-/** A higher priority takes over sooner, and each step separates two backups by 30 ms. */
+/**
+ * The priority of an address's preferred host. A backup with a higher priority takes over sooner.
+ */
 const FIRST_PRIORITY = 250;
+/** Each further candidate has this much less priority, which delays its takeover by 30 ms. */
 const PRIORITY_STEP = 15;
+/** Exceeds every other priority, so that a claim preempts the holder. */
 const CLAIM_PRIORITY = 254;
 const MAX_ROUTER_ID = 255;
 
 export interface VrrpSettings {
   /** IP/PREFIX, or several of one subnet with commas between them. */
   readonly address: string;
-  /** An address to take from its holder. */
+  /** The address, as IP/PREFIX, that this host should take from its holder. */
   readonly claim?: string | undefined;
   /** This host's address in the cluster. */
   readonly source: string;
@@ -32,19 +40,23 @@ export interface VrrpSettings {
 }
 
 export interface VrrpPlan {
-  /** The first address. */
+  /** The first address, as IP/PREFIX. */
   readonly address: string;
+  /** All floating addresses, without their prefix length. */
   readonly ips: readonly string[];
   /** The interface that gets the addresses. Advertisements may use another. */
   readonly device: string;
+  /** The text of keepalived.conf. */
   readonly config: string;
 }
 
 /** `settings` is unchecked JSON. Throws if it is malformed, or if this host cannot use it. */
 export function planVrrp(settings: VrrpSettings, local = listLocalAddresses()): VrrpPlan {
+  // The template makes this a string, whatever the JSON contained.
   const addresses = `${settings.address}`.split(",", MAX_ADDRESSES);
   const [address = ""] = addresses;
   const ips = addresses.map(ipOf).map(requireIp);
+  // `prefix` goes into the configuration, and relies on the check by parseIpRange below.
   const [ip = "", prefix] = address.split("/");
   const source = requireIp(settings.source);
   const candidates = Array.from(settings.candidates.slice(0, MAX_CANDIDATES), requireIp);
@@ -53,6 +65,7 @@ export function planVrrp(settings: VrrpSettings, local = listLocalAddresses()): 
     throw usageError(`invalid VRRP settings for ${JSON.stringify(address)}`);
   if (isIP(ip) !== isIP(source))
     throw usageError(`${ip} and the host's address ${source} are of different IP versions`);
+  // Ignore the floating addresses themselves, which this host may hold at the moment.
   const others = local.filter((each) => !ips.includes(each.ip));
   const device = others.find(
     (each) => each.cidr?.endsWith(`/${prefix}`) && isInRange(each.ip, subnet),
@@ -71,7 +84,8 @@ export function planVrrp(settings: VrrpSettings, local = listLocalAddresses()): 
   const sourceDevice = others.find((each) => each.ip === source)?.device;
   if (sourceDevice === undefined)
     throw usageError(`the interface of ${source} is down or is loopback`);
-  // Without any peer, keepalived would multicast, which could disturb the network's routers.
+  // A sole candidate lists itself as its peer. Without any peer, keepalived would multicast, which
+  // could disturb the network's routers.
   const peers = candidates.length > 1 ? candidates.filter((each) => each !== source) : candidates;
   // A deprecated IPv6 address is not chosen as the source of the host's own connections.
   const lifetime = isIP(ip) === 6 ? " preferred_lft 0" : "";
@@ -114,6 +128,7 @@ function assignRouterIds(ips: readonly string[]): Map<number, string> {
   return assigned;
 }
 
+/** Whether `ip` is the network or broadcast address of an IPv4 subnet. */
 function isReserved(ip: string, prefix: number): boolean {
   if (isIP(ip) !== 4) return false;
   const size = 2 ** (32 - prefix);

@@ -6,6 +6,9 @@
  *
  * The lease outlasts a restart of the agent, but a hung agent loses the address. The keeper exits
  * when the lease ends, and the next request starts another.
+ *
+ * The keeper does not authenticate requests. Under systemd, the socket's permissions admit only the
+ * user kelp. keeper-client.ts describes the requests.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -35,11 +38,12 @@ const STABLE_MS = 5_000;
 const PROBE_MS = 1_200;
 const PINGS_PER_WATCHDOG_TIMEOUT = 4;
 const DISCARD_PORT = 9;
-/** CAP_NET_ADMIN and CAP_NET_RAW. */
+/** The bits of CAP_NET_ADMIN and CAP_NET_RAW in a capability mask. */
 const NETWORK_CAPABILITIES = 0x3000n;
 const SYSTEMD_SOCKET_FD = 3;
 const CONFIG_FILE = "keepalived.conf";
 
+/** A running keepalived process. It runs one VRRP instance per address. */
 interface Instance {
   plan: VrrpPlan;
   /** The IPs that the host had at the last renewal. */
@@ -48,8 +52,10 @@ interface Instance {
   readonly exited: Promise<unknown>;
 }
 
+/** Starts serving requests. Without systemd, returns at once if another keeper has the lock. */
 export async function runKeeper(directory: string): Promise<void> {
   const { LISTEN_PID, WATCHDOG_USEC } = process.env;
+  // With socket activation, systemd passes the listening socket and runs only one keeper.
   const isActivated = LISTEN_PID === `${process.pid}`;
   if (!isActivated) {
     const hasLock = await lockDirectory(directory);
@@ -72,6 +78,7 @@ export async function runKeeper(directory: string): Promise<void> {
 class Keeper {
   readonly #directory: string;
   readonly #queue = new SerialQueue();
+  /** The timer that ends the lease, and with it this process. */
   #lease = setTimeout(() => this.exit(), LEASE_MS);
   #instance: Instance | undefined;
   /** The last log message of each VRRP instance. */
@@ -82,6 +89,7 @@ class Keeper {
     this.#directory = directory;
   }
 
+  /** Stops keepalived and exits, after the requests that are already queued. */
   readonly exit = (): void => {
     void this.#queue.run(() => this.#stop().finally(() => process.exit()));
   };
@@ -103,8 +111,10 @@ class Keeper {
 
   async #handle(text: string): Promise<void> {
     const request: KeeperRequest = JSON.parse(text);
+    // `exit` only joins the queue, so the response is sent before the process ends.
     if (request.type === "release") return await this.#stop().then(this.exit);
-    // A request that fails must not extend the lease of a running keepalived.
+    // While keepalived is not running, any request postpones the exit. While it is running, only a
+    // renewal whose plan was applied may extend the lease.
     if (this.#instance === undefined) this.#lease.refresh();
     const plan = planVrrp(request);
     if (request.type === "check") {
@@ -118,6 +128,11 @@ class Keeper {
       throw usageError("keepalived exited unexpectedly");
   }
 
+  /**
+   * Starts keepalived, or makes it reload a changed configuration. A change of the first address or
+   * of the interface restarts it. Also resets the connections to IPs that have left this host since
+   * the last renewal.
+   */
   async #apply(plan: VrrpPlan): Promise<void> {
     const instance = this.#instance;
     if (instance?.plan.address !== plan.address || instance.plan.device !== plan.device) {
@@ -134,13 +149,18 @@ class Keeper {
     }
   }
 
-  /** Writes the files for `plan`. `managed` lists the IPs that keepalived may have already. */
+  /**
+   * Writes keepalived.conf and the cleanup file for `plan`. `managed` lists the IPs that keepalived
+   * may have already. For the other IPs, it first checks that the host can use them, and kills any
+   * sockets that are left over on them.
+   */
   async #configure({ ips, device, config }: VrrpPlan, managed: readonly string[]): Promise<void> {
     const added = ips.filter((ip) => !managed.includes(ip));
     if (added.length > 0) await requireUsable(added);
-    // An NFS client keeps its port. A stale socket would answer it instead of resetting it.
+    // An NFS client reconnects from the same port. A stale socket from an earlier time as the
+    // holder would answer that client instead of resetting its connection.
     await Promise.all(added.map(killSockets)).catch(logError);
-    // Unlike "delete", "flush" does not end the batch at an address that the host lacks.
+    // Use "flush": "delete" would end the batch at an address that the host lacks.
     const cleanup = [...managed, ...added].map((ip) => `address flush dev ${device} to ${ip}\n`);
     await writeFile(join(this.#directory, CLEANUP_FILE), cleanup.join(""));
     await writeFile(join(this.#directory, CONFIG_FILE), config);
@@ -150,7 +170,7 @@ class Keeper {
     await this.#configure(plan, []);
     const pathOf = (name: string) => join(this.#directory, name);
     const version = isIP(ipOf(plan.address));
-    // Servers can then listen before the address arrives, so that no connection is refused.
+    // Let servers bind an address before it arrives, so that no connection is refused afterwards.
     await writeFile(`/proc/sys/net/ipv${version}/ip_nonlocal_bind`, "1").catch(logError);
     const args = ["--vrrp", "--dont-fork", "--dont-respawn", "--log-console", "--no-syslog"];
     for (const option of ["pid", "vrrp_pid"]) {
@@ -170,6 +190,7 @@ class Keeper {
     const exited = once(child, "close").catch(logError);
     this.#instance = { plan, held: [], process: child, exited };
     const onExit = async (): Promise<void> => {
+      // Ignore an exit that #stop has requested: it clears #instance before it sends the signal.
       if (this.#instance?.process !== child) return;
       this.#crashedAtMs = performance.now();
       await this.#stop();
@@ -177,6 +198,7 @@ class Keeper {
     void exited.then(() => this.#queue.run(onExit)).catch(logError);
   }
 
+  /** Stops keepalived, removes its addresses, and resets the connections to them. */
   async #stop(): Promise<void> {
     if (this.#instance === undefined) return;
     const { held, process: child, exited } = this.#instance;
@@ -194,7 +216,11 @@ class Keeper {
     await Promise.all(served.map(resetConnections));
   }
 
-  /** Removes the addresses that a killed keepalived has left behind. Usually there are none. */
+  /**
+   * Removes the addresses in the cleanup file, which a killed keepalived may have left behind.
+   * Usually there are none. `ips` does not select what is removed: a failure, such as a missing
+   * file, is ignored unless the host still has one of `ips`.
+   */
   async removeAddresses(ips: readonly string[] = []): Promise<void> {
     const path = join(this.#directory, CLEANUP_FILE);
     await run("ip", "-batch", path).catch((error: unknown) => {
@@ -203,8 +229,12 @@ class Keeper {
     await rm(path, { force: true });
   }
 
-  /** Omits repetitions. A sole candidate would log each of its own advertisements. */
+  /**
+   * Forwards a line of keepalived's log, unless it repeats the previous one of the same VRRP
+   * instance. A sole candidate would otherwise log each of its own advertisements.
+   */
   readonly #log = (line: string): void => {
+    // Compare lines without their timestamp.
     const message = line.slice(line.indexOf(": "));
     const name = /^: \((kelp\d*)\)/.exec(message)?.[1];
     if (message !== this.#lastMessages.get(name)) process.stderr.write(`${line}\n`);
@@ -212,11 +242,12 @@ class Keeper {
   };
 }
 
-/** Includes an IP that has left the plan, until keepalived has released it. */
+/** Returns the planned IPs, and any that have left the plan but are not yet released. */
 function listManagedIps({ plan, held }: Instance): string[] {
   return [...new Set([...plan.ips, ...held])];
 }
 
+/** Throws unless this process can run keepalived, and the host has none of `ips` yet. */
 async function requireUsable(ips: readonly string[]): Promise<void> {
   const [, mask = "0"] =
     /^CapEff:\t(\w+)$/m.exec(await readFile("/proc/self/status", "utf8")) ?? [];
@@ -226,14 +257,18 @@ async function requireUsable(ips: readonly string[]): Promise<void> {
     if (error.code !== "ENOENT") throw error;
     throw usageError("keepalived is not installed; install the package keepalived");
   });
-  // keepalived would take the address away from this host.
+  // Refuse an IP that the host already has: as a backup, keepalived would remove it.
   const ip = ips.find(holdsIp);
   if (ip !== undefined) throw usageError(`${ip} is already in use on this host`);
 }
 
-/** Unlike a ping, address resolution also finds a machine that has a firewall. */
+/**
+ * Throws if another machine has `ip`. This uses address resolution (ARP or NDP), which unlike a
+ * ping also finds a machine that has a firewall.
+ */
 async function requireUnanswered(ip: string, device: string): Promise<void> {
   await run("ip", "neighbour", "flush", "to", ip, "dev", device);
+  // The connection only makes the kernel resolve the address. Its outcome does not matter.
   const probe = connect(DISCARD_PORT, ip).on("error", () => {});
   await delay(PROBE_MS);
   probe.destroy();
@@ -243,8 +278,11 @@ async function requireUnanswered(ip: string, device: string): Promise<void> {
 }
 
 /**
- * A client that waits for a response sends nothing, so it would not notice that the address has
- * moved. The kernel sends resets only from a local address, so loopback has it for a moment.
+ * Resets the TCP connections to an IP that has left this host. A client that waits for a response
+ * sends nothing, so it would not notice the move otherwise.
+ *
+ * The kernel sends resets only from a local address, so the IP is added to loopback for a moment.
+ * Its short lifetime removes it even if the deletion is never reached.
  */
 async function resetConnections(ip: string): Promise<void> {
   const target = [`${ip}/${isIP(ip) === 4 ? 32 : 128}`, "dev", "lo"];

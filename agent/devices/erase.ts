@@ -1,4 +1,7 @@
-/** Retires a device that Kelp has prepared, once the cluster does not need it (invariant N32). */
+/**
+ * The steps of `kelp disk erase`, which retires a device that Kelp has formatted. The command first
+ * checks that the cluster does not need the disk (invariant N32).
+ */
 import { readdir } from "node:fs/promises";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
@@ -13,6 +16,9 @@ import { findDevice } from "./prepare.ts";
 
 interface DiskContents {
   readonly isEmpty: boolean;
+  /**
+   * The ID of the cluster. Undefined for an empty disk, and for a metadata disk, which has none.
+   */
   readonly cluster: string | undefined;
   /** The UUIDs of the stores whose data or metadata is on the disk. */
   readonly stores: readonly string[];
@@ -33,6 +39,7 @@ export async function readContents(path: string): Promise<DiskContents | undefin
   const read = async () => {
     const names = (await readdir(path)).filter((name) => name !== LOST_AND_FOUND);
     const identity = names.every(isMetadataName) ? undefined : await readIdentity(path);
+    // A metadata disk has one directory for each store, named osd-UUID.
     const stores = identity ? [identity.uuid] : names.map((name) => name.replace("osd-", ""));
     return { isEmpty: names.length === 0, cluster: identity?.cluster, stores };
   };
@@ -43,8 +50,13 @@ export async function readContents(path: string): Promise<DiskContents | undefin
   }
 }
 
+/**
+ * Returns the reason that the disk must be kept, or undefined if it may be erased. If `contents` is
+ * undefined, as for a failed disk, only the layout and the PG states are checked.
+ */
 export function whyNeeded(path: string, contents: DiskContents | undefined, cluster: ClusterUse) {
-  if ((contents?.cluster ?? cluster.id) !== cluster.id) return "it belongs to another cluster";
+  const isForeign = (contents?.cluster ?? cluster.id) !== cluster.id;
+  if (isForeign) return "it belongs to another cluster";
   const isMapped = contents?.stores.some((store) => cluster.stores.includes(store));
   if (isMapped || cluster.paths.includes(path)) return "an OSD still uses it";
   const isClean = (state: PgState) =>
@@ -52,7 +64,14 @@ export function whyNeeded(path: string, contents: DiskContents | undefined, clus
   return cluster.pgStates.every(isClean) ? undefined : "some PGs are not clean";
 }
 
-/** Returns what has been erased, and what remains readable. */
+/**
+ * Unmounts the disk, erases its key slots and signatures, and deletes this host's files for it,
+ * including its key. If the device is missing or unreadable, only those files are deleted. Returns
+ * a message that says what was erased and what remains readable.
+ *
+ * This does not check whether the disk is needed. The caller must do that, and hold the device
+ * lock.
+ */
 export async function eraseDisk(disk: ManagedDisk): Promise<string> {
   unmountDisk(disk);
   const device = findDevice(disk);

@@ -1,8 +1,13 @@
 /**
  * The LUKS2 header of an encrypted disk, changed only through cryptsetup.
  *
- * Kelp alternates between two key slots. The token with a slot's number holds its seal, and the host
- * keeps the key in a file. At every step, that file and the cluster key both open a slot (invariant N31).
+ * A seal holds the public values from which the cluster key can compute a disk's key (see
+ * cluster/auth/disk-keys.ts). Its recipient is the public key of one generation of the cluster key.
+ * To reseal a disk is to give it a new key, for another recipient or host.
+ *
+ * Kelp alternates between two key slots, and stores each slot's seal in the LUKS token with the
+ * same number. The host keeps the disk's key in a file. At every step of a reseal, that file and
+ * the cluster key both open a slot (invariant N31).
  */
 import { existsSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -13,7 +18,7 @@ import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.t
 import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { runTool } from "./block-device.ts";
 
-/** The label until the file system exists. Such a device has never held data. */
+/** The label of a device until its file system exists. Such a device has never held data. */
 export const UNFINISHED_LABEL = "kelp-unfinished";
 /** Kelp uses the last two key slots, because a passphrase that the owner adds takes the first free slot. */
 const SLOTS = ["30", "31"] as const;
@@ -21,6 +26,7 @@ const TOKEN_TYPE = "kelp";
 /** The keys are random, so a slow derivation would only delay the boot. */
 const FAST_PBKDF = ["--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000"];
 
+/** The recipient and the host that a disk's key is sealed to. */
 export type SealTarget = Omit<DiskSeal, "ephemeral">;
 
 export class LuksDevice {
@@ -34,11 +40,13 @@ export class LuksDevice {
     this.#runTool = run;
   }
 
+  /** Runs `cryptsetup ACTION DEVICE OPTIONS`, and returns its output. Throws if it fails. */
   run(action: string, options: readonly string[] = [], input?: Uint8Array | string): string {
     const command = ["cryptsetup", "--batch-mode", ...action.split(" "), this.#device, ...options];
     return this.#runTool(command, input);
   }
 
+  /** Overwrites the device with a new header that has UNFINISHED_LABEL, and saves its key file. */
   async format(uuid: string, { recipient, host }: SealTarget): Promise<void> {
     const { key, seal } = createDiskKey(recipient, host, REAL_MACHINE);
     const names = [`--uuid=${uuid}`, `--label=${UNFINISHED_LABEL}`, `--key-slot=${SLOTS[0]}`];
@@ -47,16 +55,21 @@ export class LuksDevice {
     await this.#commitSlot(SLOTS[0], key, seal);
   }
 
+  /** Returns the seals in the header. They are not authenticated, and may hold any text. */
   listSeals(): (DiskSeal & { readonly slot: string })[] {
     const { tokens } = this.#readMetadata();
     return SLOTS.flatMap((slot) => {
       const { type, keyslots, recipient, ephemeral, host } = tokens[slot] ?? {};
+      // `keyslots` is an array, so this requires the token to name exactly this slot.
       if (type !== TOKEN_TYPE || `${keyslots}` !== slot) return [];
       return { slot, recipient: `${recipient}`, ephemeral: `${ephemeral}`, host: `${host}` };
     });
   }
 
-  /** Returns the seal of the slot that the key opens. The default is the host's key file. */
+  /**
+   * Returns the seal of the slot that the key opens. The default key is the host's key file.
+   * Returns undefined if that file is missing, or the key opens no slot that has a seal.
+   */
   findSeal(key = this.#readKey()) {
     return key && this.listSeals().find(({ slot }) => this.#opens(slot, key));
   }
@@ -65,7 +78,11 @@ export class LuksDevice {
     return writeDurableFile(this.#files.key, key);
   }
 
-  /** Replaces the disk's key, unless it is already sealed to the last recipient and to the host. */
+  /**
+   * Replaces the disk's key, unless it is already sealed to the last of `recipients` and to the
+   * host. Throws unless its current recipient is in that list. Without `newHost`, the disk keeps
+   * its host. Also refreshes the host's copy of the header.
+   */
   async reseal(recipients: readonly string[], newHost?: string): Promise<SealTarget> {
     const current = this.findSeal();
     if (current === undefined) throw this.#failure(`${this.#files.key} does not open it`);
@@ -74,6 +91,7 @@ export class LuksDevice {
     const recipient = recipients.at(-1) ?? "";
     const host = newHost ?? current.host;
     const spare = current.slot === SLOTS[0] ? SLOTS[1] : SLOTS[0];
+    // An interrupted reseal may have left a key in the other slot.
     this.#removeSlot(spare);
     if (current.recipient !== recipient || current.host !== host) {
       const { key, seal } = createDiskKey(recipient, host, REAL_MACHINE);
@@ -94,13 +112,16 @@ export class LuksDevice {
     await renameDurably(temporary, this.#files.header);
   }
 
+  /** Erases all key slots, including those that the owner has added. */
   eraseSlots(): void {
     this.run("erase");
     if (Object.keys(this.#readMetadata().keyslots).length > 0)
       throw this.#failure("a key slot remains");
   }
 
-  /** Stores the seal, and reads it and the slot back before the host relies on the key. */
+  /**
+   * Stores the seal, verifies it and the key slot, and only then overwrites the host's key file.
+   */
   async #commitSlot(slot: string, key: Uint8Array, seal: DiskSeal): Promise<void> {
     const token = JSON.stringify({ type: TOKEN_TYPE, keyslots: [slot], ...seal });
     this.run("token import", [`--token-id=${slot}`], token);
@@ -109,6 +130,7 @@ export class LuksDevice {
     await this.saveKey(key);
   }
 
+  /** Removes a slot and its token, if they exist. The host's key file must open another slot. */
   #removeSlot(slot: string): void {
     const { keyslots, tokens } = this.#readMetadata();
     if (slot in keyslots) this.run("luksKillSlot", [slot, `--key-file=${this.#files.key}`]);

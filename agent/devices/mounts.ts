@@ -26,19 +26,27 @@ const UNIT_DIRECTORY = "/etc/systemd/system";
 /** How long kelp.service waits at boot for a missing disk. */
 const DEVICE_TIMEOUT_SECONDS = 10;
 const LOCK_TIMEOUT_SECONDS = 60;
+/** The service that replaces disk keys after a rotation of the cluster key (host/disk-keys.ts). */
 export const RESEAL_UNIT = "kelp-disk-keys";
 const UNIT_HEADER = "# Written by kelp. Remove it with kelp disk erase.";
 
+/** The record of a device that Kelp mounts. luks.ts explains seals and recipients. */
 export interface ManagedDisk {
   readonly uuid: string;
   /** The device as it was last seen, to identify it after a failure. */
   readonly description: string;
   /** Set if the disk is encrypted. */
   readonly sealedTo?: SealTarget | undefined;
-  /** The recipient before the first reseal, which identifies the disk's cluster. */
+  /**
+   * The recipient that the disk had when root added it, recorded at the first reseal. It lets the
+   * real cluster key take the disk back after a reseal to a forged one.
+   */
   readonly origin?: string | undefined;
 }
 
+/**
+ * Returns the first 8 characters. It and the functions below also accept an ID instead of a UUID.
+ */
 const idOf = (uuid: string) => uuid.slice(0, 8);
 export const mountPointOf = (uuid: string) => join(MANAGED_MOUNTS, idOf(uuid));
 export const deviceLinkOf = (uuid: string) => `/dev/disk/by-uuid/${uuid}`;
@@ -47,6 +55,7 @@ export const statePathOf = (uuid: string, type: string) =>
   join(STATE_DIRECTORY, `${idOf(uuid)}.${type}`);
 const mountUnitOf = (uuid: string) => `mnt-kelp-${idOf(uuid)}.mount`;
 
+/** Returns undefined if Kelp has no record for the mount point. Throws if the record is damaged. */
 export function findManagedDisk(mountPoint: string): ManagedDisk | undefined {
   const path = join(STATE_DIRECTORY, `${basename(mountPoint)}.json`);
   if (!isManagedPath(mountPoint) || !existsSync(path)) return undefined;
@@ -58,14 +67,17 @@ export function findManagedDisk(mountPoint: string): ManagedDisk | undefined {
   return { uuid, description: String(description), sealedTo, origin };
 }
 
+/** Returns the mount point of each disk that has a record, even if the disk is not mounted. */
 export function listMountPoints(): string[] {
   const names = existsSync(STATE_DIRECTORY) ? readdirSync(STATE_DIRECTORY) : [];
+  // Each name starts with the disk's ID, which is all that `mountPointOf` reads.
   return names.filter((name) => name.endsWith(".json")).map(mountPointOf);
 }
 
 export const hasEncryptedDisks = () =>
   listMountPoints().some((path) => existsSync(statePathOf(basename(path), "key")));
 
+/** Returns a handle for the disk's LUKS header. It does not unlock the disk. */
 export function openLuks(uuid: string, device = deviceLinkOf(uuid)): LuksDevice {
   return new LuksDevice(device, {
     key: statePathOf(uuid, "key"),
@@ -73,13 +85,14 @@ export function openLuks(uuid: string, device = deviceLinkOf(uuid)): LuksDevice 
   });
 }
 
-/** Also finds the temporary files of interrupted writes. */
+/** Shreds the disk's key, its header copy and any temporary files, but keeps its record. */
 export function shredKeyFiles(uuid: string): void {
   const paths = readdirSync(STATE_DIRECTORY).map((name) => join(STATE_DIRECTORY, name));
   for (const path of paths.filter((each) => each.startsWith(statePathOf(uuid, ""))))
     if (!path.endsWith(".json")) runTool(["shred", "--force", "--remove", path]);
 }
 
+/** Runs `work` while no other process changes this host's devices. The lock is not reentrant. */
 export async function withDeviceLock<T>(work: () => Promise<T>): Promise<T> {
   await createPublicDirectory(STATE_DIRECTORY);
   const lock = new AbortController();
@@ -97,14 +110,16 @@ export function saveRecord(disk: ManagedDisk): Promise<void> {
   return writePublicFile(statePathOf(disk.uuid, "json"), `${JSON.stringify(disk)}\n`);
 }
 
-/** Mounts the disk now and at each boot. */
+/** Saves the disk's record, and mounts the disk now and at each boot. */
 export async function mountDisk(disk: ManagedDisk, device: string): Promise<void> {
   await saveRecord(disk);
   await createPublicDirectory(mountPointOf(disk.uuid));
+  // The units refer to /dev/disk/by-uuid, so wait until udev has read the new UUID.
   runTool(["udevadm", "trigger", "--settle", device]);
   await enableUnit(mountUnitOf(disk.uuid), formatUnits(disk));
 }
 
+/** Writes `files`, given by name, to the systemd directory. Then enables and starts `unit`. */
 export async function enableUnit(unit: string, files: Record<string, string>): Promise<void> {
   for (const [name, text] of Object.entries(files))
     await writePublicFile(join(UNIT_DIRECTORY, name), text);
@@ -113,6 +128,7 @@ export async function enableUnit(unit: string, files: Record<string, string>): P
   runTool(["sync", "--file-system", UNIT_DIRECTORY]);
 }
 
+/** Stops and disables the disk's units, which also locks an encrypted disk. */
 export function unmountDisk(disk: ManagedDisk): void {
   for (const name of Object.keys(formatUnits(disk))) {
     if (name.endsWith(".conf") || !existsSync(join(UNIT_DIRECTORY, name))) continue;
@@ -121,7 +137,10 @@ export function unmountDisk(disk: ManagedDisk): void {
   }
 }
 
-/** Deletes the files of an unmounted disk. The record is last, so that this can be repeated. */
+/**
+ * Deletes this host's files for an unmounted disk, including its key. The record is deleted last,
+ * so that an interrupted call can be repeated.
+ */
 export async function forgetDisk(disk: ManagedDisk): Promise<void> {
   for (const name of Object.keys(formatUnits(disk)))
     await rm(join(UNIT_DIRECTORY, name), { force: true });
@@ -132,6 +151,9 @@ export async function forgetDisk(disk: ManagedDisk): Promise<void> {
   runTool(["sync", "--file-system", STATE_DIRECTORY]);
 }
 
+/**
+ * Returns the disk's systemd files by name, in the order in which `unmountDisk` stops the units.
+ */
 function formatUnits({ uuid, sealedTo }: ManagedDisk): Record<string, string> {
   // systemd names a device's unit after its path, with "-" escaped and "/" replaced by "-".
   const escapedLink = `by-uuid/${uuid}`.replaceAll("-", "\\x2d").replace("/", "-");
@@ -189,7 +211,10 @@ async function writePublicFile(path: string, text: string): Promise<void> {
   await chmod(path, WORLD_READABLE);
 }
 
-/** The user kelp must be able to enter the directory, whatever root's umask is. */
+/**
+ * Creates the directory and its parents with mode 755, whatever root's umask is, so that the user
+ * kelp can enter them.
+ */
 async function createPublicDirectory(path: string): Promise<void> {
   if (existsSync(path)) return;
   await createPublicDirectory(dirname(path));

@@ -4,6 +4,8 @@
  *
  * A blank device is formatted. One that has Kelp's label is only mounted, so a command can be
  * repeated, and a disk can move to another host.
+ *
+ * luks.ts explains the seals and recipients of encrypted disks.
  */
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -43,6 +45,9 @@ const REPAIR_HINT =
 export interface KeySource {
   /** The cluster's public keys, oldest first. */
   readonly recipients: readonly string[];
+  /**
+   * Returns the disk key for each seal, in order. An entry is undefined or missing if it failed.
+   */
   recover(seals: readonly DiskSeal[]): Promise<readonly (Uint8Array | undefined)[]>;
 }
 
@@ -52,13 +57,17 @@ export const keySourceOf = ({ newest }: Keyring): KeySource => ({
 });
 
 export interface DeviceOptions {
-  /** Without it, an encrypted device needs its key file on this host. */
+  /**
+   * Recovers disk keys. If it is undefined, an encrypted device needs its key file on this host.
+   */
   readonly keys?: KeySource | undefined;
   /** This host's name, if the cluster encrypts its disks. */
   readonly encryptFor?: string | undefined;
-  /** Throws unless the user agrees. Without it, blank devices are refused. */
+  /** Throws unless the user agrees to formatting. If it is undefined, blank devices are refused. */
   readonly confirm?: ((consequence: string) => void) | undefined;
-  /** The mount points of the disks that the command gives up. Their drives may be reused. */
+  /**
+   * The mount points of the disks that the command replaces. Their drives may be formatted again.
+   */
   readonly replaces?: readonly string[];
   readonly notify: (text: string) => void;
 }
@@ -69,22 +78,27 @@ export function requireLocalRoot(): void {
     throw usageError("a device needs systemd and udev; mount it yourself, and pass the directory");
 }
 
-/** Checks all devices before it changes one. Returns a function that replaces each with its mount point. */
+/**
+ * Formats and mounts the devices among `paths`, and checks all of them before it changes one.
+ * Returns a function that maps a device to its mount point, and any other path to itself.
+ */
 export async function prepareDevices(
   paths: readonly (string | undefined)[],
   options: DeviceOptions,
 ): Promise<(path: string) => string> {
-  const names = paths.filter((path) => path !== undefined).filter(isDevicePath);
-  if (names.length === 0) return (path) => path;
+  const devicePaths = paths.filter((path) => path !== undefined).filter(isDevicePath);
+  if (devicePaths.length === 0) return (path) => path;
   requireLocalRoot();
   return await withDeviceLock(async () => {
-    const devices = names.map(inspectDevice);
-    const blank = selectBlank(devices, options.confirm !== undefined);
+    const devices = devicePaths.map(inspectDevice);
+    const mayFormat = options.confirm !== undefined;
+    const blank = selectBlank(devices, mayFormat);
     for (const device of devices) requireOnlyCopy(device);
     for (const device of blank) refuseDamagedDisk(device, listMissingDisks(), options.replaces);
     const target = blank.length > 0 ? chooseSealTarget(options) : undefined;
     const recovered = await recoverKeys(devices, options.keys);
     if (blank.length > 0) options.confirm?.(describeFormatting(blank, target));
+    // All checks have passed. The steps below change the devices.
     const mountPoints: string[] = [];
     for (const device of devices) {
       const description = describeDevice(device);
@@ -104,7 +118,7 @@ export async function prepareDevices(
       mountPoints.push(mountPointOf(uuid));
       options.notify(`${device.path} is mounted at ${mountPointOf(uuid)}`);
     }
-    return (path) => mountPoints[names.indexOf(path)] ?? path;
+    return (path) => mountPoints[devicePaths.indexOf(path)] ?? path;
   });
 }
 
@@ -126,6 +140,7 @@ export function selectBlank(devices: readonly BlockDevice[], mayFormat: boolean)
   const blank = devices.filter((device) => findUuid(device) === undefined);
   for (const device of blank) {
     const isUnfinished = isLuks(device) && findUuid(device, UNFINISHED_LABEL) !== undefined;
+    // Formatting was interrupted, so the device has never held data and can be formatted again.
     if (mayFormat && isUnfinished) continue;
     const reason = mayFormat ? whyNotBlank(device) : "Kelp has not formatted it";
     if (reason === undefined) continue;
@@ -137,12 +152,16 @@ export function selectBlank(devices: readonly BlockDevice[], mayFormat: boolean)
   return blank;
 }
 
-/** A disk whose header is damaged looks blank, but has the model, serial and size in its record. */
+/**
+ * Throws if a device that looks blank may be a missing disk with a damaged header: it has data, and
+ * the model, serial number and size in that disk's record. A disk in `replaces` is exempt.
+ */
 export function refuseDamagedDisk(
   device: BlockDevice,
   missing: readonly ManagedDisk[],
   replaces: readonly string[] = [],
 ): void {
+  // Compare without the path, because device names can change at each boot.
   const details = describeDevice({ ...device, path: "" });
   const matches = missing.filter(({ description }) => description.endsWith(details));
   const paths = matches.map(({ uuid }) => mountPointOf(uuid));
@@ -178,7 +197,11 @@ function listDevicesWith(uuid: string): string[] {
   );
 }
 
-/** Mounts go by UUID, so with a clone attached, either device could be used. */
+/**
+ * Throws if a device that Kelp has formatted cannot be mounted safely: a clone is attached, another
+ * disk has its mount point, or it is in use elsewhere. Mounts go by UUID, so with a clone, either
+ * device could be mounted.
+ */
 export function requireOnlyCopy(device: BlockDevice): void {
   const uuid = findUuid(device);
   if (uuid === undefined) return;
@@ -187,15 +210,18 @@ export function requireOnlyCopy(device: BlockDevice): void {
   const known = findManagedDisk(mountPointOf(uuid));
   if (known && known.uuid !== uuid)
     throw refusalError(`another disk uses ${mountPointOf(uuid)}`, "Use this one in another host.");
-  // The units keep mounting a disk whose record was lost.
+  // Check the mount point instead of the record: Kelp's units keep mounting a disk whose record was
+  // lost.
   if (device.isBusy && !existsSync(mountPointOf(uuid)))
     throw refusalError(`${device.path} is in use`, "Unmount it first.");
 }
 
 const isLuks = ({ signatures }: BlockDevice) => signatures[0]?.type === "crypto_LUKS";
 
+/** Returns undefined if new disks are not encrypted. Throws if they should be, but cannot. */
 function chooseSealTarget({ keys, encryptFor: host }: DeviceOptions): SealTarget | undefined {
   if (host === undefined) return undefined;
+  // Fail now if cryptsetup is not installed, before any device has changed.
   runTool(["cryptsetup", "--version"]);
   const recipient = keys?.recipients.at(-1);
   if (recipient !== undefined) return { recipient, host };
@@ -205,6 +231,7 @@ function chooseSealTarget({ keys, encryptFor: host }: DeviceOptions): SealTarget
 
 /** Returns the encrypted devices whose key this host lacks. Refuses a disk of another cluster key. */
 function listLockedDevices(devices: readonly BlockDevice[], source: KeySource | undefined) {
+  // Without a key source, the recipient cannot be checked, so every seal is accepted.
   const isKnown = ({ recipient }: DiskSeal) => source?.recipients.includes(recipient) ?? true;
   const locked: { device: BlockDevice; luks: LuksDevice; seals: DiskSeal[] }[] = [];
   for (const device of devices) {
@@ -222,15 +249,18 @@ function listLockedDevices(devices: readonly BlockDevice[], source: KeySource | 
   return locked;
 }
 
-/** Returns the keys that this host lacks. Refuses a disk that the cluster key could not recover. */
+/**
+ * Returns a tested key for each encrypted device that this host cannot open yet. Throws if one
+ * cannot be recovered.
+ */
 async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | undefined) {
   const locked = listLockedDevices(devices, source);
-  const all = locked.flatMap(({ seals }) => seals);
-  const keys = all.length > 0 ? await source?.recover(all) : [];
+  const allSeals = locked.flatMap(({ seals }) => seals);
+  const keys = allSeals.length > 0 ? await source?.recover(allSeals) : [];
   const recovered = new Map<BlockDevice, Uint8Array>();
   for (const { device, luks, seals } of locked) {
     const key = seals
-      .map((seal) => keys?.[all.indexOf(seal)])
+      .map((seal) => keys?.[allSeals.indexOf(seal)])
       .find((each) => each && luks.findSeal(each));
     const hint = `Pass the cluster key with --key-file. kelp join needs an unused token for that host. ${REPAIR_HINT}`;
     const problem = `cannot unlock ${device.path}, a disk of ${seals[0]?.host}`;
@@ -240,6 +270,9 @@ async function recoverKeys(devices: readonly BlockDevice[], source: KeySource | 
   return recovered;
 }
 
+/**
+ * Saves the key, if it was recovered, and a copy of the header. Returns what the key is sealed to.
+ */
 async function saveKeyFiles(luks: LuksDevice, recovered?: Uint8Array): Promise<SealTarget> {
   if (recovered) await luks.saveKey(recovered);
   const { recipient, host } = assertDefined(luks.findSeal(), "the seal of a tested key");
@@ -247,10 +280,12 @@ async function saveKeyFiles(luks: LuksDevice, recovered?: Uint8Array): Promise<S
   return { recipient, host };
 }
 
+/** Creates an ext4 file system on the device, inside LUKS if `target` is set. */
 async function formatDevice(device: BlockDevice, uuid: string, target: SealTarget | undefined) {
   assert(findUuid(device) === undefined, `${device.path} must not be formatted a second time`);
   const unfinished = findUuid(device, UNFINISHED_LABEL);
   if (unfinished !== undefined) {
+    // Clean up after the interrupted attempt, which may have left a mapping and a key file.
     if (device.children) runTool(["cryptsetup", "close", mappingOf(unfinished)]);
     if (!findManagedDisk(mountPointOf(unfinished))) shredKeyFiles(unfinished);
     runTool(["wipefs", "--all", device.path]);
@@ -261,6 +296,7 @@ async function formatDevice(device: BlockDevice, uuid: string, target: SealTarge
   luks.run("open", [mappingOf(uuid), `--key-file=${statePathOf(uuid, "key")}`]);
   createFileSystem(`/dev/mapper/${mappingOf(uuid)}`);
   runTool(["cryptsetup", "close", mappingOf(uuid)]);
+  // Set Kelp's label last, because a device that has it is never formatted again.
   luks.run("config", [`--label=${LABEL}`]);
 }
 

@@ -1,5 +1,8 @@
 /**
- * Diagnoses the disks of a host's OSDs. It only reads, and never stops an OSD.
+ * Diagnoses the disks of a host's OSDs. It only reads those disks, and never stops an OSD.
+ *
+ * A disk is a mount point that holds an OSD's data or metadata, and its drives are the physical
+ * devices behind it. A probe reads one file on the disk from a child process.
  *
  * A dead or unmounted disk cannot be asked for its serial number, so the drives of each working
  * disk are saved in a file. That file is a cache: without it, a report only lacks the drives.
@@ -23,11 +26,13 @@ import { probeFile, SMART_PASSED, SMART_TIMEOUT_MS, supportsSmart } from "./prob
 const PROBE_INTERVAL_MS = 4_000;
 const HUNG_AFTER_MS = 15_000;
 const SMART_INTERVAL_MS = 30 * 60_000;
+/** The format of the cache file: the drives of each disk, by `WatchedDisk.file`. */
 const drivesByFile = map(str, driveList, { max: 8_192 });
 
 export const drivesPath = (directory: string): string => join(directory, "drives");
 
 export interface DiskMonitorOptions {
+  /** The host's directory, which holds the cache file. */
   readonly directory: string;
   readonly cluster: string;
   readonly listOsds: () => readonly {
@@ -37,7 +42,7 @@ export interface DiskMonitorOptions {
   }[];
   readonly log: Log;
   readonly hungAfterMs?: number;
-  /** The directory that holds proc and sys. */
+  /** The directory that holds proc and sys. Defaults to "/". */
   readonly root?: string;
 }
 
@@ -49,8 +54,11 @@ interface WatchedDisk {
   isProbing?: boolean;
   /** Resolves when the latest probe has ended or counts as hung. */
   verdict?: Promise<void>;
-  /** True until the OSD's first start, which creates the file on its metadata disk. */
+  /**
+   * Set on a data disk until its OSD's first start, which creates the file on the metadata disk.
+   */
   isNew?: boolean;
+  /** When SMART is to be read next. Undefined or 0 means at the next successful probe. */
   smartDueMs?: number;
 }
 
@@ -59,6 +67,7 @@ export class DiskMonitor {
   readonly #saves = new SerialQueue();
   readonly #smartReads = new SerialQueue();
   #disks: WatchedDisk[] = [];
+  /** The drives from the cache file. Only the first `#refreshDisks` after `start` uses them. */
   #cache: ReadonlyMap<string, DiskReport["drives"]> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -67,40 +76,45 @@ export class DiskMonitor {
     this.#options = options;
   }
 
+  /** Starts the periodic probes, and waits up to a second for their first results. */
   async start(): Promise<void> {
     const data = await readFile(drivesPath(this.#options.directory)).catch(() => undefined);
     this.#cache = data && tryDecode(drivesByFile, data);
-    const probeAll = () => this.#listDisks().map((disk) => this.#probe(disk));
+    const probeAll = () => this.#refreshDisks().map((disk) => this.#probe(disk));
     this.#timer = setInterval(probeAll, PROBE_INTERVAL_MS).unref();
     await withDeadline(Promise.all(probeAll()), 1_000, realClock);
   }
 
-  /** Resolves once the file is no longer written. It does not wait for probes, which can hang. */
+  /**
+   * Resolves once the cache file is no longer written. It does not wait for probes, which can hang.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     clearInterval(this.#timer);
     await this.#saves.drained;
   }
 
-  /** Returns the latest results without waiting. */
+  /**
+   * Returns the latest results without waiting. A disk is "ok" until its first probe has a result.
+   */
   list(): DiskReport[] {
-    return this.#listDisks().map(({ report }) => report);
+    return this.#refreshDisks().map(({ report }) => report);
   }
 
-  /** Probes the OSD's disks now. */
+  /** Probes the OSD's disks now, or waits for a probe that is already running. */
   async inspect(osd: OsdId): Promise<DiskReport[]> {
-    const disks = this.#listDisks().filter(({ report }) => report.osd === osd);
+    const disks = this.#refreshDisks().filter(({ report }) => report.osd === osd);
     for (const disk of disks) await this.#probe(disk);
     return disks.map(({ report }) => report);
   }
 
-  /** Call this once the OSD has another disk. */
+  /** Discards the results for the OSD's disks. Call this once the OSD has another disk. */
   forget(osd: OsdId): void {
     this.#disks = this.#disks.filter(({ report }) => report.osd !== osd);
   }
 
   /** Brings the watched disks up to date with the host's OSDs, and returns them. */
-  #listDisks(): WatchedDisk[] {
+  #refreshDisks(): WatchedDisk[] {
     const watch = (id: number, role: DiskReport["role"], path: string, file: string) => {
       const known = this.#disks.find((disk) => disk.file === file && disk.report.osd === id);
       const drives = this.#cache?.get(file) ?? [];
@@ -122,8 +136,10 @@ export class DiskMonitor {
     if (disk.isProbing) return await disk.verdict;
     const { hungAfterMs = HUNG_AFTER_MS, log } = this.#options;
     disk.isProbing = true;
-    // The probe is killed some time after the verdict, so that it does not keep the mount busy.
+    // The disk counts as hung after `hungAfterMs`. The probe is killed after twice that time, so
+    // that it does not keep the mount busy.
     const diagnosis = this.#diagnose(disk, 2 * hungAfterMs).finally(() => (disk.isProbing = false));
+    // `withDeadline` yields undefined on a timeout, which selects the default "hung".
     disk.verdict = withDeadline(diagnosis, hungAfterMs, realClock).then((state = "hung") => {
       const { osd, path, state: previous } = disk.report;
       if (state !== previous) log.warn(`disk ${path} of osd.${osd} is now ${state}`);
@@ -132,15 +148,22 @@ export class DiskMonitor {
     await disk.verdict;
   }
 
+  /**
+   * Probes the disk and returns its state. Also updates the other fields of its report, and
+   * `isNew`.
+   */
   async #diagnose(disk: WatchedDisk, timeoutMs: number): Promise<DiskState> {
     const { osd, role, path } = disk.report;
     const { cluster, root } = this.#options;
-    // If the mount were read after the probe, an unmount in between would yield the system disk.
+    // Read the mount before the probe. If it were read afterwards, an unmount in between would make
+    // a working disk appear to be on the system disk.
     const mount = await findMount(path, root);
     const result = await probeFile(disk.file, timeoutMs);
+    // The probe was killed or could not start, so keep the previous state.
     if (result === undefined) return disk.report.state;
     const isNew = this.#disks.some((each) => each.report.osd === osd && each.isNew);
     if (result.state === "unmounted" && role === "metadata" && isNew) return "ok";
+    // Only a data disk's file names a cluster and an OSD. A missing field counts as a match.
     const { cluster: foundCluster = cluster, osd: foundOsd, uuid } = parseObject(result.text);
     disk.report = { ...disk.report, uuid: typeof uuid === "string" ? uuid : undefined };
     if (result.state !== "ok") return result.state;
@@ -149,13 +172,17 @@ export class DiskMonitor {
     disk.isNew = role === "data" && foundOsd === undefined;
     const drives = await listDrives(path, root);
     const mountAfter = await findMount(path, root);
+    // If the mount has changed meanwhile, the drives may be those of another file system.
     if (mount?.id === mountAfter?.id) this.#recordDrives(disk, drives);
     disk.report = { ...disk.report, isSystemDisk: mount?.isSystemDisk === true };
     if (mount?.isReadOnly) return "read-only";
-    if (performance.now() >= (disk.smartDueMs ?? 0)) void this.#readSmart(disk);
+    if (performance.now() >= (disk.smartDueMs ?? 0)) void this.#updateSmart(disk);
     return (disk.report.smart ?? SMART_PASSED) === SMART_PASSED ? "ok" : "failing";
   }
 
+  /**
+   * If the drives have changed, resets the SMART result and saves the cache file in the background.
+   */
   #recordDrives(disk: WatchedDisk, drives: DiskReport["drives"]): void {
     const { directory, log } = this.#options;
     const isSame = JSON.stringify(drives) === JSON.stringify(disk.report.drives);
@@ -169,8 +196,11 @@ export class DiskMonitor {
       .catch((error: unknown) => log.warn("cannot save the drives' serial numbers", { error }));
   }
 
-  /** A drive that stops responding keeps its last result. */
-  async #readSmart(disk: WatchedDisk): Promise<void> {
+  /**
+   * Reads SMART for the disk's drives. A problem on any drive takes precedence over a pass. If no
+   * drive responds, the report keeps its last result.
+   */
+  async #updateSmart(disk: WatchedDisk): Promise<void> {
     disk.smartDueMs = performance.now() + SMART_INTERVAL_MS;
     const { drives } = disk.report;
     let smart: string | undefined;

@@ -1,5 +1,6 @@
 /**
- * The two disk operations that need root, for an agent that systemd runs unprivileged.
+ * The two disk operations that need root, for an agent that systemd runs unprivileged: `claim`
+ * makes the service's user the owner of an empty disk, and `smart` reads a drive's health.
  *
  *   agent (kelp) --- /run/kelp-disk.sock ---> helper (root), one process per request
  *
@@ -17,11 +18,16 @@ import { runSmartctl, SMART_TIMEOUT_MS } from "./probe.ts";
 
 export const DISK_HELPER_SOCKET = "/run/kelp-disk.sock";
 const MAX_REQUEST_LENGTH = 8_192;
-/** The system loads no programs or configuration from these, unlike from /usr/local or /home. */
+/**
+ * Only disks below these directories can be claimed. The system loads no programs or configuration
+ * from them, unlike from /usr/local or /home.
+ */
 const DISK_PARENTS = ["/mnt/", "/media/", "/srv/", "/data/"];
 const DISK_FILE_SYSTEMS = ["ext4", "xfs", "btrfs", "zfs", "f2fs"];
 
-/** Returns undefined if there is no helper, or it has no result. */
+/**
+ * Returns undefined if the response is empty, the helper is unreachable, or the request times out.
+ */
 function requestHelper(request: { claim: string } | { smart: string }) {
   return new Promise<string | undefined>((resolve) => {
     let response = "";
@@ -32,14 +38,22 @@ function requestHelper(request: { claim: string } | { smart: string }) {
   });
 }
 
-/** Asks for the ownership of an empty file system. Returns the reason if the helper refuses. */
+/**
+ * Asks for the ownership of an empty file system. Returns the reason if the helper refuses.
+ * Undefined means either success or no response, so the caller must check its access afterwards.
+ */
 export const requestOwnership = (path: string) => requestHelper({ claim: path });
 
+/** Like `runSmartctl`, but through the helper if there is one. */
 export function readSmart(device: string): Promise<string | undefined> {
   return existsSync(DISK_HELPER_SOCKET) ? requestHelper({ smart: device }) : runSmartctl(device);
 }
 
-/** The helper's side. Reads one request, and returns the response. */
+/**
+ * Runs as root in the helper. Reads one request, and returns the response: a SMART result, or the
+ * reason that a claim failed. It is empty after a successful claim, for an invalid request, and if
+ * SMART is unknown.
+ */
 export async function runDiskHelper(input: Readable, user: string): Promise<string> {
   let request = "";
   for await (const chunk of input.setEncoding("utf8")) {
@@ -52,7 +66,10 @@ export async function runDiskHelper(input: Readable, user: string): Promise<stri
   return (await transferOwnership(claim, user).catch(messageOf)) ?? "";
 }
 
-/** Every step uses one descriptor, so that the path cannot be redirected after it was checked. */
+/**
+ * Makes `user` the owner of the directory, or returns the reason for refusing. Every step uses one
+ * descriptor, so that the path cannot be redirected after it was checked.
+ */
 async function transferOwnership(requested: string, user: string): Promise<string | undefined> {
   const directory = await open(requested, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
@@ -72,7 +89,10 @@ async function transferOwnership(requested: string, user: string): Promise<strin
   }
 }
 
-/** Excludes bind mounts, which can be another name for a system directory. */
+/**
+ * Whether the root of a disk's file system is mounted at the path. A bind mount of a subdirectory
+ * does not count, because it can be another name for a system directory.
+ */
 export function isDiskRoot(path: string, mount?: Pick<Mount, "point" | "subtree" | "type">) {
   if (mount?.point !== path || mount.subtree !== "/") return false;
   return DISK_FILE_SYSTEMS.includes(mount.type);
@@ -82,6 +102,7 @@ export function whyNotTransferable(directory: {
   readonly path: string;
   readonly mount: Pick<Mount, "point" | "subtree" | "type"> | undefined;
   readonly owner: number;
+  /** The directory's entries. */
   readonly names: readonly string[];
 }): string | undefined {
   const { path, mount, owner, names } = directory;

@@ -9,10 +9,16 @@ import { parseObject } from "../../osd/daemon/data-directory.ts";
 
 export const SMART_TIMEOUT_MS = 30_000;
 export const SMART_PASSED = "passed";
-/** Current_Pending_Sector and Offline_Uncorrectable. Drives often pass their self-assessment despite these. */
+/**
+ * The SMART attributes Current_Pending_Sector and Offline_Uncorrectable. Drives often pass their
+ * self-assessment although these are not zero.
+ */
 const UNREADABLE_SECTOR_ATTRIBUTES = [197, 198];
 
-/** Resolves once the process has exited, which on a hung disk can be long after the timeout. */
+/**
+ * Resolves once the process has exited, which on a hung disk can be long after the timeout. Never
+ * rejects: `exitCode` is undefined if the process was killed or could not be started.
+ */
 function runProgram(file: string, args: readonly string[], timeout: number) {
   const { PATH } = process.env;
   const env = { PATH: `${PATH}:/usr/sbin`, LC_ALL: "C" };
@@ -40,7 +46,10 @@ export async function probeFile(path: string, timeoutMs: number) {
   return { state: isAbsent ? "unmounted" : "failed", text: out } as const;
 }
 
-/** The root helper opens only these devices. Opening others, such as a watchdog, has side effects. */
+/**
+ * Matches whole SCSI, SATA and NVMe drives. This check limits the devices that the root helper
+ * opens: opening others, such as a watchdog, has side effects (invariant N11).
+ */
 export function supportsSmart(device: string): boolean {
   const name = basename(device);
   return device === `/dev/${name}` && /^(?:sd[a-z]{1,3}|nvme\d{1,3}n\d{1,3})$/.test(name);
@@ -52,6 +61,7 @@ export async function runSmartctl(device: string): Promise<string | undefined> {
   const args = ["--json", "--health", "--attributes", device];
   const { out } = await runProgram("smartctl", args, SMART_TIMEOUT_MS);
   const { smart_status: status, ata_smart_attributes: attributes } = parseObject(out);
+  // `Object` turns a missing section of the output into an empty object.
   const { passed } = Object(status);
   if (passed === false) return "its self-assessment failed";
   const table: { id: number; raw?: { string?: string } }[] = Object(attributes).table ?? [];

@@ -1,4 +1,8 @@
-/** The agent's side of `kelp doctor`. It bypasses the agent's queue, which may be stuck. */
+/**
+ * The agent's side of `kelp doctor`: reports on the host's system, ports, disks and credentials,
+ * and reads its files for a diagnostic bundle. These requests bypass the agent's queue, which may
+ * be stuck.
+ */
 import { execFile } from "node:child_process";
 import { constants, open, statfs } from "node:fs/promises";
 import { freemem, release } from "node:os";
@@ -78,14 +82,16 @@ async function describeSystem(directory: string, layout: Layout) {
   return {
     software: `Kelp ${RELEASE}, Node ${version}, ${platform} ${release()} ${arch}`,
     isJoined: isJoined(layout),
+    // Undefined if timedatectl is missing, fails or does not respond.
     isClockSynchronized: ntp.value && ntp.value.stdout.trim() === "yes",
-    // Other systems do not count their page cache as available.
+    // Report this only on Linux: other systems do not count their page cache as available.
     availableMemoryBytes: platform === "linux" ? freemem() : undefined,
     freeBytes: bavail * bsize,
     maxOpenFiles: await readMaxOpenFiles(),
   };
 }
 
+/** Returns the fixed ports on which the agent and its daemons listen at the host's address. */
 function listPorts(layout: Layout, extraPorts: readonly number[]): HostReport["listeners"] {
   const own = [portOf(layout, "agent"), ...extraPorts];
   const ports = own.map((port) => ({ name: "agent", port, mayBeClosed: false }));
@@ -104,7 +110,11 @@ function listPorts(layout: Layout, extraPorts: readonly number[]): HostReport["l
   return ports.filter(({ port }) => port !== 0).slice(0, MAX_HOST_ITEMS);
 }
 
-/** These directories exist only while their disks are mounted, so a bare mount point stays empty. */
+/**
+ * Returns the directories in which the sync probe writes its file. For an OSD these are
+ * subdirectories, which exist only while the disk is mounted. Do not return the mount point itself:
+ * with the disk unmounted, it must stay empty.
+ */
 function listStores(directory: string, { daemons }: Layout) {
   const stores: { name: string; path: string }[] = [];
   for (const { name, isStopped, disk = join(directory, name), metadata } of daemons) {
@@ -116,6 +126,10 @@ function listStores(directory: string, { daemons }: Layout) {
   return stores.slice(0, MAX_HOST_ITEMS);
 }
 
+/**
+ * Returns the expiry of each credential that the host uses, or the reason that it is unusable. A
+ * process that uses the cluster key has no credential file, and is omitted.
+ */
 export function readCredentials(
   directory: string,
   { tls, daemons, member }: Layout,
@@ -135,13 +149,20 @@ export function readCredentials(
   return Promise.all(samples);
 }
 
-/** The allowlist of a host's files in a bundle: its layout and its daemons' logs (invariant N15). */
+/**
+ * Returns the ends of the host's layout and logs, which share `maxBytes` equally. An unreadable
+ * file yields its error message as its contents.
+ *
+ * These paths are the allowlist of a host's files in a bundle (invariant N15). Add no file that can
+ * hold a secret. The contents are not redacted here, but when they enter the archive.
+ */
 export async function readHostFiles(
   directory: string,
   layout: Layout,
   maxBytes = MAX_HOST_FILE_BYTES,
 ): Promise<HostFile[]> {
   const logOf = (name: string) => join(directory, "log", `${name}.log`);
+  // Each path can yield two files, the current one and the rotated one, so allow half as many.
   const paths = [
     layoutPath(directory),
     ...(isJoined(layout) ? ["agent", "service"].map(logOf) : [join(directory, DETACHED_LOG)]),
@@ -160,7 +181,10 @@ export async function readHostFiles(
   return files;
 }
 
-/** Refuses a symbolic link, which could lead to a key. Drops a partial first line. */
+/**
+ * Reads at most the last `maxBytes` of a file, and drops a partial first line. Throws if the file
+ * is a symbolic link, which could lead to a key. Links in parent directories are followed.
+ */
 async function readTail(path: string, maxBytes: number): Promise<Uint8Array> {
   const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {

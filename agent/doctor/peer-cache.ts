@@ -24,14 +24,19 @@ const peersFile = versioned(
 const peersPath = (directory: string): string => join(tlsDirectory(directory), "peers");
 
 export class PeerCache {
+  /** The lists that were last written. They are compared by identity, not by contents. */
   #saved: { readonly hosts: Hosts; readonly revocations: Revocations } | undefined;
 
-  /** Writes the file if either list has changed. After a failure, the next call tries again. */
+  /**
+   * Writes the file if either list has changed. After a failure, the next call tries again. Does
+   * nothing while a list is unknown, which is always so on a host without the cluster key.
+   */
   async update(directory: string, hosts?: Hosts, revocations?: Revocations): Promise<void> {
     if (hosts === undefined || revocations === undefined) return;
     if (hosts === this.#saved?.hosts && revocations === this.#saved.revocations) return;
     const agents = [...hosts].map(([name, host]) => ({
       name,
+      // An agent registers with its host's name as its UUID.
       uuid: name,
       address: formatAddress(host.address, AGENT_PORT),
     }));

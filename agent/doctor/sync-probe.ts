@@ -1,4 +1,7 @@
-/** Measures sync latency in a child process, so that a hung disk cannot block the agent's threads. */
+/**
+ * Measures the latency of syncing a small write, for `kelp doctor`. The writes run in a child
+ * process, so that a hung disk cannot block the agent's threads.
+ */
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { attempt } from "../../admin/cluster/probes.ts";
@@ -7,7 +10,13 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 
 type Outcome = Pick<SyncSample, "medianMs" | "error">;
 
-/** Runs in the child from its source text, so it must not refer to anything in this module. */
+/**
+ * Times up to nine synced writes of 4 KiB, for about a second at most, and prints one line of JSON:
+ * `[directory, outcome]`.
+ *
+ * The child runs this function from its source text, so it must not refer to anything else in this
+ * module.
+ */
 async function timeSyncs(fs: typeof import("node:fs/promises"), directory: string) {
   const path = `${directory}/sync-probe`;
   const times: number[] = [];
@@ -27,7 +36,8 @@ async function timeSyncs(fs: typeof import("node:fs/promises"), directory: strin
     error = (cause as NodeJS.ErrnoException).code;
   }
   await fs.rm(path).catch(() => {});
-  const medianMs = times.sort((left, right) => left - right)[times.length >> 1];
+  const middle = times.length >> 1;
+  const medianMs = times.sort((left, right) => left - right)[middle];
   process.stdout.write(`${JSON.stringify([directory, { medianMs, error }])}\n`);
 }
 
@@ -35,6 +45,7 @@ export class SyncProbe {
   /** At most one probe per directory is in flight, however long its disk hangs. */
   readonly #inFlight = new Map<string, Promise<Outcome>>();
 
+  /** Returns a sample per target. One with neither `medianMs` nor `error` has timed out. */
   measure(targets: readonly Pick<SyncSample, "name" | "path">[]): Promise<SyncSample[]> {
     const idle = targets.map(({ path }) => path).filter((path) => !this.#inFlight.has(path));
     if (idle.length > 0) this.#start(idle);
@@ -47,6 +58,7 @@ export class SyncProbe {
 
   #start(paths: readonly string[]): void {
     const script = `for (const path of process.argv.slice(1)) (${timeSyncs})(require("fs/promises"), path)`;
+    // One thread per directory, so that a hung disk does not delay the probes of the others.
     const env = { ...process.env, UV_THREADPOOL_SIZE: `${paths.length}` };
     const child = spawn(process.execPath, ["--eval", script, ...paths], {
       env,
@@ -62,6 +74,7 @@ export class SyncProbe {
       pending.delete(path);
       this.#inFlight.delete(path);
     };
+    // Fails the paths that have no outcome yet. After a normal exit there are none.
     const abandon = (reason: unknown): void => {
       for (const path of paths) finish([path, { error: `the probe's process failed (${reason})` }]);
     };

@@ -1,6 +1,9 @@
 /**
  * Plans `kelp host set-address` on one host. The plan is a layout with a pending move, which the
  * agent completes once the monitors have a quorum (address-startup.ts).
+ *
+ * A move is one host's change from its recorded IP address to a new one. It is pending while the
+ * host's layout (host.json) has it, but the cluster's host record may not.
  */
 import { isIP } from "node:net";
 import { attempt, probePorts } from "../../admin/cluster/probes.ts";
@@ -23,6 +26,7 @@ const IP_IN_TEXT = /(?<=\[)[\da-f:.]+|[\d.]+/g;
 /** IP addresses by host name. */
 export type Addresses = ReadonlyMap<string, string>;
 
+/** Returns the client address of a monitor at `ip`, with the default port. */
 export const monitorAddressOf = (ip: string) => formatAddress(ip, portOf({ ports: {} }, "mon.1"));
 
 export async function selectListening(addresses: readonly string[]): Promise<string[]> {
@@ -31,7 +35,11 @@ export async function selectListening(addresses: readonly string[]): Promise<str
   return distinct.filter((_, index) => outcomes[index] === "open");
 }
 
-/** Returns the addresses that the cluster last recorded. Without the cluster key, only this host's. */
+/**
+ * Returns the addresses that the cluster last recorded, as this host has saved them. For a host
+ * with a pending move, that is the old address. A host without the cluster key has no peer cache,
+ * so it gets only its own address, and `revocations` is undefined.
+ */
 export async function readSavedAddresses(directory: string, layout: JoinedLayout) {
   const { agents = [], revocations } =
     (await attempt(realClock, readPeerCache(directory))).value ?? {};
@@ -57,11 +65,14 @@ export function planMoves(recorded: Addresses, wanted: Addresses, floating: read
   return moves;
 }
 
-/** Throws if the record is another machine's. A replacement at the same address keeps the ID (invariant N14). */
+/**
+ * Returns this host's record. Throws if it was removed or belongs to another machine. A replacement
+ * at the same address keeps the ID, so the secret's hash is compared too (invariant N14).
+ */
 export function requireOwnRecord(hosts: Hosts, { name, id, secretHash }: HostMembership) {
   const record = hosts.get(name);
   if (record?.id !== id) throw replacedError(name);
-  // A layout of release 0.2 has no secret hash.
+  // A layout of release 0.2 has no secret hash, and passes this check.
   const isSameMachine = (secretHash ?? record.secretHash) === record.secretHash;
   if (!isSameMachine) throw replacedError(name);
   return record;
@@ -72,14 +83,21 @@ export function replacedError(name: string): Error {
   return refusalError(`${name} was removed or replaced`, hint);
 }
 
-/** Whether a successor is recorded at another address. A record from before a rejoin does not count. */
+/**
+ * Whether another machine has taken over this host at another address. Either the record lists this
+ * host's ID as replaced, or it has the same ID with both another address and another secret.
+ * Another secret alone does not count, because the record may be from before this machine's rejoin.
+ */
 export function isReplaced(record: HostRecord | undefined, { address, member }: JoinedLayout) {
   if (record?.id !== member.id) return record?.replacedIds?.includes(member.id) === true;
   const { secretHash = record.secretHash } = member;
   return record.address !== address && record.secretHash !== secretHash;
 }
 
-/** Returns the moves whose agent still authenticates at the old address on another machine (invariant N27). */
+/**
+ * Returns the moves whose agent still authenticates at the old address on another machine. That
+ * suggests that the moved host is a copy, and the original still runs (invariant N27).
+ */
 export async function selectOccupied(keyring: Keyring, moves: readonly HostMove[]) {
   const checks = moves.map(async (move) => {
     if (await isLocalAddress(move.from)) return [];
@@ -100,13 +118,18 @@ export async function requireVacated(keyring: Keyring, moves: readonly HostMove[
   throw refusalError(problems.join(", "), hint);
 }
 
-/** Returns the layout at the wanted addresses. `seeds` are further monitors for the connect string. */
+/**
+ * Returns the layout at the `wanted` addresses, with `move` added to any pending move. `saved` is
+ * the result of `readSavedAddresses`, and `seeds` are further monitors for the connect string.
+ * Throws if two hosts would move to one address.
+ */
 export function withAddresses(
   layout: JoinedLayout,
   { saved, wanted, seeds }: { saved: Addresses; wanted: Addresses; seeds: readonly string[] },
   move: PendingMove,
 ): JoinedLayout {
   const { member } = layout;
+  // The addresses that the layout contains now: the saved ones, after any earlier pending move.
   const inUse = new Map(saved);
   for (const { name, to } of layout.move?.hosts ?? []) inUse.set(name, to);
   const replacements = new Map([...wanted].map(([name, to]) => [inUse.get(name), to]));
@@ -117,7 +140,7 @@ export function withAddresses(
   const coordinator = member.externalTls ? member.coordinator : [...servers].join();
   const stillPending = layout.move?.hosts.filter(({ name }) => !wanted.has(name)) ?? [];
   const hosts = [...stillPending, ...move.hosts];
-  // A later command could not tell two monitors at one address apart.
+  // Refuse two moves to one address: a later command could not tell their monitors apart.
   requireDistinctAddresses(new Map(), hosts, []);
   return {
     ...layout,
@@ -130,7 +153,7 @@ export function withAddresses(
   };
 }
 
-/** Returns the layout at the addresses that it had before its pending move. */
+/** Returns the layout at its addresses before the pending move. `move` must be `layout.move`. */
 export function withoutMove(layout: JoinedLayout, move: PendingMove): JoinedLayout {
   const saved = new Map(move.hosts.map(({ name, from }) => [name, from]));
   return { ...withAddresses(layout, { saved, wanted: saved, seeds: [] }, move), move: undefined };

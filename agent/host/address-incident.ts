@@ -18,6 +18,10 @@ const COMMON = {
   isExpected: false,
 } as const;
 
+/**
+ * Returns undefined if the host has its address and no pending move. Otherwise the incident
+ * includes a `kelp host set-address` command, with the placeholder "IP" for each unknown address.
+ */
 export async function findAddressIncident(
   directory: string,
   layout: JoinedLayout,
@@ -34,7 +38,8 @@ export async function findAddressIncident(
   wanted.set(member.name, hasAddress ? address : "IP");
   const words = [...wanted].map(([name, ip]) => `${name}=${ip}`).sort();
   if (move?.floating.length) words.push("--floating", ...move.floating);
-  // Root pastes this command, whose words come from files of the service user (invariant N18).
+  // Sanitize and quote every word: root pastes this command, and its words come from files of the
+  // service user (invariant N18).
   const command = `kelp host set-address ${words.map(sanitize).map(shellQuote).join(" ")}`;
   const where = member.hasClusterKey ? "each of them" : "each of them and on a monitor's host";
   const advice = `Name every host that has moved, with its new IP, and run this on ${where}.`;

@@ -1,6 +1,9 @@
 /**
  * The first phase of a host's agent: waits for the host's address, and completes a pending move.
  * Only the monitor or controller runs until the cluster has recorded the move (invariant N27).
+ *
+ * A pending move is a change of addresses that `kelp host set-address` has written to the layout,
+ * but that the cluster may not have recorded yet (see address-change.ts).
  */
 import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
@@ -41,7 +44,7 @@ import { kelpProgram } from "./service.ts";
 const RETRY_MS = 1_000;
 const STATUS_INTERVAL_MS = 5_000;
 
-/** "copy" means that the original of this machine still runs. */
+/** "copy" means that this machine is a copy, whose original still runs at the old address. */
 type MoveOutcome = "recorded" | "waiting" | "copy";
 
 type StartupOptions = { readonly log: Log } & Pick<
@@ -65,12 +68,17 @@ export async function reportAddress(directory: string, getLayout: () => JoinedLa
   }
 }
 
-/** Resolves with a layout that has no pending move. */
+/**
+ * Waits until the host has its address, and completes any pending move. Resolves with a layout that
+ * has no pending move. If this machine turns out to be a copy, it shuts the host down instead, and
+ * never resolves.
+ */
 export async function settleAddress(options: StartupOptions): Promise<JoinedLayout> {
   const { directory, layout, keyring, supervisor, log } = options;
   const { move, ...settled } = layout;
   while (!(await isLocalAddress(layout.address))) await delay(RETRY_MS);
   if (move === undefined) return layout;
+  // There may be no quorum yet, so check peers against the saved revocation list.
   const { revocations } = await readSavedAddresses(directory, layout);
   keyring.revocations = () => revocations;
   if (move.isOffline) {
@@ -86,12 +94,14 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   const access = { machine: REAL_MACHINE, client, keyring };
   const warn = createWarner(log);
   for (;;) {
+    // An expected error leaves `outcome` undefined, and is retried like "waiting".
     const outcome = await recordMove(access, layout, move).catch(warn);
     if (outcome === "recorded") break;
     if (outcome === "copy") return await cancelMove(options, move);
     await delay(RETRY_MS);
   }
-  // Neither failure may keep the data offline. Health reports both, and the agent retries renewals.
+  // Only log failures of the next two steps, because they must not keep the data offline. Health
+  // checks report both, and the agent retries renewals.
   await moveFloatingAddresses(access, options, move.floating).catch(warn);
   for (const { name } of daemons.filter(({ layer }) => layer === LAYER.server)) {
     await openKeyring(credentialPath(directory, name))
@@ -101,7 +111,8 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
       .catch(warn);
   }
   if (!keyring.hasClusterKey && !externalTls) {
-    // This host's connect string also has the old addresses, which would delay every connection.
+    // Keep only the monitors that listen, if any do. The connect string also has the old addresses,
+    // which would delay every connection.
     const monitors = await selectListening(coordinator.split(","));
     settled.member = { ...layout.member, coordinator: monitors.join() || coordinator };
   }
@@ -110,7 +121,10 @@ export async function settleAddress(options: StartupOptions): Promise<JoinedLayo
   return settled;
 }
 
-/** Returns an error handler that logs an expected error unless it repeats the previous one. */
+/**
+ * Returns an error handler that logs an expected error, unless it repeats the previous one. It
+ * rethrows any other error.
+ */
 function createWarner(log: Log): (error: unknown) => void {
   let lastProblem = "";
   return (error) => {
@@ -120,7 +134,10 @@ function createWarner(log: Log): (error: unknown) => void {
   };
 }
 
-/** Stops the host. A copy that kept its pending move would take over as soon as the original restarts. */
+/**
+ * Restores the old addresses in the layout, and shuts the host down. Never resolves. A copy that
+ * kept its pending move would take over as soon as the original restarts.
+ */
 async function cancelMove(options: StartupOptions, move: PendingMove): Promise<never> {
   const layout = withoutMove(options.layout, move);
   await writeLayout(options.directory, layout);
@@ -129,7 +146,10 @@ async function cancelMove(options: StartupOptions, move: PendingMove): Promise<n
   return await new Promise(() => {});
 }
 
-/** Only the cluster key records a move (invariant N26). Any other host waits for the record. */
+/**
+ * Makes one attempt to write the move to the host records. That needs the cluster key
+ * (invariant N26), so any other host only checks whether its move has been recorded.
+ */
 export async function recordMove(
   access: ControllerAccess,
   { address, member }: JoinedLayout,
@@ -142,13 +162,14 @@ export async function recordMove(
     return isRecorded || !hasMoved ? "recorded" : "waiting";
   }
   const hosts = await readJoinedHosts(client);
-  // This host knows its own address best, even if another host has recorded a mistyped one.
+  // Always record this host's own address, even over a mistyped one that another host has recorded.
   const own = { name: member.name, from: requireOwnRecord(hosts, member).address, to: address };
   const others = move.hosts.filter(({ name }) => name !== own.name);
   const due = [own, ...others].filter(
     ({ name, from, to }) => from !== to && hosts.get(name)?.address === from,
   );
-  // The command may have run long ago, or while the network was down.
+  // Check the old addresses again: the command may have run long ago, or while the network was
+  // down.
   const occupied = await selectOccupied(keyring, due);
   if (occupied.includes(own)) return "copy";
   const vacated = due.filter((each) => !occupied.includes(each));
@@ -160,7 +181,10 @@ export async function recordMove(
   return record.address === address ? "recorded" : "waiting";
 }
 
-/** Replaces only addresses of a subnet that this host has left, so a late host undoes no change. */
+/**
+ * Replaces the endpoint's floating addresses, but only if the old first one is in none of this
+ * host's subnets. A host that completes its move late therefore undoes no later change.
+ */
 async function moveFloatingAddresses(
   { client, keyring, machine }: ControllerAccess,
   { directory, layout: { address: source } }: StartupOptions,
@@ -170,7 +194,8 @@ async function moveFloatingAddresses(
   if (first === undefined || !keyring.hasClusterKey) return;
   await updateEndpoint(client, async (old) => {
     if (old?.address === undefined || isInLocalSubnet(ipOf(old.address))) return old;
-    // The keeper checks that a list shares one subnet, but probes only its first address.
+    // Check the whole list, and then each further address alone. The keeper checks that a list
+    // shares one subnet, but probes only its first address.
     for (const address of [addresses.join(), ...extras]) {
       const check = { type: "check", address, source, candidates: [source] } as const;
       const problem = await requestKeeper(kelpProgram(), directory, check);
@@ -182,7 +207,10 @@ async function moveFloatingAddresses(
   });
 }
 
-/** Renews a certificate that lacks the address although its record has it. Returns whether it did. */
+/**
+ * Renews the session's certificate if it lacks `ip` although the credential's record has it.
+ * Returns true only if it was renewed and now covers `ip`.
+ */
 export async function renewForAddress(session: ControllerAccess, ip: string): Promise<boolean> {
   const { credential, isRotating } = session.keyring;
   if (!credential || isRotating || coversHost(credential.certificate, ip)) return false;

@@ -1,6 +1,10 @@
 /**
  * Adds a host to the cluster if its join token permits that. Every check precedes the first
  * write, and every later step is idempotent, so a join is refused cleanly or can be repeated.
+ *
+ * This is the cluster's side of a join, and runs in an agent with the cluster key. join-protocol.ts
+ * defines applicant, grant and rejoin. A token with a `hostId` is for a rejoin, which
+ * readmission.ts handles.
  */
 
 import { isExpected } from "../../admin/core/context.ts";
@@ -58,6 +62,10 @@ export const DEFAULT_TOKEN_LIFETIME_MS = 86_400_000;
 export type AdmissionContext = ControllerAccess &
   Pick<Grant, "cluster" | "coordinator" | "externalTls">;
 
+/**
+ * Serves a join request from the IP address `source`. An expected error yields "failed", which
+ * tells the host to repeat the request.
+ */
 export async function handleJoin(
   context: AdmissionContext,
   request: JoinRequest,
@@ -82,14 +90,20 @@ export async function handleJoin(
   }
 }
 
-/** A repeated join does not move the host, whichever token it presents (invariant N5). */
+/**
+ * Adds the host to `rack` in the CRUSH map, unless it is in the map already. A repeated join
+ * therefore does not move the host, whichever token it presents (invariant N5).
+ */
 async function placeHost(access: ControllerAccess, host: string, rack: string): Promise<void> {
   const { crush } = await readLatestMap(access.client);
   if (findIdByName(crush.itemNames, host) !== undefined) return;
   for (const step of planHost(crush, host, "rack", rack)) await executeCommand(access, host, step);
 }
 
-/** If this throws, the host gets no keys and must repeat its request (invariant A2). */
+/**
+ * Records the join in the audit log (invariant A2). If this throws, the host gets no keys and must
+ * repeat its request.
+ */
 async function auditJoin(access: ControllerAccess, { name, address, roles, token }: JoinRequest) {
   const text = `admitted host ${name} at ${address} with the roles ${roles.join(", ")}`;
   const author = `join token ${tokenIdOf(token)}`;
@@ -98,7 +112,10 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
   );
 }
 
-/** Returns the token's record, or a refusal if the token is not valid now. */
+/**
+ * Returns the token's record, or a refusal if the token is not valid now. It does not check that
+ * the token has uses left. `verb` completes the command `kelp host ...` in the refusal's advice.
+ */
 export async function findValidToken(
   { client, keyring }: CoordinatorAccess,
   secret: Uint8Array,
@@ -110,7 +127,8 @@ export async function findValidToken(
   if (token.expiresAtMs <= client.clock.wallMs()) {
     return refusal(`the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`);
   }
-  // A thief of the old key can forge tokens until the new key is the current one (invariant S9).
+  // A thief of the old key can forge tokens until the new key is the current one, so refuse all
+  // tokens until then. For the rest of the rotation, allow only rejoins (invariant S9).
   if (keyring.next || (keyring.previous && token.hostId === undefined))
     return refusal("the cluster key is being rotated; join afterwards");
   return token;
@@ -142,7 +160,11 @@ async function checkToken(
   return token;
 }
 
-/** Only the first host has no token. `hostId` names the existing host that the token is for. */
+/**
+ * Records the host and its OSDs, and issues its credentials. The caller must have checked that the
+ * token permits the request. `hostId` is set for a rejoin, and names the token's host. Without
+ * `token`, no token is spent: that is only for the first host, which admits itself.
+ */
 export async function admitHost(
   context: AdmissionContext,
   applicant: Applicant,
@@ -164,7 +186,10 @@ async function enrollHost(access: ControllerAccess, applicant: Applicant, token?
   return { host, osds };
 }
 
-/** Issues the credentials of the host's agent and servers. */
+/**
+ * Issues the credentials of the host's agent and servers, and returns the grant. A host with the
+ * monitor role gets the cluster key instead of an agent credential.
+ */
 export async function grantHost(
   context: AdmissionContext,
   name: string,
@@ -175,7 +200,7 @@ export async function grantHost(
   const credentials = new Map<"agent" | ServiceRole, string>();
   if (!hasKey) {
     const store = new CredentialStore(context);
-    // Only `reissue` gives a client's credential both generations.
+    // During a key rotation, use `reissue`: only it gives a client's credential both generations.
     const method = keyring.isRotating ? "reissue" : "issue";
     credentials.set("agent", await store[method](`agent.${name}`, "client", []));
   }
@@ -197,7 +222,10 @@ export async function grantHost(
   };
 }
 
-/** Returns the new or existing record of the applicant. */
+/**
+ * Creates the applicant's record and spends the token, in one transaction. A repeated join, which
+ * is recognized by the host's secret, gets the existing record and spends nothing.
+ */
 async function recordHost(
   access: ControllerAccess,
   applicant: Applicant,
@@ -208,11 +236,13 @@ async function recordHost(
   const secretHash = toHex(hashSecret(applicant.hostSecret));
   const fields = { address, roles, secretHash, stores: deriveStores(applicant), isLeaving: false };
   for (;;) {
-    // The totals are read first, so that their version also guards the checks and the token's uses.
+    // Read the totals first. Every join changes their version, so the transaction fails if another
+    // join has invalidated the checks below or used the token.
     const totals = await readHostTotals(client);
     const hosts = await readJoinedHosts(client);
     const earlier = [...hosts].find(([, host]) => host.secretHash === secretHash);
     if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
+    // `spendToken` only prepares the transaction. `createHost` commits it.
     const transaction = token ? await spendToken(access, token) : client.transaction();
     if (transaction === undefined) {
       const advice = `get a new one with kelp host add --roles ${roles.join()}`;
@@ -226,6 +256,7 @@ async function recordHost(
   }
 }
 
+/** Returns the existing record if the applicant repeats the same join, or else a refusal. */
 function checkRepeat(applicant: Applicant, name: string, host: HostRecord): HostRecord | Refusal {
   const isSame =
     name === applicant.name &&
@@ -248,7 +279,8 @@ async function findConflict({ client }: ControllerAccess, applicant: Applicant, 
     return `${address} belongs to host ${owner}; to take its place, use the token from kelp host replace ${owner}`;
   if (hosts.size >= MAX_JOINED_HOSTS) return `the limit of ${MAX_JOINED_HOSTS} hosts is reached`;
   const { crush, osds } = await readLatestMap(client);
-  // A secret that a rejoin has replaced still derives the UUIDs of that host's OSDs (invariant N14).
+  // A secret that a rejoin has replaced still derives the UUIDs of that host's OSDs. Refuse it, or
+  // the old machine would get their credentials under a new name (invariant N14).
   const stores = new Set(deriveStores(applicant));
   if ([...osds.values()].some(({ uuid }) => stores.has(uuid))) {
     return "this join was superseded by a rejoin; delete join.pending in the host's directory";

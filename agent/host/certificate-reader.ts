@@ -15,8 +15,12 @@ import { formatCommand, formatPrivateSocket, UNIT_DIRECTORY } from "./systemd.ts
 const SOCKET_UNIT = "kelp-certificate.socket";
 const SERVICE_UNIT = "kelp-certificate@.service";
 
-/** Replaces this host's reader with one for `paths`, or with none. It needs root and --systemd. */
+/**
+ * Removes this host's reader, and installs one for `paths` if they are given. Does nothing unless
+ * this is root on a host that uses --systemd.
+ */
 export async function updateCertificateReader(directory: string, paths?: CertificatePaths) {
+  // The owner of the host's directory is the service user.
   const { uid } = statSync(directory);
   const hasService = uid !== 0 && existsSync(join(UNIT_DIRECTORY, "kelp.service"));
   if (process.getuid?.() !== 0 || !hasService) return;
@@ -26,17 +30,22 @@ export async function updateCertificateReader(directory: string, paths?: Certifi
       rmSync(join(UNIT_DIRECTORY, name), { force: true });
   }
   if (paths === undefined) return;
+  // Install no reader if the service user could make a path lead to another of root's files.
   if (canRedirect(uid, paths.certFile) || canRedirect(uid, paths.keyFile)) return;
   for (const [name, text] of Object.entries(formatReaderUnits(paths)))
     await writeDurableFile(join(UNIT_DIRECTORY, name), text, { mode: WORLD_READABLE });
   runTool(["systemctl", "enable", "--now", SOCKET_UNIT]);
 }
 
+/** Whether every user can write the directory that contains `path`. */
 export function isInSharedDirectory(path: string): boolean {
   return (statSync(dirname(path)).mode & constants.S_IWOTH) !== 0;
 }
 
-/** Whether the user could replace a component of the absolute path with a symbolic link. */
+/**
+ * Whether the user could replace a component of the absolute path, or of a link's target, with a
+ * symbolic link. Any group-writable directory counts, whichever group it has.
+ */
 export function canRedirect(uid: number, path: string): boolean {
   if (path === "/") return false;
   const parent = dirname(path);
@@ -46,7 +55,8 @@ export function canRedirect(uid: number, path: string): boolean {
   if (canRedirect(uid, parent)) return true;
   if (!lstatSync(path).isSymbolicLink()) return false;
   const target = readlinkSync(path);
-  // join() would drop a link that precedes "..", and a trailing slash would hide a link from lstat.
+  // Do not use join(): it would drop a link that precedes "..". Empty components are removed,
+  // because a trailing slash would hide a link from lstat.
   const components = (isAbsolute(target) ? target : `${parent}/${target}`).split("/");
   return canRedirect(uid, `/${components.filter(Boolean).join("/")}`);
 }

@@ -1,4 +1,8 @@
-/** Copies a renewed certificate from this host's files to the endpoint record (invariant S12). */
+/**
+ * Copies a renewed certificate from this host's files to the endpoint record (invariant S12). The
+ * certificate is the operator's, for the cluster's public name. A tool such as certbot renews the
+ * files, and the endpoint record names the one host that has them.
+ */
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { connect } from "node:net";
@@ -29,7 +33,10 @@ interface RenewalContext extends EndpointAccess {
   readonly log: Log;
 }
 
-/** The socket of certificate-reader.ts. A reader of other files has another path. */
+/**
+ * Returns the socket of the reader for these files (see certificate-reader.ts). Its name depends on
+ * the paths, so that a reader of other files is never used by mistake.
+ */
 export function readerSocketOf({ certFile, keyFile }: CertificatePaths): string {
   const hash = createHash("sha256").update(`${certFile}\0${keyFile}`).digest("hex");
   return `/run/kelp-certificate-${hash.slice(0, 16)}.sock`;
@@ -44,7 +51,8 @@ export function createCertificateJob(context: RenewalContext): Job {
     } catch (error) {
       if (!isClusterError(error, "CONFIG_INVALID")) throw error;
       failures += 1;
-      // A single failure may be a renewal that has replaced only one of the two files so far.
+      // Raise the alert only from the second failure on. The first may be a renewal that has
+      // replaced only one of the two files so far.
       if (failures === 1) throw error;
       const detail = `${context.host} cannot renew the certificate: ${error.message}`;
       alerts.raise("ENDPOINT_CERTIFICATE", detail);
@@ -69,6 +77,7 @@ export async function publishRenewal({ client, keyring, machine, host, log }: Re
   });
 }
 
+/** Reads the files directly or, if that fails, through root's reader. */
 async function readFiles(paths: CertificatePaths): Promise<ServerCertificate> {
   try {
     return { cert: await readPem(paths.certFile), key: await readPem(paths.keyFile) };
@@ -77,6 +86,8 @@ async function readFiles(paths: CertificatePaths): Promise<ServerCertificate> {
     if (!existsSync(path)) throw error;
     const socket = connect({ path, signal: AbortSignal.timeout(READER_TIMEOUT_MS) });
     const both = await text(socket.on("error", () => {})).catch(() => "");
+    // The reader sends both files as one text. The parser picks the PEM blocks of each kind from
+    // it.
     if (both !== "") return { cert: both, key: both };
     throw configError(`cannot read ${paths.certFile}; see journalctl -u 'kelp-certificate@*'`);
   }

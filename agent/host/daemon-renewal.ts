@@ -1,6 +1,7 @@
 /**
- * Renews the credentials of a host's daemons where they cannot. An expired credential cannot connect,
- * and a server that runs as another user can renew only its temporary copy.
+ * Renews the credentials that a host's daemons cannot renew themselves. A daemon whose credential
+ * has expired cannot connect. A server (gateway, block or NFS) that runs as another user can renew
+ * only its temporary copy, so the agent renews the original file.
  */
 import { messageOf } from "../../cluster/base/error.ts";
 import { renewIfDue, renewIfExpired } from "../../cluster/coordination/credential-renewal.ts";
@@ -16,6 +17,10 @@ interface RenewalOptions extends DaemonAgentOptions {
   readonly restartDaemon: (name: string) => Promise<unknown>;
 }
 
+/**
+ * Renews each credential that needs it. A daemon is restarted if its certificate had expired or
+ * lacked the host's address. Tries all daemons before it throws for those that failed.
+ */
 export async function renewDaemons(client: ZooKeeperClient, options: RenewalOptions) {
   const problems: string[] = [];
   for (const { name } of listDaemons(options.layout, options.directory)) {

@@ -1,4 +1,7 @@
-/** A host's checks of a disk that already holds an OSD. They change nothing. */
+/**
+ * A host's checks before it adopts a disk, that is, runs the OSD that the disk already holds. The
+ * disk may come from another host. The checks change nothing.
+ */
 
 import { readFile, realpath, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -18,7 +21,11 @@ import type { Layout } from "../layout/layout.ts";
 import { checkOsdDisks, listPaths, type OsdDisks } from "./disk-replacement.ts";
 import { hasUnit, USER } from "./systemd.ts";
 
-/** Returns the mount point of the store's metadata disk, if it has one. Throws if that is absent. */
+/**
+ * Returns the mount point of the store's metadata disk, or undefined if the store keeps its
+ * metadata on `disk`. `suggested` is a mount point to try before the one that the store has
+ * recorded. Throws if the metadata disk is at neither.
+ */
 export async function findMetadataDisk(disk: string, uuid: string, suggested?: string) {
   const store = storeDirectory(disk);
   const moved = suggested && metadataPathOf(suggested, uuid);
@@ -33,7 +40,10 @@ export async function findMetadataDisk(disk: string, uuid: string, suggested?: s
   throw refusalError(`the OSD on ${disk} cannot run without its metadata disk`, hint);
 }
 
-/** Returns undefined unless the disk holds an OSD that has been started before. */
+/**
+ * Describes the OSD on a disk. `problem` is set if this host cannot adopt it. Returns undefined
+ * unless the disk holds an OSD that has been started before.
+ */
 export async function identifyDisk(
   directory: string,
   layout: Layout,
@@ -50,7 +60,10 @@ export async function identifyDisk(
   return { cluster, uuid, path: await realpath(disks.disk), problem };
 }
 
-/** Returns "" if the file is unreadable, but throws if a change of its owner would help. */
+/**
+ * Returns the disk's identity file, or "" if it is missing or unreadable. Throws with advice to run
+ * chown if access is denied and the disk belongs to another user than root or this one.
+ */
 async function readIdentityText(directory: string, disks: OsdDisks): Promise<string> {
   try {
     return await readFile(join(disks.disk, IDENTITY_FILE), "utf8");
@@ -63,8 +76,9 @@ async function readIdentityText(directory: string, disks: OsdDisks): Promise<str
 }
 
 /**
- * Throws unless this host can run the OSD. `displaced` has the OSD's earlier entry, and the entry of
- * any OSD that used to be at its mount point.
+ * Throws unless this host can run the OSD. Returns the disks' real paths, and the layout entries
+ * that the caller must remove first (`displaced`): the OSD's earlier entry, and that of any OSD
+ * that used to be at its mount point.
  */
 export async function checkAdoption(
   directory: string,
@@ -91,7 +105,11 @@ export async function checkAdoption(
   return { disks, displaced };
 }
 
-/** User IDs differ between hosts, and the disk helper hands over only empty disks (invariant N11). */
+/**
+ * Throws, with a chown command, unless the disk's files belong to this process's user or the
+ * process is root. User IDs differ between hosts, and the disk helper changes the owner only of
+ * empty disks (invariant N11).
+ */
 async function requireOwnership(directory: string, { disk, metadataDisk }: OsdDisks) {
   const uid = process.getuid?.();
   const owner = await stat(storeDirectory(disk)).catch(() => stat(disk));

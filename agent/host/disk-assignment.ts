@@ -1,4 +1,9 @@
-/** Decides which OSD runs on each disk of a rejoining host (invariants N14 and O14). */
+/**
+ * Decides which OSD runs on each disk of a rejoining host (invariants N14 and O14).
+ *
+ * A disk that holds one of the host's OSDs keeps it. Empty disks replace the host's absent OSDs,
+ * those that are on none of its disks. Any further empty disks become new OSDs.
+ */
 import { previewDisk, requireSoundPeers } from "../../admin/cluster/replace-osd.ts";
 import type { OperationContext } from "../../admin/core/context.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -18,7 +23,11 @@ interface Assignment {
   readonly store: EmptyDisk | undefined;
 }
 
-/** Changes nothing. Errors name disks by UUID, for which the host substitutes their paths. */
+/**
+ * Returns one assignment per disk, in the applicant's order, or throws a refusal. `owned` has the
+ * host's OSDs. Changes nothing in the cluster. Errors name disks by UUID, for which the host
+ * substitutes their paths.
+ */
 export async function assignDisks(
   context: OperationContext,
   map: OsdMap,
@@ -26,6 +35,7 @@ export async function assignDisks(
   applicant: Applicant,
 ) {
   const disks = matchStores(map, owned, applicant);
+  // These are the same objects as in `disks`, so setting `osd` below changes the result.
   const empty = disks.filter(({ store }) => store);
   if (empty.length === 0) return disks;
   await requireNoRotation(context.session, "add an empty disk");
@@ -40,7 +50,7 @@ export async function assignDisks(
   for (const [index, osd] of absent.entries()) {
     const disk = empty[index];
     if (disk?.store === undefined) break;
-    // Without a store, the controller only checks that the OSD may be replaced.
+    // Without a `store`, this command changes nothing. It throws if the OSD may not be replaced.
     await context.execute({ type: "osdReplace", osd });
     await requireSoundPeers(context, map, osd);
     await previewDisk(context, map, { osd, disk: disk.uuid, bytes: disk.store.bytes, force });
@@ -49,6 +59,7 @@ export async function assignDisks(
   return disks;
 }
 
+/** Looks up each disk's UUID in the map. Throws if the host may not use one of the disks. */
 function matchStores(map: OsdMap, owned: OsdMap["osds"], applicant: Applicant): Assignment[] {
   const { stores = [], hostSecret, replacement } = applicant;
   const derived = deriveStores({ hostSecret, disks: MAX_DISKS_PER_JOIN });
@@ -60,6 +71,7 @@ function matchStores(map: OsdMap, owned: OsdMap["osds"], applicant: Applicant): 
     const store = replacement?.emptyDisks.find((each) => each.uuid === uuid);
     const osd = findOsdByUuid(map, uuid);
     if (osd === undefined) {
+      // A new store's UUID must derive from the host's secret, so that the host cannot choose it.
       if (store && derived.includes(uuid)) return { uuid, osd, store };
       throw refuse("holds an OSD that was removed, destroyed or replaced");
     }
@@ -68,7 +80,8 @@ function matchStores(map: OsdMap, owned: OsdMap["osds"], applicant: Applicant): 
         `holds osd.${osd} of another host`,
         "Omit it, and use kelp disk add afterwards.",
       );
-    // Only an interrupted rejoin leaves an OSD whose disk is still empty (invariant O28).
+    // An empty disk may have a known UUID only if an interrupted rejoin has registered it. That
+    // store has never booted, so its `born` is 0 (invariant O28).
     if (store && owned.get(osd)?.born !== 0) throw refuse(`lacks the data of osd.${osd}`);
     return { uuid, osd, store: undefined };
   });

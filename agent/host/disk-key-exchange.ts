@@ -1,6 +1,10 @@
 /**
- * The request that precedes a join with devices. It checks the token before anything is formatted,
- * says whether to encrypt, and lets a reinstalled host open its disks without the cluster key.
+ * The request that precedes a join with block devices. It checks the token before anything is
+ * formatted, says whether to encrypt, and lets a reinstalled host open its disks without the
+ * cluster key.
+ *
+ * A seal holds the public values from which a disk's key is derived. Its recipient is the public
+ * key of one generation of the cluster key.
  */
 import { type DiskSeal, listRecipients, recoverDiskKeys } from "../../cluster/auth/disk-keys.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
@@ -20,7 +24,10 @@ import {
   isRefusal,
 } from "./join-protocol.ts";
 
-/** A key is derived with the name of the token's host, so it opens no other host's disk (invariant N31). */
+/**
+ * The cluster's side. It does not spend the token. Keys are derived with the name of the token's
+ * host, never with a name from the request, so they open no other host's disk (invariant N31).
+ */
 export async function handleDiskKeys(
   access: ControllerAccess,
   request: DiskKeyRequest,
@@ -36,6 +43,7 @@ export async function handleDiskKeys(
   let seals: DiskSeal[] = [];
   if (host !== undefined && !isSpent) {
     seals = request.seals.map(({ generation, ephemeral }) => ({
+      // An unknown generation matches no cluster key, so its disk key is undefined.
       recipient: recipients[generation] ?? "",
       ephemeral: toHex(ephemeral),
       host,
@@ -45,6 +53,7 @@ export async function handleDiskKeys(
   return { type: "diskKeys", encrypts: await encryptsDisks(client), isSpent, recipients, keys };
 }
 
+/** The host's side. With no seals, it only checks the token and fetches the settings. */
 export async function requestDiskKeys(token: JoinToken, seals: DiskKeyRequest["seals"]) {
   const request = frameMessage(diskKeyRequest, { token: token.secret, seals });
   const result = await exchangeMessages(token, request);

@@ -1,6 +1,9 @@
 /**
  * Keeps a host's encrypted disks sealed to its current cluster key. systemd runs `resealDisks` as root
  * whenever a disk is mounted, or the agent's key file or the layout changes (invariant N31).
+ *
+ * A disk's key is derived from a public key of the cluster (the recipient) and a host's name. The
+ * disk is then "sealed to" both. Resealing replaces the disk's key after either has changed.
  */
 import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
@@ -34,6 +37,7 @@ import {
 import { kelpProgram } from "./service.ts";
 import { formatCommand } from "./systemd.ts";
 
+/** Installs the units that run `resealDisks`, and starts one run, if a disk is encrypted. */
 export async function installResealUnits(directory: string, host: string) {
   if (!hasEncryptedDisks()) return;
   const watched = [
@@ -66,6 +70,7 @@ WantedBy=paths.target
   runTool(["systemctl", "restart", "--no-block", `${RESEAL_UNIT}.service`]);
 }
 
+/** What the disks should be sealed to: the last of `recipients`, and `host`. */
 interface SealGoal {
   /** The cluster's public keys, oldest first. */
   readonly recipients: readonly string[];
@@ -77,7 +82,8 @@ interface SealGoal {
 async function readSealGoal(directory: string): Promise<SealGoal | undefined> {
   const layout = readJoinedLayout(directory);
   if (layout === undefined) return undefined;
-  // The owner may not have saved the new key until the old one is retired.
+  // During a rotation, keep to the old cluster key: the operator may not have saved the new one
+  // until the old one is retired.
   const recipients = listRecipients((await openAgentKeyring(directory, layout)).oldest);
   return { recipients, host: layout.member.name, inUse: listDisks(layout) };
 }
@@ -93,7 +99,7 @@ export async function resealDisks(directory: string): Promise<void> {
       problems.push(messageOf(error));
     }
   }
-  // systemd ignores changes while this service runs.
+  // systemd ignores changes to the watched files while this service runs, so check for them here.
   if (!isDeepStrictEqual(goal, await readSealGoal(directory))) return await resealDisks(directory);
   if (problems.length > 0) throw new OperationError("FAILED", problems.join("\n"));
 }
@@ -102,16 +108,22 @@ async function resealDisk(path: string, goal: SealGoal): Promise<void> {
   const { recipients, inUse } = goal;
   const disk = findManagedDisk(path);
   if (disk?.sealedTo === undefined || !existsSync(deviceLinkOf(disk.uuid))) return;
-  // A disk from another host keeps that host's name until the cluster has adopted it.
+  // A disk from another host keeps that host's name until the cluster has adopted it. Undefined
+  // tells `reseal` to keep the name.
   const host = inUse.includes(path) ? goal.host : undefined;
-  // After a forged key file, the real one must be able to take the disk back.
+  // `reseal` refuses a disk whose current recipient is not in its list. A forged key file may have
+  // had the disk sealed to a foreign key, and the real file must be able to take it back. So accept
+  // the current recipient whenever the key file includes the disk's original one.
   const origin = disk.origin ?? disk.sealedTo.recipient;
   const known = recipients.includes(origin) ? [disk.sealedTo.recipient, ...recipients] : recipients;
   const sealedTo = await openLuks(disk.uuid).reseal(known, host);
   await saveRecord({ ...disk, origin, sealedTo });
 }
 
-/** The agent's report for `kelp doctor`. It needs no root, and reads no data disk. */
+/**
+ * Lists, for `kelp doctor`, the disks that are unused, unencrypted, or sealed to an outdated key or
+ * host name. It needs no root, and reads no data disk.
+ */
 export async function listExposures(layout: JoinedLayout, keyring: Keyring) {
   const recipient = listRecipients(keyring.newest).at(-1);
   const inUse = listDisks(layout);

@@ -13,8 +13,11 @@ import { findEntry, type Layout } from "../layout/layout.ts";
 const PROBE_TIMEOUT_MS = 5_000;
 
 /**
- * Returns the corrected layout, or the same one. Only mount points that respond and hold none of
- * their own OSDs are searched. An OSD whose disk is absent gets the mount point that becomes free.
+ * Returns the corrected layout, or the same object if nothing has moved. It saves nothing, and
+ * throws if a mount point stops responding.
+ *
+ * Only mount points that respond and hold none of their own OSDs are searched. Mount points are
+ * swapped, so an OSD whose disk is absent gets the one that becomes free.
  */
 export async function relocateOsds<L extends Layout>(
   layout: L,
@@ -34,7 +37,7 @@ export async function relocateOsds<L extends Layout>(
     const uuid = osds.get(osd)?.uuid;
     if (!uuid) continue;
     const copies = await findCopies(stores, uuid, role);
-    // The agent cannot tell which copy is current.
+    // Leave an OSD alone if it is found twice: the agent cannot tell which copy is current.
     if (copies.length > 1) continue;
     const [found] = copies;
     const expected = findMountPoint(result, `osd.${osd}`, role);
@@ -44,6 +47,10 @@ export async function relocateOsds<L extends Layout>(
   return result;
 }
 
+/**
+ * Whether an OSD that is not up finds no disk, or another store, at its mount point. A disk that
+ * hangs or has failed does not count, so that it is never searched.
+ */
 function isMisplaced({ osd, state, uuid }: DiskReport, osds: OsdMap["osds"]): boolean {
   const info = osds.get(osd);
   if (info?.up) return false;
@@ -58,7 +65,11 @@ function findMountPoint(layout: Layout, name: string, role: DiskReport["role"]) 
   return entry?.metadata && dirname(entry.metadata);
 }
 
-/** `stores` has the UUID on each mount point that holds a data disk. */
+/**
+ * Returns the mount points that hold the data or the metadata of the store `uuid`. `stores` maps
+ * each mount point to search to the UUID of its store, or to undefined if it is no data disk of
+ * this cluster. Only the latter are searched for metadata.
+ */
 async function findCopies(stores: Map<string, unknown>, uuid: string, role: DiskReport["role"]) {
   const mounts = [];
   for (const [mount, store] of stores) {

@@ -35,7 +35,10 @@ export async function checkOsdDisks(
   return { disk, metadataDisk: await checkDisk(requested.metadataDisk, context) };
 }
 
-/** `current` describes the disks that the OSD has now. */
+/**
+ * Throws unless the requested disks can replace the OSD's, and describes the new data disk.
+ * `current` describes the disks that the OSD has now.
+ */
 export async function checkReplacement(
   directory: string,
   layout: Layout,
@@ -44,6 +47,7 @@ export async function checkReplacement(
 ): Promise<Extract<AgentMessage, { type: "newDisk" }>> {
   for (const path of listPaths(request)) {
     const old = current.find((each) => each.path === path);
+    // A working disk that the OSD already uses, such as its metadata disk, needs no mount check.
     if (old !== undefined && isWorking(old)) continue;
     if (old !== undefined && old.state !== "unmounted")
       throw usageError(`cannot use disk ${path} (${old.state}); mount a new disk there first`);
@@ -69,7 +73,11 @@ export async function checkMounts({ disk, metadataDisk }: OsdDisks, inUse: reado
   }
 }
 
-/** The mount point of an unmounted disk looks like an empty disk (invariant O14). */
+/**
+ * Throws unless `disk` is the mount point of a file system that is not on the system disk. The
+ * mount point of an unmounted disk would otherwise look like an empty disk (invariant O14).
+ * `command` is used only in the error message.
+ */
 export async function requireOwnFileSystem(disk: string, command = "disk replace"): Promise<void> {
   const path = await realpath(disk).catch(() => disk);
   const mount = await findMount(path);

@@ -14,9 +14,13 @@ export interface MonitorChange {
 }
 
 /**
- * Decides the next membership change. Two voters tolerate no failure and have twice the chance of
- * one, so a single monitor stays alone until two more can join together. `running` names the hosts
- * whose agent is up. Members added by hand are left alone. Racks without a monitor are preferred.
+ * Decides the next membership change. `members` has the IDs of the current monitors, which equal
+ * their hosts' IDs, and `running` names the hosts whose agent is up.
+ *
+ * Two voters tolerate no failure, and are twice as likely to have one as a single voter. A single
+ * monitor therefore stays alone until two more can join together. A monitor leaves only if its host
+ * is being removed or was replaced, so members that were added by hand are left alone. Racks
+ * without a monitor are preferred.
  */
 export function planMonitors(
   hosts: Hosts,
@@ -60,7 +64,10 @@ function rankCandidates(
   return [...preferred, ...others];
 }
 
-/** The details of TOO_FEW_HOSTS. A single server is complete with one monitor. */
+/**
+ * Returns the details of the alert TOO_FEW_HOSTS, or none if there are enough monitors. A cluster
+ * of one host needs only one monitor.
+ */
 export function describeShortfall(hosts: Hosts, monitors: number): string[] {
   if (hosts.size <= 1 || monitors >= MONITOR_COUNT) return [];
   const eligible = [...hosts.values()].filter(({ roles }) => roles.includes("monitor"));

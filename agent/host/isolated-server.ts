@@ -32,13 +32,17 @@ const MAX_UNSENT_LOG_BYTES = 1 << 20;
 interface RunnerRequest {
   /** Contents by absolute path. */
   readonly files?: Readonly<Record<string, string>>;
+  /** Starts the server with these arguments. Only the first request has them. */
   readonly args?: readonly string[];
   readonly signal?: NodeJS.Signals;
 }
 
 export const runnerSocketOf = (role: string): string => `/run/kelp-${role}.sock`;
 
-/** The supervisor's side. A compromised server controls its runner, so responses are untrusted. */
+/**
+ * The supervisor's side: starts the server through a runner. A compromised server controls its
+ * runner, so responses are untrusted.
+ */
 export function launchIsolated(
   directory: string,
   { name, args }: Daemon,
@@ -80,6 +84,10 @@ export function launchIsolated(
   };
 }
 
+/**
+ * Returns the files to copy to the server, by path. The server can read all of them, so add no
+ * secret of another daemon. Reading stops at the first file that is unusable.
+ */
 function readServerFiles(directory: string, name: string): Record<string, string> {
   const files: Record<string, string> = {};
   const add = (path: string, source = path): string => {
@@ -91,6 +99,8 @@ function readServerFiles(directory: string, name: string): Record<string, string
     for (const pathOf of [layoutPath, caPath, credentialPath]) add(pathOf(directory, name));
     if (kindOf(name) !== "gateway") return files;
     const keystone = JSON.parse(add(keystonePath(directory)));
+    // The password file may be anywhere. Put its copy into the host's directory, which the runner
+    // can write, and make the copy of the Keystone settings point there.
     const passwordFile = resolve(directory, "keystone.password");
     add(passwordFile, resolve(directory, keystone.passwordFile));
     files[keystonePath(directory)] = JSON.stringify({ ...keystone, passwordFile });
@@ -107,6 +117,7 @@ export async function runIsolated(program: readonly [string, ...string[]]): Prom
     if (process.stdout.writableLength < MAX_UNSENT_LOG_BYTES) respond("log")(text);
   };
   const events = { onReady: respond("ready"), onLog, onExit: respond("exit") };
+  // Exit only after the pending output has been flushed.
   const exit = () => process.stdout.write("", () => process.exit());
   const { KELP_CAPABILITY_ON_DEMAND } = process.env;
   let server: DaemonProcess | undefined;
@@ -116,6 +127,8 @@ export async function runIsolated(program: readonly [string, ...string[]]): Prom
       await createDirectory(dirname(path));
       await writeDurableFile(path, text);
     }
+    // The gateway's unit may hold the capability to bind low ports only in case the endpoint uses
+    // port 443. Drop it unless this server is to listen there (invariant N8).
     const mustDrop = KELP_CAPABILITY_ON_DEMAND === "true" && !args?.includes("--https-port");
     const command = mustDrop
       ? (["setpriv", "--ambient-caps=-net_bind_service", ...program] as const)
@@ -123,5 +136,6 @@ export async function runIsolated(program: readonly [string, ...string[]]): Prom
     if (args) server = spawnDaemon([...command, ...args], "pipe", events).on("close", exit);
     if (signal) server?.kill(signal);
   }
+  // The supervisor has disconnected, so nothing controls the server any more.
   server?.kill("SIGKILL");
 }

@@ -20,7 +20,7 @@ import {
 const CONNECT_TIMEOUT_MS = 5_000;
 const RESPONSE_TIMEOUT_MS = 120_000;
 
-/** Returns the local address from which the cluster is reached. Sends nothing. */
+/** Returns the local address from which the cluster is reached. Sends no request. */
 export async function findOwnAddress(token: JoinToken, preferred?: string): Promise<string> {
   const socket = await connectToCluster(token, preferred);
   const { localAddress = "" } = socket;
@@ -28,7 +28,10 @@ export async function findOwnAddress(token: JoinToken, preferred?: string): Prom
   return localAddress;
 }
 
-/** Throws OperationError only if the request was not sent. */
+/**
+ * Throws OperationError only if the request was not sent. A lost response yields "failed", because
+ * the cluster may have acted on the request.
+ */
 export async function requestJoin(token: JoinToken, applicant: Applicant): Promise<JoinResult> {
   const request = frameMessage(joinRequest, { token: token.secret, ...applicant });
   const result = await exchangeMessages(token, request, applicant.address);
@@ -36,6 +39,10 @@ export async function requestJoin(token: JoinToken, applicant: Applicant): Promi
   return { type: "failed", message: "the cluster did not respond" };
 }
 
+/**
+ * Sends one request to a verified server. Returns undefined if the response is missing or
+ * malformed. Throws if no server could be verified, in which case nothing was sent.
+ */
 export async function exchangeMessages(token: JoinToken, request: Buffer, localAddress?: string) {
   const socket = await connectToCluster(token, localAddress);
   socket.setTimeout(RESPONSE_TIMEOUT_MS, () => socket.destroy());
@@ -45,6 +52,7 @@ export async function exchangeMessages(token: JoinToken, request: Buffer, localA
   return response?.result;
 }
 
+/** Connects to the first of the token's servers that passes `checkServer`. Throws if none does. */
 async function connectToCluster(token: JoinToken, localAddress?: string): Promise<TLSSocket> {
   const problems: string[] = [];
   for (const host of token.servers) {
@@ -65,15 +73,21 @@ async function connectToCluster(token: JoinToken, localAddress?: string): Promis
   throw errorWithHint("TIMEOUT", problem, hint);
 }
 
+/**
+ * Returns undefined if the server holds the key of the token's cluster, or else the reason to
+ * reject it. This is the only check of its certificate: host name and expiry are not verified.
+ */
 function checkServer(socket: TLSSocket, { authority }: JoinToken): string | undefined {
-  // Parsing the certificate's DER again would find any PEM certificate that is embedded in it.
+  // Use the certificate object from the handshake. Do not parse its DER again: the parser would
+  // prefer a PEM certificate that an attacker has embedded in it.
   const certificate = socket.getPeerX509Certificate();
   const wrongAuthority = "its CA is not the one that the token pins";
   if (certificate?.issuerCertificate === undefined) return wrongAuthority;
   const { publicKey } = certificate.issuerCertificate;
   if (keyIdOf(publicKey) !== toHex(authority)) return wrongAuthority;
   if (!certificate.verify(publicKey)) return wrongAuthority;
-  // Every OSD and gateway has a certificate from this CA too.
+  // The CA's signature is not enough, because every OSD and gateway has a certificate from this CA
+  // too. Only a holder of the cluster key has a self-issued one.
   if (readPrincipal(certificate)?.isSelfIssued !== true) return "it does not hold the cluster key";
   return undefined;
 }

@@ -1,6 +1,11 @@
 /**
  * The messages between `kelp join` and an agent that holds the cluster key.
  * Over TLS, each side sends one message, preceded by its length in four bytes.
+ *
+ * The applicant is the joining host's description of itself, and the grant is what it receives once
+ * it is admitted. In a rejoin, a machine takes the identity of an existing host, for example after
+ * a reinstall. A store is the data of one OSD, and is identified by a UUID. A seal holds the public
+ * values from which the key of an encrypted disk is derived.
  */
 import { createHash } from "node:crypto";
 import type { Socket } from "node:net";
@@ -52,6 +57,7 @@ const applicant = {
   name: checked(str, (text) => (isHostName(text) ? text : undefined)),
   address,
   roles: hostRoles,
+  /** The number of disks of a new host. A rejoining host sends 0, and lists `stores` instead. */
   disks: checked(u32, (count) => (count <= MAX_DISKS_PER_JOIN ? count : undefined)),
   /** Chosen by the joining host, which must present it again to repeat the join. */
   hostSecret: secret,
@@ -64,6 +70,7 @@ const emptyDisk = record({
   deviceClass: optional(oneOf("hdd", "ssd")),
 });
 export type EmptyDisk = TypeOf<typeof emptyDisk>;
+/** Present if a rejoin brings empty disks, or is only a check. */
 const replacement = record({
   /** The `stores` that do not exist yet. Their UUIDs come from `deriveStores`. */
   emptyDisks: list(emptyDisk, { max: MAX_DISKS_PER_JOIN }),
@@ -72,6 +79,7 @@ const replacement = record({
   /** Only asks whether the host, whose daemons still run, could stop and rejoin. */
   isCheck: bool,
 });
+/** A request without `replacement` is encoded in the older version. */
 export const joinRequest = extended(
   versioned(3, record({ token: secret, ...applicant })),
   record({ token: secret, ...applicant, replacement: optional(replacement) }),
@@ -80,7 +88,11 @@ export const joinRequest = extended(
 export type JoinRequest = TypeOf<typeof joinRequest>;
 export type Applicant = Omit<JoinRequest, "token">;
 
-/** See disk-key-exchange.ts. Its first byte is no version of `joinRequest`, which tells the two requests apart. */
+/**
+ * See disk-key-exchange.ts. The server tells the two requests apart by their first byte, the
+ * version, so `joinRequest` must never reach version 64. `generation` is an index into the
+ * response's `recipients`.
+ */
 export const diskKeyRequest = versioned(
   64,
   record({
@@ -91,9 +103,13 @@ export const diskKeyRequest = versioned(
 export type DiskKeyRequest = TypeOf<typeof diskKeyRequest>;
 
 const diskKeys = record({
+  /** Whether the cluster encrypts new disks. */
   encrypts: bool,
+  /** Whether the token has no uses left. */
   isSpent: bool,
+  /** The cluster's public keys for disk encryption, oldest first. */
   recipients: list(str, { max: MAX_KEY_GENERATIONS }),
+  /** The key for each seal, or undefined if it is unknown. Empty if the token recovers no keys. */
   keys: list(optional(bytes), { max: MAX_SEALS }),
 });
 
@@ -102,8 +118,9 @@ const grant = record({
   id: u32,
   coordinator: str,
   externalTls: optional(str),
-  /** The contents of ca.pem and of the key file. Each has two generations during a key rotation. */
+  /** The contents of ca.pem. Like the key file, it has two generations during a key rotation. */
   authority: str,
+  /** The contents of the key file, for a host with the monitor role. */
   clusterKey: optional(str),
   s3Url: optional(str),
   /** The credential files of the host's agent and servers, as far as its roles need them. */
@@ -150,6 +167,7 @@ export function isRefusal(value: object): value is Refusal {
 export function deriveStores({ hostSecret, disks }: Pick<Applicant, "hostSecret" | "disks">) {
   return Array.from({ length: disks }, (_, index) => {
     const digest = createHash("sha256").update(hashSecret(hostSecret)).update(`${index}`).digest();
+    // Format the first 16 bytes as a UUID.
     return toHex(digest).replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, "$1-$2-$3-$4-$5");
   });
 }
@@ -167,6 +185,10 @@ export async function readMessage<T>(socket: Socket, codec: Codec<T>, maxSize: n
   return body && tryDecode(codec, body);
 }
 
+/**
+ * Resolves with the bytes after the length, or with undefined if the length exceeds `maxSize`.
+ * Rejects with CONNECTION_LOST if the socket closes first. It suits only one message per socket.
+ */
 export function readFrame(socket: Socket, maxSize: number) {
   return new Promise<Uint8Array | undefined>((resolve, reject) => {
     let received = Buffer.alloc(0);

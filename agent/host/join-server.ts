@@ -31,6 +31,7 @@ const MAX_CONNECTIONS = 256;
 const CLIENT_TIMEOUT_MS = 10_000;
 /** Each address may open this many connections per window. A join takes two. */
 export const MAX_CONNECTIONS_PER_WINDOW = 20;
+/** Bounds the memory for the counts. At this many addresses, a new window starts early. */
 const MAX_ADDRESSES_PER_WINDOW = 1_024;
 const WINDOW_MS = 10_000;
 
@@ -49,7 +50,7 @@ export class JoinServer {
   readonly #counts = new Map<string, number>();
   readonly #contexts = new WeakMap<OwnCertificate, SecureContext>();
   #windowEndMs = 0;
-  /** Includes requests whose client has disconnected. */
+  /** A connection stays here until its request is done, even if the client has disconnected. */
   readonly #connections = new ConnectionTable<Socket>({
     capacity: MAX_CONNECTIONS,
     close: (socket) => socket.destroy(),
@@ -97,7 +98,7 @@ export class JoinServer {
       });
   }
 
-  /** Returns the number of the address's connections in the current window, including this one. */
+  /** Counts a new connection, and returns the address's total in the current window. */
   #countConnection(source: string): number {
     if (performance.now() >= this.#windowEndMs || this.#counts.size >= MAX_ADDRESSES_PER_WINDOW) {
       this.#counts.clear();
@@ -134,7 +135,10 @@ export class JoinServer {
     return { type: "refused", message: "malformed request; use the cluster's version of Kelp" };
   }
 
-  /** The chain includes the CA's certificate, which the client compares with its token. */
+  /**
+   * Returns the TLS context for the agent's current certificate. The chain includes the CA's
+   * certificate, which the client compares with its token.
+   */
   async #context(): Promise<SecureContext> {
     const own = await this.#options.keyring.certificate();
     const context =

@@ -4,6 +4,9 @@
  *
  * A host rejoins a running cluster with a token. If no monitor is left, the first host instead
  * readmits itself to the recovered tree and becomes its only monitor.
+ *
+ * The tree is the monitors' znode tree. setup.ts describes the marker file and the steps that a
+ * rejoin shares with a join. readmission.ts is the cluster's side.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -79,13 +82,19 @@ import {
 } from "./setup.ts";
 import { mustUseSystemd } from "./systemd.ts";
 
+/**
+ * Runs `kelp join` with a token for an existing host. If the host's daemons are running, it stops
+ * them, after the cluster has confirmed that the rejoin can succeed.
+ */
 export async function rejoinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const host = assertDefined(token.host, "the token's host");
   const { directory } = options;
+  // The receipt holds the ID of the token with which this host last rejoined.
   const receipt = join(directory, "rejoin.token-id");
   const tokenId = tokenIdOf(token.secret);
   const current = existsSync(markerPath(directory)) ? undefined : readJoinedLayout(directory);
-  // An earlier run has spent the token, and may have been interrupted before it started the daemons.
+  // An earlier run has finished with this token, and may have been interrupted before it started
+  // the daemons. Do not rejoin again: the token is spent.
   if (current && existsSync(receipt) && `${readConfinedFile(receipt)}` === tokenId)
     return await requireSameHost(current, options);
   const address = options.address ?? (await chooseAddress(token, host.address));
@@ -101,14 +110,16 @@ export async function rejoinHost(token: JoinToken, options: SetupOptions): Promi
     return await completeSetup(plan, async (undo) => {
       options.notify(`rejoining as ${host.name} at ${address}`);
       const grant = await requestGrant(token, plan, undo);
-      // The store may belong to an ensemble that a recovery has replaced. The agent starts an empty
-      // monitor, which does not vote until it has caught up (invariant M1).
+      // Set the monitor's store aside: it may belong to an ensemble that a recovery has replaced.
+      // The agent starts an empty monitor, which does not vote until it has caught up
+      // (invariant M1).
       await setStoreAside(join(directory, `mon.${found.previous?.member.id ?? grant.id}`));
       await writeDurableFile(receipt, tokenId);
       return grant;
     });
   } catch (error) {
-    // Without a marker, the old credentials are still valid.
+    // Without a marker, the cluster is unchanged and the old credentials are still valid, so
+    // restart the daemons that were stopped above.
     if (found.isRunning && !existsSync(found.marker))
       runTool([...kelpProgram(), "agent", "--detach", "--dir", directory]);
     throw error;
@@ -121,8 +132,9 @@ async function chooseAddress(token: JoinToken, recorded: string): Promise<string
   return await findOwnAddress(token);
 }
 
-/** Asks the cluster whether the host, whose daemons still run, could stop and rejoin. */
+/** Throws unless the cluster confirms that the running host could stop and rejoin. */
 async function requireMayStop(token: JoinToken, applicant: Applicant, { disks }: HostState) {
+  // `isCheck` must come last: it overrides the applicant's, so that the request changes nothing.
   const replacement = { emptyDisks: [], force: false, ...applicant.replacement, isCheck: true };
   const result = await requestJoin(token, { ...applicant, replacement });
   if (result.type === "refused" || result.type === "failed")
@@ -131,7 +143,10 @@ async function requireMayStop(token: JoinToken, applicant: Applicant, { disks }:
 
 const markerPath = (directory: string): string => join(directory, "join.pending");
 
-/** `kelp down` gives up root, so it runs in another process. systemd also holds the dashboard's port. */
+/**
+ * Under systemd, stops kelp.socket as well as the service, which frees the dashboard's port.
+ * Otherwise runs `kelp down` in another process, because that command gives up root.
+ */
 function stopDaemons(directory: string): void {
   if (mustUseSystemd(directory)) runTool(["systemctl", "stop", "kelp.*"]);
   else runTool([...kelpProgram(), "down", "--yes", "--dir", directory]);
@@ -143,8 +158,10 @@ export interface RecoveryOptions extends SetupOptions {
   rebuild(edit: TreeEdit): Promise<Pick<RecoveredCluster, "file">>;
 }
 
+/** Disaster recovery: rebuilds the tree, and makes this host the cluster's only monitor. */
 export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayout> {
   const { directory, keyring } = options;
+  // `force` only skips the mount check of empty disks, which are refused below in any case.
   const found = await inspectHost({ ...options, force: true });
   if (found.isRunning)
     throw refusalError("this host's daemons are running", "Stop them with kelp down first.");
@@ -172,7 +189,10 @@ export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayou
   });
 }
 
-/** The setup overwrites the host's key file, which may be the only copy of a newer key. */
+/**
+ * Throws if the host's key file has a generation that `keyring` lacks. The setup overwrites that
+ * file, which may be the only copy of a newer key. A missing or unreadable file passes.
+ */
 async function requireCurrentKey(directory: string, keyring: Keyring): Promise<void> {
   const own = await readKeyring(keyPath(directory)).catch(() => keyring);
   const known = keyring.generations.map(generationIdOf);
@@ -181,7 +201,11 @@ async function requireCurrentKey(directory: string, keyring: Keyring): Promise<v
   throw refusalError(`${keyPath(directory)} holds another key`, hint);
 }
 
-/** Identifies the host by its first disk. The operator has the key, so any host may be the first. */
+/**
+ * Readmits this host in the recovered tree, which is still only in memory. The first disk
+ * identifies the host. It gains the monitor role, because an operator with the cluster key may
+ * recover on any host.
+ */
 async function readmitSelf(access: ControllerAccess, found: HostState, options: RecoveryOptions) {
   const { client } = access;
   const { uuid, disk } = assertDefined(found.disks[0], "a disk");
@@ -199,6 +223,7 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
   const applicant = await describeApplicant({ cluster, name, address }, roles, found, options);
   const plan = await planRejoin(applicant, found, options);
   await requireStoppedMonitors(await readJoinedHosts(client), options.force);
+  // Record any new address first. `readmitHost` then sees no change of address, and keeps the ID.
   await commitMoves(access, [{ name, from: host.address, to: address }], { isOffline: true });
   const context = { ...access, cluster, coordinator: addressOf(plan.draft, `mon.${host.id}`) };
   const admitted = await readmitHost(context, applicant, { hostId: host.id });
@@ -207,7 +232,11 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
   return { plan, grant: { ...(await grantHost(context, name, admitted)), serverLines } };
 }
 
-/** Surviving monitors could keep a quorum of their own, which would split the cluster. */
+/**
+ * Throws if a monitor accepts connections on a recorded host. Surviving monitors could keep a
+ * quorum of their own, which would split the cluster. `force` accepts hosts that are unreachable,
+ * but not a monitor that is running.
+ */
 export async function requireStoppedMonitors(hosts: Hosts, force = false): Promise<void> {
   const candidates = [...hosts].filter(([, { roles }]) => roles.includes("monitor"));
   const outcomes = await probePorts(
@@ -254,7 +283,7 @@ async function inspectHost(options: SetupOptions) {
   const found: (Awaited<ReturnType<typeof inspectDisk>> & SetupPlan["disks"][number])[] = [];
   for (const path of paths) {
     const others = found.map(({ disk }) => disk);
-    // The owner of host.json has chosen the paths in it.
+    // Paths from host.json were chosen by its owner, so access them as that user (invariant N18).
     const layoutOwner = given ? undefined : findHostOwner(directory);
     const owner = layoutOwner ?? findDiskOwner(path);
     const disk = await asUser(owner, () => inspectDisk(resolve(path), others, derived, options));
@@ -271,7 +300,10 @@ async function inspectHost(options: SetupOptions) {
   return { previous, marker, hostSecret, isResumed: savedSecret !== undefined, isRunning, disks };
 }
 
-/** A disk counts as empty if an interrupted run has only written one of the `derived` UUIDs to it. */
+/**
+ * Checks a disk. `empty` is set if it holds no OSD. That includes a disk to which an interrupted
+ * run has only written one of the `derived` UUIDs.
+ */
 async function inspectDisk(
   path: string,
   others: string[],
@@ -299,6 +331,7 @@ async function inspectDisk(
   return { cluster, uuid, disk, metadataDisk, empty };
 }
 
+/** Returns the rejoin request. Throws if the directory, a disk or an option contradicts it. */
 async function describeApplicant(
   { cluster, name, address }: HostIdentity,
   offered: readonly HostRole[],
@@ -319,6 +352,7 @@ async function describeApplicant(
   const stores = disks.map(({ uuid }) => uuid);
   const emptyDisks = disks.flatMap(({ uuid, empty }) => (empty ? { uuid, ...empty } : []));
   const replacement = emptyDisks.length > 0 ? { emptyDisks, force, isCheck: false } : undefined;
+  // `disks` counts only the disks of a new host. A rejoin lists its disks in `stores`.
   return { name, address, roles, disks: 0, hostSecret, stores, replacement };
 }
 
@@ -329,6 +363,7 @@ async function planRejoin(
 ): Promise<SetupPlan> {
   const { directory, notify } = options;
   const fresh = await draftLayout(applicant, options, previous);
+  // Keep the servers' previous entries, with their listen addresses, unless the host has moved.
   const kept = previous?.address === applicant.address ? previous : fresh;
   const daemons = fresh.daemons.map((each) => findEntry(kept, each.name) ?? each);
   return { directory, notify, marker, applicant, disks, draft: { ...fresh, daemons }, isResumed };

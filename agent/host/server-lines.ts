@@ -1,4 +1,7 @@
-/** Makes the monitors' server lines follow the addresses in the host records. */
+/**
+ * Makes the monitors' server lines follow the addresses in the host records. A server line is a
+ * monitor's entry in the ZooKeeper configuration, `server.ID=...`, where ID is its host's ID.
+ */
 
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import type { HostRecord } from "../../cluster/coordination/host-store.ts";
@@ -7,7 +10,10 @@ import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { parseServerLine } from "../../monitor/config/ensemble-config.ts";
 import { serverLineOf } from "../layout/daemons.ts";
 
-/** Returns the server lines with the hosts' addresses. `moved` has the lines that changed. */
+/**
+ * Returns the server lines with the hosts' addresses. `moved` has the lines that changed. If
+ * `hosts` has an ID twice, the first entry counts.
+ */
 export function relocateServers(
   config: Uint8Array,
   hosts: readonly Pick<HostRecord, "id" | "address">[],
@@ -26,10 +32,11 @@ export function relocateServers(
 }
 
 /**
- * Returns whether a line was stored.
+ * Tries to store all lines in one change, and then each line alone. Stops at the first success, and
+ * returns whether there was one. Some lines may therefore remain for a later call.
  *
- * The leader accepts a line only if its monitor listens there (invariant M10). Swapped addresses must
- * change together, but a monitor that is down must not hold up the others.
+ * The leader accepts a line only if its monitor listens there (invariant M10). Swapped addresses
+ * must change together, but a monitor that is down must not hold up the others.
  */
 export async function storeServerLines(
   client: ZooKeeperClient,

@@ -37,7 +37,10 @@ interface Reply {
   readonly result?: unknown;
 }
 
-/** Symbolic links are not resolved, so that a daemon restarts with the build that is installed. */
+/**
+ * Returns the paths of Node and of Kelp's script. Symbolic links are not resolved, so that a daemon
+ * restarts with the build that is installed at that time.
+ */
 export function kelpProgram(): readonly [string, string] {
   return [isAbsolute(process.argv0) ? process.argv0 : process.execPath, process.argv[1] ?? ""];
 }
@@ -52,7 +55,10 @@ export function createSupervisor(
   return new Supervisor({ ...options, program: kelpProgram(), logDirectory, clock: realClock });
 }
 
-/** Resolves once the agent has been spawned. The process then runs until it receives a signal. */
+/**
+ * Resolves once the agent has been spawned. The process then runs until it receives a signal. With
+ * `isolatesServers`, each server runs as its own user (see isolated-server.ts).
+ */
 export async function runService(directory: string, isolatesServers = false): Promise<void> {
   const hasLock = await lockDirectory(directory);
   if (!hasLock) {
@@ -72,7 +78,8 @@ export async function runService(directory: string, isolatesServers = false): Pr
       case "shutdown":
         return process.kill(process.pid, "SIGTERM");
       default:
-        // A newer agent may call a method that this build lacks, which must not stop the daemons.
+        // A newer agent may call a method that this build lacks. Reply with undefined, because an
+        // exception would stop the daemons.
         return await supervisor[call.method]?.(call.name);
     }
   };
@@ -88,6 +95,7 @@ export async function runService(directory: string, isolatesServers = false): Pr
     notify,
     onSpawn,
     dashboardFd: LISTEN_PID === `${process.pid}` ? SYSTEMD_SOCKET_FD : undefined,
+    // Undefined lets the supervisor spawn the daemon as its own child.
     launch: (daemon, events) =>
       isolatesServers && daemon.layer === LAYER.server
         ? launchIsolated(directory, daemon, events)

@@ -4,6 +4,13 @@
  *
  * Until host.json exists, the host's secret is kept in a marker file. A second run finds it there,
  * and is granted the same host and OSDs again.
+ *
+ * The applicant is the host's request to be admitted. The grant is the cluster's response: the
+ * host's ID, keys and OSDs (see join-protocol.ts). The layout is the contents of host.json. The
+ * host's secret is a random value that identifies this machine's attempt to join.
+ *
+ * These commands may run as root. `asUser` then accesses a path with the rights of its owner, so
+ * that root does not follow another user's links (invariant N18).
  */
 import { randomBytes, randomUUID, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -103,6 +110,7 @@ const MONITOR_WAIT_MS = 60_000;
 
 const FIRST_HOST_ID = 1;
 const MARKERS = ["bootstrap.pending", "join.pending"] as const;
+/** A setting that every new cluster starts with. */
 const HISTORY = { who: "global", name: "default-history", text: "7d" } as const;
 
 export interface SetupOptions {
@@ -128,6 +136,7 @@ export interface FirstHostOptions extends SetupOptions {
   /** A key that the owner has already saved. By default, a new one is created. */
   readonly clusterKey?: Uint8Array | undefined;
   readonly erasure?: ErasureProfile | undefined;
+  /** The connect string of an external ZooKeeper. By default, Kelp runs its own monitors. */
   readonly coordinator?: string | undefined;
   /** "off", or the path of the external coordinator's CA certificate. */
   readonly coordinatorTls?: string | undefined;
@@ -138,14 +147,17 @@ export interface FirstHostOptions extends SetupOptions {
 }
 
 export interface SetupPlan extends Pick<SetupOptions, "directory" | "notify"> {
+  /** The path of the marker file. */
   readonly marker: string;
   readonly applicant: Applicant;
   readonly disks: readonly (OsdDisks & { readonly owner: PathOwner | undefined })[];
   /** The layout without membership, monitor and OSDs. */
   readonly draft: Layout;
+  /** True if an interrupted run has left a marker. The cluster may then know the host already. */
   readonly isResumed: boolean;
 }
 
+/** Runs `kelp join`. On a host that has already joined, only checks that the options match. */
 export async function joinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const { directory } = options;
   const existing = readJoinedLayout(directory);
@@ -165,6 +177,11 @@ export async function joinHost(token: JoinToken, options: SetupOptions): Promise
   });
 }
 
+/**
+ * Sends the join request, and throws unless it is granted. Calls `undo` only if the request was not
+ * sent or was refused. After any other failure the marker must stay, because the cluster may have
+ * recorded the host.
+ */
 export async function requestGrant(
   token: JoinToken,
   plan: SetupPlan,
@@ -184,7 +201,8 @@ export function toJoinError(
   plan: Pick<SetupPlan, "applicant" | "disks">,
 ): Error {
   let reason = sanitize(result.message);
-  // The cluster knows a rejoining host's disks only by their UUIDs.
+  // The cluster knows a rejoining host's disks only by their UUIDs, so substitute their paths. The
+  // replacer is a function, so that "$" in a path has no special meaning.
   for (const [index, uuid] of (plan.applicant.stores ?? []).entries())
     reason = reason.replace(uuid, () => plan.disks[index]?.disk ?? uuid);
   if (result.type === "refused") return new OperationError("REJECTED", `cannot join: ${reason}`);
@@ -192,6 +210,7 @@ export function toJoinError(
   return errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
 }
 
+/** Runs `kelp bootstrap`. If that has already finished, only checks that the options match. */
 export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLayout> {
   const { directory, address } = options;
   const existing = readJoinedLayout(directory);
@@ -219,6 +238,7 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
     ? await readKeyring(keyPath(directory), tls)
     : new Keyring(options.clusterKey ?? randomBytes(CLUSTER_KEY_SIZE), tls);
   await keyring.certificate(); // Loads the X.509 library before any connection can time out.
+  // With a key file, this run resumes an earlier one, which may have created the cluster itself.
   if (externalTls && !hasKey) {
     await options.withSession({ coordinator, keyring }, (client) =>
       requireUnused(client, coordinator),
@@ -231,6 +251,10 @@ export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLa
   });
 }
 
+/**
+ * Validates the options for an external ZooKeeper. Returns "off" or its CAs as PEM, or undefined if
+ * the cluster runs its own monitors.
+ */
 async function readExternalTls({ coordinator, coordinatorTls }: FirstHostOptions) {
   if ((coordinator === undefined) !== (coordinatorTls === undefined)) {
     throw usageError("--coordinator and --coordinator-tls must be given together");
@@ -249,6 +273,11 @@ async function requireUnused(client: ZooKeeperClient, coordinator: string): Prom
   throw errorWithHint("REJECTED", `a cluster already exists at ${coordinator}`, hint);
 }
 
+/**
+ * Creates the cluster and admits this host, with a monitor or controller that runs only during this
+ * call. A monitor starts first, because it stores the cluster. With an external ZooKeeper, the
+ * controller starts once the cluster has been created there.
+ */
 async function admitFirstHost(
   { directory, applicant }: SetupPlan,
   layout: JoinedLayout,
@@ -280,6 +309,7 @@ async function admitFirstHost(
       });
       await ensurePath(client, HOSTS_PATH);
       if (externalTls !== undefined) await start();
+      // Read the ID back: after an interrupted run, the stored one differs from `layout.cluster`.
       const { id: cluster } = assertDefined(await readCluster(client), "the new cluster");
       const context = { machine: REAL_MACHINE, client, keyring, cluster, coordinator, externalTls };
       const result = await admitHost(context, applicant);
@@ -338,7 +368,11 @@ async function planSetup(
   return { directory, notify, marker, applicant, disks, draft, isResumed: saved !== undefined };
 }
 
-/** Checks the disks that are directories, and returns their real paths. Devices are skipped. */
+/**
+ * Checks the disks that are directories, and returns their real paths. Devices are skipped, so the
+ * result matches `options.disk` by position only once they have been replaced by their mount
+ * points.
+ */
 async function checkNewDisks(
   applicant: Applicant,
   options: SetupOptions,
@@ -367,6 +401,7 @@ async function checkNewDisks(
   return disks.map((disk, index) => ({ disk, metadataDisk, owner: owners[index] }));
 }
 
+/** Returns the offered roles without those that --no-nbd and --no-nfs decline. */
 export function acceptRoles(offered: readonly HostRole[], options: SetupOptions): HostRole[] {
   const declined = listDeclinedRoles(options);
   return offered.filter((role) => !declined.includes(role));
@@ -376,7 +411,10 @@ function listDeclinedRoles(options: SetupOptions): HostRole[] {
   return (["nbd", "nfs"] as const).filter((role) => options[role] === false);
 }
 
-/** Throws if a port is in use. A rejoining host keeps the ports of its `previous` layout. */
+/**
+ * Returns a layout with only the host's servers and ports. Throws if a port is in use. A rejoining
+ * host keeps the ports of its `previous` layout.
+ */
 export async function draftLayout(
   { name, address, roles }: Applicant,
   options: Pick<FirstHostOptions, "port" | "coordinator">,
@@ -395,9 +433,10 @@ export async function draftLayout(
     daemons,
     ports,
   };
-  const leader = options.coordinator === undefined ? "mon.1" : "controller.1";
+  // The host has no ID yet. This name serves only to look up the ports of that kind of daemon.
+  const sampleName = options.coordinator === undefined ? "mon.1" : "controller.1";
   const listeners = ["agent", ...daemons.flatMap((each) => listListeners(draft, each.name))];
-  if (roles.includes("monitor")) listeners.unshift("join", ...listListeners(draft, leader));
+  if (roles.includes("monitor")) listeners.unshift("join", ...listListeners(draft, sampleName));
   await requireFreePorts(
     { ...draft, ports: { ...ports, join: JOIN_PORT } },
     listeners,
@@ -414,7 +453,11 @@ function adviseOnPort(listener: string): string {
   return "";
 }
 
-/** Returns the secret of an interrupted run. Throws if the directory has another cluster's files. */
+/**
+ * Returns the secret of an interrupted run, or undefined for an unused directory. Throws if the
+ * directory has a host's files but no valid marker. Call it only if the setup is unfinished,
+ * because it does not look for host.json.
+ */
 export async function readMarker(
   directory: string,
   marker: string,
@@ -443,8 +486,11 @@ export function withMembership(
 }
 
 /**
- * Runs `admit` with the directory locked and the marker written, and saves its grant. `undo`
- * restores the directory, for use when the cluster is known to be unchanged.
+ * Locks the directory, writes the marker, and runs `admit`. Then saves the granted keys,
+ * initializes the disks, writes host.json and deletes the marker.
+ *
+ * `admit` may call `undo` if it knows that the cluster is unchanged, and must then throw. `undo`
+ * deletes the marker, and the directory if this run created it.
  */
 export async function completeSetup(
   plan: SetupPlan,
@@ -458,6 +504,7 @@ export async function completeSetup(
   const hasLock = await lockDirectory(directory, lock.signal);
   if (!hasLock) throw usageError(`another kelp command is using ${directory}`);
   const undo = async (): Promise<void> => {
+    // Keep the marker of an earlier run, which may have changed the cluster.
     if (isResumed) return;
     await rm(marker);
     lock.abort(); // The lock's socket is in the directory.
@@ -532,7 +579,10 @@ async function matchesLayout(options: SetupOptions, layout: JoinedLayout): Promi
   return paths.every((path) => daemons.some(({ disk }) => disk === path));
 }
 
-/** Waits for the host's OSDs and servers. Only a daemon's own credential may read its registration. */
+/**
+ * Waits until the host's OSDs are up and its servers are registered. It opens one session per
+ * daemon, because only a daemon's own credential may read its registration.
+ */
 export async function waitForDaemons(
   directory: string,
   layout: JoinedLayout,

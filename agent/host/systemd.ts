@@ -1,4 +1,13 @@
-/** `--systemd`: runs a host's daemons as a sandboxed service, and each server under its own user. */
+/**
+ * `--systemd`: writes and installs the units that run a host's daemons in sandboxes.
+ *
+ * kelp.service ("the service") runs the agent, the monitor and the OSDs as the user kelp. Each
+ * server (gateway, block or NFS), the keeper of the floating address and the disk helper has its
+ * own socket-activated unit. Servers and the keeper also have their own users.
+ *
+ * Root installs the units, but the user kelp can write the layout (host.json). Treat the layout as
+ * untrusted input (invariant N18).
+ */
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
 import { constants, existsSync, readFileSync } from "node:fs";
 import { lstat, open, readdir, realpath } from "node:fs/promises";
@@ -34,7 +43,10 @@ export const USER = "kelp";
 const serverNameOf = (role: ServiceRole): string => `kelp-${role}`;
 const SERVER_USERS = SERVICE_ROLES.map(serverNameOf);
 const DISK_HELPER = "kelp-disk";
-/** The service's sandbox makes these read-only. Disks elsewhere can come and go while it runs. */
+/**
+ * The service's sandbox makes these directories read-only, so a disk below them must be listed in
+ * ReadWritePaths. Disks elsewhere can come and go while the service runs.
+ */
 const PROTECTED_PATH = /^\/(?:usr|boot|efi|etc|home|root)\//;
 /** The sandbox replaces these with private directories, which systemd deletes when it stops. */
 const PRIVATE_PATH = /^\/(?:tmp|var\/tmp|dev)(?:\/|$)/;
@@ -44,14 +56,21 @@ const FIRST_UNPRIVILEGED_PORT = 1_024;
 
 const canManageUnits = () => process.getuid?.() === 0 && existsSync("/run/systemd/system");
 
+/** Whether kelp.service is installed, and runs the host in `directory`. */
 export const hasUnit = (directory: string) => readInstalledUnit()?.directory === directory;
 
-/** If true, daemons that this process started itself would run as root, outside their sandbox. */
+/**
+ * Whether this process must start the daemons through systemd. If it started them itself, they
+ * would run as root, outside their sandbox.
+ */
 export function mustUseSystemd(directory: string): boolean {
   return canManageUnits() && hasUnit(directory);
 }
 
-/** A package with its own Node uses systemd, unless the unit belongs to another directory. */
+/**
+ * Whether --systemd is implied. It is for root, if the installed unit belongs to `directory`, or if
+ * there is no unit and Kelp runs from a package with its own Node.
+ */
 export function usesSystemdByDefault(directory: string): boolean {
   const bundledNode = fileURLToPath(locateInstalledFile("libexec/node"));
   if (readInstalledUnit() !== undefined) return mustUseSystemd(directory);
@@ -61,15 +80,17 @@ export function usesSystemdByDefault(directory: string): boolean {
 function readInstalledUnit(): { text: string; directory: string } | undefined {
   const path = join(UNIT_DIRECTORY, UNIT);
   const text = existsSync(path) ? readFileSync(path, "utf8") : "";
+  // The unit names its host directory in the path of host.json. See `formatUnit`.
   const layout = /^ConditionPathExists=(.+)$/m.exec(text)?.[1]?.replaceAll("%%", "%");
   return layout === undefined ? undefined : { text, directory: dirname(layout) };
 }
 
-/** Updates the units after an upgrade, if they run this installation. Restarts nothing. */
+/** Rewrites the units after an upgrade, if they run this installation. Restarts nothing. */
 export async function refreshUnits(): Promise<void> {
   const unit = readInstalledUnit();
   if (!unit?.text.includes(`\nExecStart=${formatCommand(kelpProgram())} `)) return;
-  // The service can write host.json, so an unattended upgrade must not derive privileges from it.
+  // Use the copy of the layout that root stored in the unit. The service can write host.json, so an
+  // unattended upgrade must not derive privileges from that file.
   const parsed = parseLayout(unit.text.split(LAYOUT_COMMENT)[1] ?? "");
   if (parsed.type !== "valid")
     throw usageError(`cannot use the layout in ${UNIT}: ${parsed.reason}`);
@@ -90,6 +111,7 @@ export function requireSystemd(): void {
     throw usageError("systemd is not running on this host; omit --systemd");
   }
   const program = kelpProgram();
+  // The user kelp may not exist yet, so test the program as the user nobody.
   const failure = tryRun([...program, "--version"], { uid: NOBODY, gid: NOBODY, cwd: "/" });
   if (failure === undefined) return;
   const hint = "Install Node and Kelp where all users can read them, such as in /opt.";
@@ -114,7 +136,10 @@ function resolveExisting(path: string): Promise<string> {
   return realpath(path).catch(() => resolveExisting(dirname(path)));
 }
 
-/** Installs or updates the units, and starts the service unless it is running. */
+/**
+ * Installs or updates the units. Unless the service is running, also gives the host's directory and
+ * disks to the user kelp, and starts the service.
+ */
 export async function installUnit(directory: string, layout: Layout): Promise<void> {
   await requirePersistent([directory, ...listDisks(layout)]);
   const isActive = isServiceActive();
@@ -154,8 +179,11 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
 }
 
 /**
- * The service can write host.json, so root must not give it a directory only because it is listed.
- * Each path leads through the descriptor that was checked, so no symbolic link can redirect it.
+ * Yields a path for each disk in the layout that really holds an OSD's data or metadata. The
+ * service can write host.json, so root must not give it a directory only because it is listed.
+ *
+ * Each path leads through the descriptor that was checked, so no symbolic link can redirect it. It
+ * is valid only until the next iteration.
  */
 export async function* openOsdDisks(layout: Layout): AsyncGenerator<string> {
   for (const disk of listDisks(layout)) {
@@ -178,11 +206,13 @@ async function holdsOsd(path: string): Promise<boolean> {
   if (!names.includes(marker)) return false;
   const directory = await lstat(path);
   if ((directory.mode & constants.S_IWOTH) === 0) return true;
-  // The service could have planted the marker in a directory such as /dev/shm.
+  // In a world-writable directory such as /dev/shm, the service could have planted the marker.
+  // Accept it only if it belongs to root or to the directory's owner.
   const { uid } = await lstat(join(path, marker));
   return uid === 0 || uid === directory.uid;
 }
 
+/** Returns the text of kelp.service. `readInstalledUnit` and `refreshUnits` parse parts of it. */
 export function formatUnit(
   program: readonly string[],
   directory: string,
@@ -225,9 +255,11 @@ WantedBy=multi-user.target
 }
 
 /**
- * systemd holds the dashboard's port for as long as the service or any server runs, so that a server
- * cannot take it (invariant N8). Any host with the cluster key may get a monitor later, and a
- * floating address, which the wildcard covers.
+ * Returns the socket unit of the dashboard's port. systemd holds that port for as long as the
+ * service or any server runs, so that a server cannot take it (invariant N8).
+ *
+ * Every host with the cluster key gets the unit, because it may get a monitor later. The socket
+ * binds the wildcard address, which also covers a floating address.
  */
 export function formatDashboardUnits(layout: Layout): [name: string, text: string][] {
   const { member } = layout;
@@ -297,9 +329,11 @@ export function formatServerUnits(
   const ownPorts = Object.entries(ports)
     .filter(([listener]) => kindOf(listener) === role)
     .map(([, port]) => port);
-  // The gateway's runner withholds the capability unless the endpoint uses port 443. The server
-  // could start the runner's inspector with SIGUSR1, so it must not learn the inspector's URL.
+  // A gateway may need port 443 later, so its unit always has the capability to bind low ports. If
+  // none of its own ports needs that, the runner withholds it until the endpoint uses port 443.
   const isOnDemand = role === "gateway" && capabilityForPorts(ownPorts) === "";
+  // The server could start the runner's inspector with SIGUSR1, and take over the runner. This
+  // option keeps the inspector from publishing its URL over HTTP.
   const program = kelpProgram().toSpliced(1, 0, "--inspect-publish-uid=stderr");
   const service = `# Generated by kelp --systemd. Make changes with systemctl edit ${name}@.service.
 [Unit]
@@ -330,7 +364,7 @@ ${formatSandbox(capabilityForPorts(isOnDemand ? [HTTPS_PORT] : ownPorts))}
   ];
 }
 
-/** Returns the units of ../disks/helper.ts. */
+/** Returns the units of ../disks/helper.ts, which runs as root with only a few capabilities. */
 function formatDiskHelperUnits(): [name: string, text: string][] {
   // smartctl needs CAP_SYS_RAWIO for SATA and SAS, and CAP_SYS_ADMIN for NVMe.
   const sandbox = formatSandbox("CAP_CHOWN CAP_SYS_RAWIO CAP_SYS_ADMIN", {
@@ -408,6 +442,10 @@ const SANDBOX = {
   SystemCallErrorNumber: "EPERM",
 };
 
+/**
+ * Returns the sandbox's lines for a unit. `capabilities` is a space-separated list, or "" for none.
+ * `exceptions` overrides both SANDBOX and the ambient capabilities.
+ */
 function formatSandbox(capabilities: string, exceptions: Partial<typeof SANDBOX> = {}): string {
   const granted = { CapabilityBoundingSet: capabilities, AmbientCapabilities: capabilities };
   const settings = Object.entries({ ...SANDBOX, ...granted, ...exceptions });
@@ -421,6 +459,7 @@ function capabilityForPorts(ports: readonly number[]): string {
 }
 
 export function formatCommand(words: readonly string[]): string {
+  // systemd reads "$$" as a literal "$". In a replacement string, "$$$$" produces "$$".
   return words.map((word) => quote(word).replaceAll("$", "$$$$")).join(" ");
 }
 
@@ -432,7 +471,7 @@ function quote(word: string): string {
   return /^[\w%./-]+$/.test(escaped) ? escaped : `"${escaped.replaceAll(/["\\]/g, "\\$&")}"`;
 }
 
-/** Returns the reason that the command failed, or undefined. */
+/** Runs the command. Returns undefined if it succeeds, or else the reason for the failure. */
 function tryRun([file = "", ...args]: readonly string[], options: SpawnSyncOptions = {}) {
   const { status, stderr, error } = spawnSync(file, args, options);
   return status === 0 ? undefined : (error?.message ?? `${stderr}`.trim());

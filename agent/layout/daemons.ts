@@ -1,4 +1,11 @@
-/** The kinds of daemon that an agent runs, and how a layout becomes their command lines. */
+/**
+ * The kinds of daemon that an agent runs, and how a layout (see layout.ts) becomes their command
+ * lines.
+ *
+ * A listener is one port of a daemon. The main listener has the daemon's name, such as "mon.1", and
+ * the others add a key, as in "mon.1 peers". `layout.member` is set on a joined host, and undefined
+ * for `kelp up`.
+ */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
@@ -46,7 +53,7 @@ export type CommandOptions = Readonly<Record<string, string | number | boolean |
 interface KindDefinition {
   readonly command: readonly string[];
   readonly layer: number;
-  /** Default ports. The listener `main` has the daemon's name, and others are like "mon.1 peers". */
+  /** Default ports, by listener key. The key of the main listener is `main`. */
   readonly ports: Readonly<Record<string, number>>;
   /**
    * The role of the daemon's credential. The daemon registers under the same name once it is ready.
@@ -93,15 +100,18 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
     memoryBytes: MIN_OSD_MEMORY,
     options: ({ name, host, disk, metadata }, layout, directory) => ({
       ...commonOptions(name, layout, directory),
+      // Only a layout that assigns this port passes the option.
       "heartbeat-listen":
         `${name} heartbeat` in layout.ports && addressOf(layout, `${name} heartbeat`),
       osd: idOf(name),
       host,
       dir: disk ?? join(directory, name),
       "metadata-dir": metadata && dirname(metadata),
-      // The OSDs of `kelp up` share one disk, and their classes are free for experiments.
+      // Give the OSDs of `kelp up` no device class: they share one disk, and users can assign
+      // classes to experiment.
       class: disk === undefined && "none",
-      // A disk is initialized when it is added, so an empty one is not mounted.
+      // Refuse to start on an empty disk. A disk is initialized when it is added, so an empty
+      // directory means that it is not mounted.
       existing: disk !== undefined,
       memory: layout.memory && osdMemory(layout.memory, layout),
     }),
@@ -118,6 +128,7 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
       admin: !layout.tls && addressOf(layout, `${name} admin`),
       "floating-address": layout.member?.hasClusterKey,
       "https-port": existsSync(httpsPortPath(directory)),
+      // The option is omitted unless the file exists.
       "keystone-config": [keystonePath(directory)].find(existsSync),
       "access-log-file": join(directory, "log", `${layout.member ? "gateway" : name}.access.log`),
     }),
@@ -158,7 +169,8 @@ function commonOptions(name: string, layout: Layout, directory: string): Command
   const httpAddress = layout.member ? layout.address : ipOf(layout, `${name} http`);
   return {
     listen: formatAddress(listenIpOf(layout, name), portOf(layout, name)),
-    // Any free port will do, because daemons advertise it for Prometheus service discovery.
+    // The port is 0 unless the kind or the layout has one. Any free port will do, because daemons
+    // advertise it for Prometheus service discovery.
     http: formatAddress(httpAddress, portOf(layout, `${name} http`)),
     coordinator: connectStringOf(layout),
     "key-file": hasCredential ? credentialPath(directory, name) : keyPath(directory),
@@ -205,6 +217,9 @@ function parseListener(listener: string): { name: string; key: string } {
   return { name, key };
 }
 
+/**
+ * Returns the port in the layout, or else the default port, or else 0, which means any free port.
+ */
 export function portOf({ ports }: Pick<Layout, "ports">, listener: string): number {
   const { name, key } = parseListener(listener);
   const configured = ports[listener];
@@ -213,7 +228,10 @@ export function portOf({ ports }: Pick<Layout, "ports">, listener: string): numb
   return definitionOf(name).ports[key] ?? 0;
 }
 
-/** `layout.listen` applies only to listeners that authenticate their clients (invariant N16). */
+/**
+ * Returns the IP address that the listener binds. `layout.listen` applies only to listeners that
+ * authenticate their clients (invariant N16).
+ */
 function listenIpOf(layout: Layout, listener: string): string {
   const { name, key } = parseListener(listener);
   const ownAddress = findEntry(layout, name)?.address;
@@ -237,7 +255,7 @@ export function urlOf(layout: Layout, listener: string): string {
   return `${layout.tls ? "https" : "http"}://${addressOf(layout, listener)}`;
 }
 
-/** Without TLS, NBD has no authentication, so a server beyond loopback always uses it. */
+/** NBD has no authentication without TLS, so a server that is not on loopback always uses TLS. */
 function usesNbdTls(layout: Layout, name: string): boolean {
   return layout.tls || ipOf(layout, name) !== LOOPBACK;
 }
@@ -257,6 +275,7 @@ export function connectStringOf(layout: Layout): string {
   return layout.member?.coordinator ?? monitors.join(",");
 }
 
+/** Returns a monitor's `server.ID=` line for zoo.cfg. */
 export function serverLineOf(name: string, address: string, ports: Layout["ports"] = {}): string {
   const peerPort = portOf({ ports }, `${name} peers`);
   // ZooKeeper's syntax requires an election port, but Kelp does not use it.
@@ -265,7 +284,7 @@ export function serverLineOf(name: string, address: string, ports: Layout["ports
   return `server.${idOf(name)}=${peers}:participant;${client}`;
 }
 
-/** Each monitor also runs an embedded controller. */
+/** Returns a monitor's zoo.cfg, which also configures the controller that is embedded in it. */
 export function formatZooCfg(name: string, layout: Layout, directory: string): string {
   const address = ipOf(layout, name);
   const servers = daemonsOf(layout, "mon").map((each) =>
@@ -276,7 +295,7 @@ export function formatZooCfg(name: string, layout: Layout, directory: string): s
     "# Generated from host.json. Do not edit.",
     `dataDir=${join(directory, name)}`,
     "4lw.commands.whitelist=ruok,srvr",
-    // Every daemon of a host connects from the same address.
+    // Do not limit connections per address, because all daemons of a host share one.
     "maxClientCnxns=0",
     `kelp.clusterKeyFile=${keyPath(directory)}`,
     ...(layout.tls ? ["kelp.tls=always"] : []),
@@ -292,6 +311,7 @@ export function formatZooCfg(name: string, layout: Layout, directory: string): s
   ].join("\n");
 }
 
+/** Returns the memory that the daemons and their agent need at least. */
 function sumMemory(daemons: readonly DaemonEntry[]): number {
   return daemons.reduce((sum, { name }) => sum + definitionOf(name).memoryBytes, AGENT_BYTES);
 }
@@ -301,6 +321,7 @@ export function minimumMemory({ daemons }: Layout): number {
   return sumMemory(daemons.filter(({ name }) => !definitionOf(name).isOptional));
 }
 
+/** Returns each OSD's memory: its minimum, plus an equal share of what all daemons leave over. */
 export function osdMemory(budgetBytes: number, layout: Layout): number {
   const spareBytes = Math.max(0, budgetBytes - sumMemory(layout.daemons));
   return MIN_OSD_MEMORY + Math.floor(spareBytes / daemonsOf(layout, "osd").length);

@@ -44,7 +44,9 @@ export const DEFAULT_HOST_DIRECTORY = "/var/lib/kelp";
 export const HOST_DIRECTORY_HELP = `this host's directory (default: $${DIRECTORY_VARIABLE} or ${DEFAULT_HOST_DIRECTORY})`;
 export const DIRECTORY_HELP = `data directory of a local cluster (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`;
 
-/** Log of `kelp up --detach`. It is opened before the cluster is created, so --fresh keeps it. */
+/**
+ * The log of `kelp up --detach`. It is opened before the cluster is created, so --fresh keeps it.
+ */
 export const DETACHED_LOG = "up.log";
 const DETACHED_LOGS: readonly string[] = [DETACHED_LOG, `${DETACHED_LOG}.1`];
 
@@ -53,7 +55,7 @@ const OUTDATED_LAYOUT_FILE = "cluster.json";
 
 const POLL_INTERVAL_MS = 1_000;
 
-/** Evaluated before a command can give up root. */
+/** The user who started this process. It is read now, because a command may give up root later. */
 const STARTING_UID = process.getuid?.() ?? 0;
 
 /** The directories that this process has already reported as ignored. */
@@ -64,7 +66,7 @@ const reportedDirectories = new Set<string>();
  * would default to a ./.kelp that belongs to another user.
  */
 export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIRECTORY): string {
-  // Usually an unset shell variable; it would resolve to the working directory.
+  // An empty --dir is usually an unset shell variable, and would mean the working directory.
   if (dir === "") throw usageError("--dir must not be empty");
   const problem = fallback === DEFAULT_DIRECTORY ? whyDefaultIsForeign(dir) : undefined;
   if (problem !== undefined) {
@@ -79,12 +81,16 @@ export function isDefaultDirectory(directory: string): boolean {
   return whyDefaultIsForeign(undefined) === undefined && directory === resolveDirectory(undefined);
 }
 
-const namesDirectory = (dir: string | undefined): boolean =>
+/** Whether the user has chosen a directory, with --dir or $KELP_DIR. */
+const isDirectoryNamed = (dir: string | undefined): boolean =>
   dir !== undefined || Boolean(process.env[DIRECTORY_VARIABLE]);
 
-/** Returns undefined if a directory was named, or the user can trust ./.kelp (invariant N34). */
+/**
+ * Describes ./.kelp and its owner if the user cannot trust it (invariant N34). Returns undefined if
+ * it can be trusted, or another directory was named.
+ */
 function whyDefaultIsForeign(dir: string | undefined): string | undefined {
-  if (namesDirectory(dir)) return undefined;
+  if (isDirectoryNamed(dir)) return undefined;
   const path = resolve(DEFAULT_DIRECTORY);
   const stranger = findUntrustedOwner(path);
   return stranger === undefined ? undefined : `${path}, which belongs to user ${stranger}`;
@@ -95,6 +101,7 @@ function findUntrustedOwner(path: string): number | undefined {
   const { SUDO_UID } = process.env;
   const trusted = [0, STARTING_UID];
   if (STARTING_UID === 0 && SUDO_UID) trusted.push(Number(SUDO_UID));
+  // The path may be a symbolic link, so check the owners of both the link and its target.
   const owners = [
     lstatSync(path, { throwIfNoEntry: false })?.uid,
     existsSync(path) ? statSync(path).uid : undefined,
@@ -104,9 +111,9 @@ function findUntrustedOwner(path: string): number | undefined {
 }
 
 /** Returns the directories in which to look for a cluster, and reports one that it skips. */
-function listCandidates(dir: string | undefined): string[] {
+function listSearchDirectories(dir: string | undefined): string[] {
   const host = resolveDirectory(dir, DEFAULT_HOST_DIRECTORY);
-  if (namesDirectory(dir)) return [host];
+  if (isDirectoryNamed(dir)) return [host];
   const local = resolve(DEFAULT_DIRECTORY);
   if (!existsSync(local)) return [host];
   const problem = whyDefaultIsForeign(dir);
@@ -117,9 +124,15 @@ function listCandidates(dir: string | undefined): string[] {
   return [host];
 }
 
+/**
+ * Returns the user as whom root must access the directory, or undefined if this process can use it
+ * as it is, for example because it is not root (invariant N18).
+ */
 export const findHostOwner = (directory: string) => findOwner(layoutPath(directory));
 
-/** Returns the user who owns the layout, or the link in its place. */
+/**
+ * Returns the owner of host.json, or undefined if it is missing. A symbolic link is not followed.
+ */
 export function findLayoutUid(directory: string): number | undefined {
   const path = layoutPath(directory);
   return existsSync(path) ? lstatSync(path).uid : undefined;
@@ -141,7 +154,10 @@ export function onDirectoryRemoved(directory: string, callback: () => void): voi
   }, POLL_INTERVAL_MS).unref();
 }
 
-/** Returns true on I/O errors, which do not prove that the directory is gone. */
+/**
+ * Whether the directory still has this inode and a layout. Returns true on I/O errors, which do not
+ * prove that the directory is gone.
+ */
 function isIntact(directory: string, ino: bigint): boolean {
   try {
     if (statSync(layoutPath(directory), { throwIfNoEntry: false }) === undefined) return false;
@@ -151,7 +167,10 @@ function isIntact(directory: string, ino: bigint): boolean {
   }
 }
 
-/** Other programs also use the names host.json, key and log, so this looks for further evidence. */
+/**
+ * Whether the directory has a monitor's or the CA's files. host.json, key and log are not enough
+ * evidence, because other programs use those names too.
+ */
 export function isKelpDirectory(directory: string): boolean {
   return [join(directory, "mon.1", "zoo.cfg"), caPath(directory)].some(existsSync);
 }
@@ -204,9 +223,12 @@ export function readJoinedLayout(directory: string): JoinedLayout | undefined {
   throw usageError(`${directory} holds a cluster of kelp up; choose another --dir`);
 }
 
-/** Looks in `dir` or $KELP_DIR, or else in the default directories of `kelp up` and of hosts. */
+/**
+ * Looks in `dir` or $KELP_DIR, or else in the default directories of `kelp up` and of hosts. Throws
+ * if a directory's layout is invalid, or is missing beside a store.
+ */
 export function findLayout(dir?: string): { directory: string; layout: Layout } | undefined {
-  for (const directory of listCandidates(dir)) {
+  for (const directory of listSearchDirectories(dir)) {
     const layout = readLayout(directory);
     if (layout !== undefined) return { directory, layout };
     if (isKelpDirectory(directory)) requireStateFile(layoutPath(directory));
@@ -288,6 +310,7 @@ export function saveCredential(directory: string, name: string, pem: string): Pr
 /** Returns the names of the monitors or OSDs that have a store in the directory. */
 export function listStores(directory: string, kind: "mon" | "osd"): string[] {
   const store = kind === "mon" ? "kelp" : "store";
+  // The suffix "/." makes the test fail for a path that is not a directory.
   const names = existsSync(`${directory}/.`) ? readdirSync(directory) : [];
   return names.filter(
     (name) =>
@@ -295,7 +318,10 @@ export function listStores(directory: string, kind: "mon" | "osd"): string[] {
   );
 }
 
-/** Throws if a state file is missing beside a store, which a new file would make unusable. */
+/**
+ * Throws if a state file, such as host.json or the key, is missing although the directory holds a
+ * daemon's store. Creating a new file would make that store unusable.
+ */
 export function requireStateFile(path: string): void {
   if (existsSync(path)) return;
   const [daemon] = [...listStores(dirname(path), "mon"), ...listStores(dirname(path), "osd")];
@@ -304,7 +330,7 @@ export function requireStateFile(path: string): void {
   throw configError(`${problem}. ${RESTORE_ADVICE}`);
 }
 
-/** Throws CONFIG_INVALID if the directory contains unrelated files. */
+/** Creates the directory if necessary. Throws CONFIG_INVALID if it contains unrelated files. */
 export async function createDataDirectory(directory: string): Promise<void> {
   const names = await withDirectoryErrors(directory, async () => {
     await createDirectory(directory);
@@ -320,7 +346,7 @@ export async function createDataDirectory(directory: string): Promise<void> {
   );
 }
 
-/** Deletes the cluster's files and leaves unrelated ones. */
+/** Deletes the cluster's files, including its key and all stores. Leaves unrelated files. */
 export async function emptyDirectory(directory: string): Promise<void> {
   for (const name of await readdir(directory)) {
     if (isLeftover(name) || /^(?:osd\.\d+|tls)$/.test(name))
@@ -333,7 +359,10 @@ export async function emptyDirectory(directory: string): Promise<void> {
 /** Matches the socket of a process that holds the directory's lock, or that died with it. */
 export const isLockFile = (name: string): boolean => /^lock\.[0-9a-f]{16}$/.test(name);
 
-/** Matches files left by an interrupted first start, or by the daemons of a deleted cluster. */
+/**
+ * Matches files that an interrupted first start, or the daemons of a deleted cluster, can leave. A
+ * live cluster's key, logs and monitors match too, and `emptyDirectory` relies on that.
+ */
 function isLeftover(name: string): boolean {
   return /^(?:(?:host\.json|key)\.[0-9a-f]+|key|log|mon\.\d+)$/.test(name);
 }

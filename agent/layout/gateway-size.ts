@@ -1,15 +1,16 @@
-/** Chooses the number of a gateway's processes from what the host's other daemons leave. */
+/** Chooses how many processes a gateway runs, from the CPU and memory that other daemons leave. */
 import { readFileSync } from "node:fs";
 import { availableParallelism, totalmem } from "node:os";
 import { daemonsOf, type Layout } from "./layout.ts";
 
-/** Each process has a monitor session and a connection to every OSD. */
+/** Limits the load on the cluster: each process has a monitor session and connects to every OSD. */
 const MAX_PROCESSES = 8;
-/** Covers a busy OSD or gateway process. */
+/** The memory to allow for each daemon or gateway process. It is enough for a busy OSD. */
 const PROCESS_BYTES = 512 << 20;
 /** The part of a host that a gateway takes if it has neither a layout nor a cgroup limit. */
 const DEFAULT_SHARE = 0.25;
 
+/** `layout` lists the host's daemons, if they are known. A limit is Infinity if there is none. */
 export function countGatewayProcesses(
   layout: Layout | undefined,
   limits: { cores: number; bytes: number },
@@ -19,17 +20,23 @@ export function countGatewayProcesses(
   let cores = Math.min(host.cores * share(limits.cores), limits.cores);
   let bytes = Math.min(host.bytes * share(limits.bytes), limits.bytes);
   if (layout !== undefined) {
-    // Each OSD keeps half a core, the other daemons one, and the page cache half the spare memory.
+    // Reserve half a core for each OSD, and one core for all other daemons. Half of the memory that
+    // the daemons leave is for the page cache.
     cores -= 1 + daemonsOf(layout, "osd").length / 2;
     bytes = (bytes - layout.daemons.length * PROCESS_BYTES) / 2;
   }
   return Math.max(1, Math.floor(Math.min(cores, bytes / PROCESS_BYTES, MAX_PROCESSES)));
 }
 
-/** Returns the lowest limits of this cgroup and its ancestors, or of a cgroup v1 container. */
+/**
+ * Returns the lowest limits of this cgroup and its ancestors, or of a cgroup v1 container. A limit
+ * is Infinity if there is none.
+ */
 export function readCgroupLimits(read = readIfPresent): { cores: number; bytes: number } {
-  const names = (/^0::(.*)/m.exec(read("/proc/self/cgroup"))?.[1] ?? "").split("/");
-  const groups = names.map((_, depth) => `/sys/fs/cgroup${names.slice(0, depth + 1).join("/")}`);
+  const segments = (/^0::(.*)/m.exec(read("/proc/self/cgroup"))?.[1] ?? "").split("/");
+  const groups = segments.map(
+    (_, depth) => `/sys/fs/cgroup${segments.slice(0, depth + 1).join("/")}`,
+  );
   const quotas = groups.map((group) => read(`${group}/cpu.max`).split(" "));
   quotas.push(["quota", "period"].map((name) => read(`/sys/fs/cgroup/cpu/cpu.cfs_${name}_us`)));
   const sizes = groups.map((group) => read(`${group}/memory.max`));

@@ -1,4 +1,9 @@
-/** Opens a key file with the TLS settings of its directory, or else those of the environment. */
+/**
+ * Opens a key file with the TLS settings of its directory, or else those of the environment.
+ *
+ * The coordinator is the ZooKeeper ensemble: Kelp's monitors, or an external one. A key's home is
+ * the data directory whose key or credential it is.
+ */
 
 import { X509Certificate } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
@@ -31,7 +36,10 @@ export function openKeyring(keyFile: string): Promise<Keyring> {
   return openKeyringAt({ keyFile });
 }
 
-/** `hosts` are extra names for a self-issued certificate. */
+/**
+ * Opens a key for the coordinator of `location`. `hosts` are extra names for a self-issued
+ * certificate.
+ */
 export async function openKeyringAt(
   location: KeyLocation,
   hosts?: readonly string[],
@@ -45,6 +53,7 @@ export async function openKeyringAt(
 
 async function findTlsSettings({ keyFile, directory }: KeyLocation): Promise<TlsSettings> {
   const home = findHomeOfKey(keyFile);
+  // True if the coordinator's address comes from a layout other than that of the key's home.
   const isForeign = directory !== undefined && directory !== home?.directory;
   const layout = isForeign ? readLayout(directory) : home?.layout;
   // A layout's settings for an external ZooKeeper apply only to the keys in its directory.
@@ -71,7 +80,11 @@ function requireVerification(settings: TlsSettings, isNamedByOperator: boolean):
   return { mode: settings.mode, coordinator: "verified" };
 }
 
-/** Finds the directory that the key file belongs to. Its layout must be root's or the key owner's. */
+/**
+ * Returns the data directory that has the file as its key or in its tls/ directory. Returns
+ * undefined if there is none, or if its layout belongs to neither root nor the key's owner, and
+ * could therefore be forged (invariant S33).
+ */
 export function findHomeOfKey(keyFile: string): { directory: string; layout: Layout } | undefined {
   const path = resolve(keyFile);
   const parent = dirname(path);
@@ -84,7 +97,9 @@ export function findHomeOfKey(keyFile: string): { directory: string; layout: Lay
   return isTrusted ? { directory, layout } : undefined;
 }
 
-/** Without the cluster key, an agent has a credential that can only read the cluster map. */
+/**
+ * Opens the cluster key if the host has it, and otherwise the agent's own restricted credential.
+ */
 export function openAgentKeyring(directory: string, { member }: JoinedLayout): Promise<Keyring> {
   const credential = credentialPath(directory, `agent.${member.name}`);
   return openKeyring(member.hasClusterKey ? keyPath(directory) : credential);

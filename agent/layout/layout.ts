@@ -10,6 +10,9 @@
  *   mon.1/         a monitor's store, and its zoo.cfg, which is generated from the layout
  *   osd.0/         the data of an OSD that has no disk of its own
  *   log/osd.0.log  a daemon's log
+ *
+ * A joined host is one that `kelp bootstrap` or `kelp join` has set up. It runs its own part of a
+ * cluster, and its layout has `member`. The layout of `kelp up` holds a whole cluster.
  */
 import { isIP } from "node:net";
 import { basename, dirname, isAbsolute, join } from "node:path";
@@ -109,6 +112,7 @@ export function daemonsOf({ daemons }: Layout, kind: KindName): DaemonEntry[] {
   return daemons.filter(({ name }) => kindOf(name) === kind);
 }
 
+/** Returns the OSDs' entries with their numeric IDs. In a valid layout, every OSD has a host. */
 export function osdsOf(layout: Layout) {
   return daemonsOf(layout, "osd").map((osd) => ({
     ...osd,
@@ -187,7 +191,10 @@ const isCount = (value: unknown) => Number.isSafeInteger(value) && Number(value)
 const isOptional = <T>(value: T | undefined, check: (value: T) => unknown) =>
   value === undefined || check(value);
 
-/** The layout is unchecked JSON, so this throws if a list or an object is missing. */
+/**
+ * Returns a value for each field that is truthy if the field is valid. The layout is unchecked
+ * JSON, so this throws if a list or an object is missing.
+ */
 function checkFields(layout: Layout): Record<keyof Layout, unknown> {
   const { daemons, member, tls } = layout;
   const hasMonitor = daemonsOf(layout, "mon").length > 0;
@@ -196,9 +203,11 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
     cluster: isText(layout.cluster),
     address: isIP(layout.address),
     listen: isOptional(layout.listen, (ip) => isIP(ip) && member === undefined),
+    // A joined host always uses TLS.
     tls: tls === true || (tls === false && member === undefined),
     member: isOptional(member, isValidMembership),
     move: isOptional(layout.move, isValidMove),
+    // `kelp up` always has a monitor, and a joined host has one exactly if it has server lines.
     daemons:
       daemons.every((entry) => isValidEntry(entry, layout)) &&
       hasMonitor === (member === undefined || member.serverLines !== undefined),
@@ -219,7 +228,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
 function isValidMembership(member: HostMembership) {
   const { id, name, hasClusterKey, coordinator, externalTls = "off", serverLines = [] } = member;
   const hasTexts = [name, coordinator, externalTls].every(isText) && serverLines.every(isText);
-  // Root puts the name into paths and unit files (invariant N18).
+  // Restrict the name, because root puts it into paths and unit files (invariant N18).
   return hasTexts && /^[a-z0-9-]+$/.test(name) && isCount(id) && typeof hasClusterKey === "boolean";
 }
 
@@ -231,6 +240,7 @@ function isValidMove({ hosts, floating, isOffline }: PendingMove) {
 function isValidEntry(entry: DaemonEntry, layout: Layout) {
   const { name, address, isStopped = false, host, disk, metadata } = entry;
   const isOsd = kindOf(name) === "osd";
+  // On a joined host, the other kinds are named after the host, as in "gateway.h1".
   const isNumbered = isOsd || kindOf(name) === "mon" || !isJoined(layout);
   const namePattern = isNumbered ? /^[a-z]+\.\d+$/ : /^[a-z]+\.[a-z0-9-]+$/;
   const isUnique = findEntry(layout, name) === entry;
@@ -258,6 +268,7 @@ export function coordinatorDaemons(member: HostMembership): DaemonEntry[] {
   return member.hasClusterKey && member.externalTls ? [{ name: `controller.${member.name}` }] : [];
 }
 
+/** Returns an OSD's entries for `Layout.ports`: two consecutive ports. */
 export function osdPorts(id: number, first: number): Layout["ports"] {
   return { [`osd.${id}`]: first, [`osd.${id} heartbeat`]: first + 1 };
 }

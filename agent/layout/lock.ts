@@ -5,9 +5,10 @@
  * the lock. The kernel accepts connections for as long as the holder exists, even if it is stopped
  * or unresponsive. Each socket has a random name, so removing a stale one cannot affect a new holder.
  *
- * The holder also binds an abstract socket. That is the whole lock of release 0.3, and of a
- * directory in which no socket can be created, as on a full disk. Any user can bind its name, so it
- * counts only while a process of root or of the directory's owner appears to hold it.
+ * The holder also binds a Linux abstract socket, which has no file. Release 0.3 used only that
+ * socket, and it is still the only lock if no socket file can be created, as on a full disk. Any
+ * user can bind its name, so it counts only while a process of root, of the caller or of the
+ * directory's owner appears to have the directory open.
  */
 import { randomBytes, randomInt } from "node:crypto";
 import {
@@ -45,10 +46,11 @@ export async function lockDirectory(directory: string, signal?: AbortSignal): Pr
   const stats = statSync(directory, { bigint: true });
   const abstract = createLockServer();
   const file = createLockServer();
-  // Systems without abstract sockets fail with another code; there the lock is not enforced.
+  // Systems other than Linux fail with another code. The lock is not enforced there.
   const isNameTaken = (await listen(abstract, abstractNameOf(stats))) === "EADDRINUSE";
   if (isNameTaken && hasTrustedHolder(stats)) return false;
-  // Keep the directory open, so that its inode number cannot be reused while the lock is held.
+  // Keep the directory open while the lock is held. Its inode number then cannot be reused, and
+  // `hasTrustedHolder` in another process finds this one.
   const handle = openSync(directory, "r");
   const release = (): void => {
     ownSockets.delete(file);
@@ -56,8 +58,11 @@ export async function lockDirectory(directory: string, signal?: AbortSignal): Pr
     abstract.close();
     closeSync(handle);
   };
-  // The directory's owner must be able to probe the socket, even if root holds the lock.
+  // Create the socket as the directory's owner, who must be able to probe it even if root holds the
+  // lock.
   const outcome = await asUser(findHostOwner(directory), () => claimSocketFile(file, handle));
+  // Without a socket file, the abstract socket is the only lock, so this process must have bound
+  // it.
   if (outcome === "busy" || (outcome === "unwritable" && isNameTaken)) {
     release();
     return false;
@@ -79,7 +84,11 @@ async function hasLiveSocketFile(directory: string): Promise<boolean> {
   return await isAnyListening(listSocketFiles(handle)).finally(() => closeSync(handle));
 }
 
-/** Each process listens before it looks for others, so at most one finds itself alone. */
+/**
+ * Tries to make `server` the only listening socket file in the directory that `handle` has open,
+ * and then deletes the stale ones. Each process listens before it looks for others, so at most one
+ * finds itself alone.
+ */
 async function claimSocketFile(server: Server, handle: number) {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     if (await isAnyListening(listSocketFiles(handle))) return "busy";
@@ -87,7 +96,8 @@ async function claimSocketFile(server: Server, handle: number) {
     const errorCode = await listen(server, own);
     if (errorCode !== undefined) return "unwritable";
     const others = listSocketFiles(handle).filter((path) => path !== own);
-    // An earlier holder may have removed this socket as stale, between its bind and its listen.
+    // Check that the file still exists: an earlier holder may have removed it as stale, between its
+    // bind and its listen.
     if (!(await isAnyListening(others)) && existsSync(own)) {
       for (const path of others) tryCall(() => unlinkSync(path));
       return "acquired";
@@ -98,7 +108,10 @@ async function claimSocketFile(server: Server, handle: number) {
   return "busy";
 }
 
-/** A socket's path is limited to 107 bytes, which the directory's own path may exceed. */
+/**
+ * Returns a short path to the open directory. A socket's path is limited to 107 bytes, which the
+ * directory's own path may exceed.
+ */
 const pathOf = (handle: number): string => `/proc/self/fd/${handle}`;
 
 function listSocketFiles(handle: number): string[] {
@@ -119,21 +132,24 @@ function hasTrustedHolder(directory: BigIntStats): boolean {
     if (uid !== 0 && !users.includes(uid)) return false;
     const isOpen = hasOpenFile(pid, directory);
     if (isOpen !== undefined) return isOpen;
-    // A process that has given up root hides its files, so assume that any supervisor is the holder.
+    // The process hides its files, as one does that has given up root. Assume that it is the holder
+    // if it looks like `kelp up` or `kelp agent`, unless it is root's or this process's parent.
     if (uid === 0 || Number(pid) === process.ppid) return false;
     const args = tryCall(() => readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")) ?? [];
     return args.includes("up") || args.includes("agent");
   });
 }
 
-/** Returns undefined if the process cannot be inspected. */
+/** Whether the process has the file open. Returns undefined if the process cannot be inspected. */
 function hasOpenFile(pid: string, { dev, ino }: BigIntStats): boolean | undefined {
   const mayMatch = (fd: string): boolean => {
     const info = tryCall(() => readFileSync(`/proc/${pid}/fdinfo/${fd}`, "utf8")) ?? "";
     const flags = Number.parseInt(/^flags:\t(\d+)/m.exec(info)?.[1] ?? "0", 8);
-    // Any user can open the directory with O_PATH, and have a setuid program inherit the descriptor.
+    // Ignore O_PATH descriptors: any user can open the directory that way, and have a setuid
+    // program inherit the descriptor.
     if (flags & O_PATH) return false;
-    // Skip other inodes without a stat, which could hang on a dead disk. Linux lists them since 5.14.
+    // Rule out other files without a stat, which could hang on a dead disk. fdinfo has the inode
+    // number only since Linux 5.14.
     return !info.includes("\nino:") || info.includes(`\nino:\t${ino}\n`);
   };
   const isMatch = (fd: string): boolean => {

@@ -1,4 +1,7 @@
-/** Checks that a host's address, ports and disks are usable. Only the owner of an empty disk may change. */
+/**
+ * Checks that a host's address, ports and disks are usable, and chooses free ports. Nothing on disk
+ * changes, except that `checkDisk` may take the ownership of an empty disk.
+ */
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { constants } from "node:fs";
@@ -27,10 +30,14 @@ const LAST_OSD_PORT = 7_300;
 const MIN_RANDOM_PORT = 20_000;
 const MAX_RANDOM_PORT = 32_767;
 const MAX_RETRIES = 1_000;
-/** Covers the time until a daemon listens. */
+/** How long a randomly chosen port stays claimed. Its daemon should be listening by then. */
 const CLAIM_MS = 60_000;
 
-/** Chooses loopback ports, and lists the preferred ones that were in use with their replacements. */
+/**
+ * Chooses a free loopback port for each listener: its preferred port, or the next free one above
+ * it. A preference of 0 selects a random port. If two listeners prefer the same port, the first
+ * gets it. `reassignments` lists the listeners that did not get their preferred port.
+ */
 export async function assignPorts(
   preferred: Readonly<Record<string, number>>,
   isFree: (port: number) => Promise<boolean> = isPortFree,
@@ -46,7 +53,7 @@ export async function assignPorts(
     const port = await findPort(isRandom ? randomPort() : from, async (candidate) => {
       if (isTaken(candidate)) return false;
       if (isRandom) {
-        const isClaimed = await claim(candidate);
+        const isClaimed = await claimPort(candidate);
         if (!isClaimed) return false;
       }
       return await isFree(candidate);
@@ -70,8 +77,11 @@ async function findPort(first: number, tryPort: (port: number) => Promise<boolea
   throw new ClusterError("UNREACHABLE", `no free port on ${LOOPBACK}`);
 }
 
-/** Holds the UDP port of the same number, so that a cluster that starts meanwhile chooses another. */
-function claim(port: number): Promise<boolean> {
+/**
+ * Binds the UDP port of the same number for CLAIM_MS, so that another cluster that starts meanwhile
+ * chooses another port. Returns false if the port is already claimed.
+ */
+function claimPort(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createSocket("udp4").unref();
     setTimeout(() => socket.close(), CLAIM_MS).unref();
@@ -109,8 +119,9 @@ export async function requireLocalAddress(
 }
 
 /**
- * The floating address enables ip_nonlocal_bind, with which any address can be bound. The list of
- * interfaces decides only then, because it omits those without a carrier.
+ * Whether the address can be bound only because of ip_nonlocal_bind, which Kelp enables for the
+ * floating address. The list of interfaces is consulted only if that setting is on, because the
+ * list omits interfaces without a carrier.
  */
 async function isNonlocalBind(address: string): Promise<boolean> {
   if (isLoopbackHost(address) || isWildcardHost(address)) return false;
@@ -174,7 +185,11 @@ export function holdsOnlyMetadata(names: readonly string[]): boolean {
   return names.every((name) => isMetadataName(name) || name === LOST_AND_FOUND);
 }
 
-/** Returns the disk's real path. A missing directory is an error, since it may be unmounted. */
+/**
+ * Throws unless the directory can be used as a new disk, and returns its real path. A missing
+ * directory is an error, since it may be unmounted. If this process cannot write to the directory,
+ * it asks the root helper to change the owner (see disks/helper.ts).
+ */
 export async function checkDisk(disk: string, context: DiskContext): Promise<string> {
   const problem = (text: string) => usageError(`cannot use disk ${disk}: ${text}`);
   try {
@@ -205,6 +220,7 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
       : "use an empty disk, or run that OSD here with kelp disk add";
     throw problem(`it holds the data of another OSD; ${advice}`);
   } catch (error) {
+    // `readIdentity` throws this for a directory that is neither empty nor a valid OSD's.
     if (isClusterError(error, "CONFIG_INVALID")) throw problem("it is not empty");
     if (!isSystemError(error)) throw error;
     if (error.code === "ENOENT") throw problem("it does not exist; create or mount it first");
@@ -214,7 +230,7 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
   }
 }
 
-/** Takes real paths. */
+/** Returns a warning for each disk that is on the system disk. `disks` must be real paths. */
 export async function listSystemDiskWarnings(disks: readonly string[]): Promise<string[]> {
   const mounts = await Promise.all(disks.map((disk) => findMount(disk)));
   return disks
@@ -222,6 +238,7 @@ export async function listSystemDiskWarnings(disks: readonly string[]): Promise<
     .map((disk) => `warning: ${disk} is on the system disk; is its own disk mounted?`);
 }
 
+/** Whether `inner` is `outer`, or is below it. */
 function contains(outer: string, inner: string): boolean {
   return `${inner}/`.startsWith(`${outer}/`);
 }

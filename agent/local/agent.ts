@@ -56,11 +56,15 @@ export class LocalAgent extends DaemonAgent<Layout> {
   #zookeeper: ZooKeeperClient | undefined;
   #demoLoad: DemoLoad | undefined;
 
-  /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
+  /**
+   * Registers the agent in ZooKeeper, where `kelp osd` commands look it up. Also resumes a repair
+   * or a cleanup of the demo load that a restart has interrupted.
+   */
   register(zookeeper: ZooKeeperClient): void {
     const { keyring, fail } = this.options;
     this.#zookeeper = zookeeper;
-    // Without the revocation list, the agent would refuse every admin credential.
+    // The renewal also loads the revocation list, without which the agent would refuse every admin
+    // credential.
     const renewal = {
       machine: REAL_MACHINE,
       keyring,
@@ -71,7 +75,8 @@ export class LocalAgent extends DaemonAgent<Layout> {
     if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, renewal).catch(fail);
     for (const { host } of osdsOf(this.layout)) this.#registerHost(host);
     this.#startRepair(zookeeper);
-    // If this fails, the next demo load reuses the bucket and deletes it.
+    // Delete the bucket of an interrupted demo load. A refusal is ignored, because the next demo
+    // load reuses the bucket and deletes it.
     if (this.layout.demoBucket)
       this.enqueue(() => this.#startDemoLoad({ onlyCleansUp: true })).catch(fail);
   }
@@ -87,6 +92,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
     switch (message.type) {
       case "addOsd": {
         const isKnownHost = osdsOf(this.layout).some(({ host }) => host === message.host);
+        // The map is needed only to choose a host, or to check the name of a new one.
         const map = isKnownHost ? undefined : await this.#readMap();
         return await this.enqueue(() => this.#addOsd(message.host, map));
       }
@@ -101,6 +107,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
       case "queryDemoLoad":
         return { type: "demoLoad", load: this.#demoLoad?.report };
       case "queryDisks": {
+        // A request that names no OSD asks for all of them. Their directories are not probed.
         const osds = osdsOf(this.layout).filter(({ id }) => id === (message.osd ?? id));
         const common = { role: "data", state: "ok", isSystemDisk: false, drives: [] } as const;
         const disks = osds.map(({ id, name }) => ({ osd: osdId(id), path: name, ...common }));
@@ -146,11 +153,13 @@ export class LocalAgent extends DaemonAgent<Layout> {
     if (!HOST_NAME.test(host)) {
       return refuse(`invalid host name "${host}"; use letters, digits, ".", "_" and "-"`);
     }
-    // The controller would reject the OSD's boot, and the OSD would be restarted forever.
+    // Refuse now: the controller would reject the OSD's boot, and the OSD would be restarted
+    // forever.
     if (map !== undefined && !isUsableAsBucket(map.crush, host)) {
       return refuse(`CRUSH item "${host}" is not a host; choose another host name`);
     }
     const layout = withOsd(this.layout, host);
+    // `withOsd` appends the new OSD.
     const osd = osdId(osdsOf(layout).at(-1)?.id ?? 0);
     await this.updateCredentials(layout);
     await this.saveLayout(layout);
@@ -158,6 +167,10 @@ export class LocalAgent extends DaemonAgent<Layout> {
     return this.launch(`osd.${osd}`, `osd.${osd} added on ${host}`, osd);
   }
 
+  /**
+   * Deletes a stopped OSD's data, and gives its directory the new UUID. Returns undefined on
+   * success, and otherwise the refusal.
+   */
   async #resetOsd(osd: OsdId, uuid: string): Promise<AgentResponse | undefined> {
     if (!this.findOsd(osd)?.isStopped) return stillRunning(osd);
     const { cluster } = this.layout;
@@ -180,6 +193,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
     const client = this.#zookeeper;
     if (client === undefined) return refuse(STILL_STARTING);
     const { replica, key } = await chooseReplica({ machine: REAL_MACHINE, client, keyring }, osd);
+    // Record the replica before corrupting it, so that it is repaired even after a crash.
     await this.saveLayout({ ...this.layout, corruptReplica: replica });
     const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
     let start: PendingStart;
@@ -221,6 +235,9 @@ export class LocalAgent extends DaemonAgent<Layout> {
     await this.enqueue(() => this.saveLayout({ ...this.layout, corruptReplica: undefined }));
   }
 
+  /**
+   * With `onlyCleansUp`, the load is stopped before it starts, so that it only deletes its bucket.
+   */
   async #startDemoLoad({ onlyCleansUp }: { onlyCleansUp: boolean }): Promise<AgentResponse> {
     const { directory, keyring, notify, fail } = this.options;
     const { signal } = this.#closing;
@@ -240,6 +257,8 @@ export class LocalAgent extends DaemonAgent<Layout> {
     signal.addEventListener("abort", close);
     this.#demoLoad = new DemoLoad(s3, demoBucket, client.clock);
     if (onlyCleansUp) this.#demoLoad.stop();
+    // `error` is undefined if the load succeeded. During a shutdown, the bucket stays in the
+    // layout, so that the next start deletes it.
     const finish = async (error: unknown): Promise<void> => {
       signal.removeEventListener("abort", close);
       close();

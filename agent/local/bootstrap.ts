@@ -34,6 +34,7 @@ import { DAEMON_KINDS, type Daemon, definitionOf, ipOf } from "../layout/daemons
 import { saveCredential } from "../layout/data-directory.ts";
 import { credentialPath, idOf, kindOf, type Layout, tlsDirectory } from "../layout/layout.ts";
 
+/** The definitions of the settings that `InitialSetting` can name. */
 const TABLES = { controller: controllerConfig, gateway: gatewayConfig, osd: osdConfig };
 
 export interface InitialSetting {
@@ -62,7 +63,7 @@ export interface BootstrapOptions {
   readonly key?: UserKey | undefined;
 }
 
-/** Idempotent. Resolves with the default user's access key. */
+/** Initializes the cluster, and resolves with the default user's access key. Idempotent. */
 export async function bootstrapCluster(
   client: ZooKeeperClient,
   { id, keyring, random, isLocal, erasure, settings = [], key }: BootstrapOptions,
@@ -70,7 +71,7 @@ export async function bootstrapCluster(
   // Store the settings first, or a waiting gateway could create its pools with the wrong profile.
   const defaults = isLocal ? [...LOCAL_SETTINGS] : [];
   if (erasure) defaults.push({ who: "controller", name: "gateway-data-erasure", text: erasure });
-  const prepare = () => applySettings(client, [...defaults, ...settings]);
+  const prepare = () => storeMissingSettings(client, [...defaults, ...settings]);
   const wallMs = () => Math.floor(client.clock.wallMs());
   const { randomBytes } = random;
   const { type } = await initCluster(client, { id, wallMs: wallMs(), prepare });
@@ -82,7 +83,7 @@ export async function bootstrapCluster(
   return await ensureKey(users, user, key, createKey);
 }
 
-async function applySettings(
+async function storeMissingSettings(
   client: ZooKeeperClient,
   settings: readonly InitialSetting[],
 ): Promise<void> {
@@ -102,21 +103,26 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
   }
 }
 
+/**
+ * Returns the default user's key, and creates the user or the key if it is missing. A `preset`
+ * replaces the key that has its access key, or else the first key that has the user's own rights.
+ */
 async function ensureKey(
   users: UserStore,
   found: User | undefined,
   preset: UserKey | undefined,
   createKey: () => UserKey,
 ): Promise<KeyHolder> {
-  const namesake = found?.keys.find(({ accessKey }) => accessKey === preset?.accessKey);
-  const existing = namesake ?? findUnscopedKey(found);
-  const isCurrent = preset?.secretKey.reveal() === namesake?.secretKey.reveal();
+  const sameAccessKey = found?.keys.find(({ accessKey }) => accessKey === preset?.accessKey);
+  const existing = sameAccessKey ?? findUnscopedKey(found);
+  // Without a preset, both sides are undefined, so any existing key is current.
+  const isCurrent = preset?.secretKey.reveal() === sameAccessKey?.secretKey.reveal();
   if (found && existing && isCurrent) return { ...existing, user: found };
   // A key that only gets a new secret keeps its policy.
-  const key = { ...namesake, ...(preset ?? createKey()) };
+  const key = { ...sameAccessKey, ...(preset ?? createKey()) };
   if (found === undefined) {
     const user = await users.create(
-      // The role applies to the sign-in link, and not to this key (invariant A3).
+      // The admin role applies to sign-in links. The S3 key does not get it (invariant A3).
       newUser({ name: DEFAULT_USER, role: "admin", keys: [key], createdMs: key.createdMs }),
       // If the default user was removed, the new one inherits its buckets.
       { reuseId: true },
@@ -156,6 +162,7 @@ export async function reconcileCredentials(
     const hosts = [ipOf(layout, name), "localhost"];
     // A gateway on a wildcard address is registered under the short host name.
     if (layout.listen) hosts.push(...hostname().split(".", 1));
+    // Only a gateway's certificate is replaced because it lacks one of these names.
     const required = role === "gateway" ? hosts : [];
     const wallMs = access.client.clock.wallMs();
     const keyId = await readCurrentKeyId(credentialPath(directory, name), required, wallMs);
@@ -168,7 +175,10 @@ export async function reconcileCredentials(
   }
 }
 
-/** Returns undefined if the file is missing, damaged, due for renewal or not valid for `hosts`. */
+/**
+ * Returns the key ID of the credential in the file. Returns undefined if the file is missing,
+ * damaged, due for renewal or not valid for `hosts`.
+ */
 async function readCurrentKeyId(
   path: string,
   hosts: readonly string[],

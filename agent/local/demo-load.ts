@@ -12,7 +12,10 @@ import type { DemoLoadReport } from "../../cluster/message/agent.ts";
 
 export const MAX_DEMO_MS = 600_000;
 const OBJECT_COUNT = 128;
-/** Large objects are written once, because overwritten stripes are reclaimed only later. */
+/**
+ * The size of the large objects. They are written only once, because the space of an overwritten
+ * one is reclaimed only later.
+ */
 const LARGE_BYTES = 512 << 10;
 const SMALL_BYTES = 4 << 10;
 const REQUEST_PAUSE_MS = 40;
@@ -31,9 +34,12 @@ export class DemoLoad {
   readonly #client: Pick<S3Client, "send" | "signal">;
   readonly #bucket: string;
   readonly #clock: Clock;
-  /** The digest of each object's last acknowledged write. */
+  /** The digest of each object's last acknowledged write, by the object's index. */
   readonly #digests = new Map<number, string>();
-  /** The object of each failed write, by digest. Such a write may still take effect. */
+  /**
+   * The object index of each write in flight or failed, by digest. Such a write may still take
+   * effect, so a read may return its data.
+   */
   readonly #unacknowledged = new Map<string, number>();
   #hasBucket = false;
 
@@ -63,7 +69,7 @@ export class DemoLoad {
     this.stop();
     try {
       for (let index = 0; index < OBJECT_COUNT; index++) await this.#delete(keyOf(index));
-      // The gateway refuses this if a user has stored anything else in the bucket.
+      // Delete the bucket. The gateway refuses this if a user has stored anything else in it.
       await this.#delete("");
     } finally {
       report.state = "finished";
@@ -77,12 +83,13 @@ export class DemoLoad {
   async #sendRequest(): Promise<void> {
     const bucket = this.#bucket;
     if (!this.#hasBucket) {
-      // A failed attempt may have created it.
+      // Accept 409 Conflict, because a failed attempt may have created the bucket.
       await ignoreStatus(this.#client.send({ method: "PUT", bucket }), 409);
       this.#hasBucket = true;
       return;
     }
     const { requests } = this.report;
+    // Write each object once, and then cycle through them.
     const index = this.#digests.size < OBJECT_COUNT ? this.#digests.size : requests % OBJECT_COUNT;
     const key = keyOf(index);
     const isLarge = index % 2 === 0;
@@ -100,7 +107,9 @@ export class DemoLoad {
     this.#digests.set(index, digest);
   }
 
-  /** Retries for as long as the cluster is unavailable. */
+  /**
+   * Deletes an object, or the bucket if `key` is empty. Retries while the cluster is unavailable.
+   */
   async #delete(key: string): Promise<void> {
     for (;;) {
       this.#client.signal.throwIfAborted();

@@ -1,4 +1,7 @@
-/** Creates the initial buckets directly in the index pool, before any gateway listens. */
+/**
+ * Creates the buckets that are named at startup (see presets.ts) directly in the index pool, before
+ * any gateway listens.
+ */
 import { openOsds, type Session } from "../../admin/core/context.ts";
 import { newGatewayId, openIndex } from "../../admin/s3/gateway.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -17,7 +20,10 @@ import { openPools } from "../../gateway/store/pools.ts";
 import type { User } from "../../gateway/users/user.ts";
 import type { PresetBucket } from "./presets.ts";
 
-/** Creates the gateways' pools if necessary, and runs `work` on the buckets in them. */
+/**
+ * Creates the gateways' pools if necessary, and runs `work` on the buckets in them. This loads the
+ * revocation list into `access.keyring` once, and never refreshes it.
+ */
 export async function withBuckets(
   access: Pick<Session, "coordinator" | "client" | "keyring" | "fail">,
   work: (buckets: Buckets) => Promise<void>,
@@ -38,7 +44,7 @@ export async function withBuckets(
   }
 }
 
-/** Leaves an existing bucket and its policy unchanged. */
+/** Creates the bucket for the user. Leaves an existing bucket and its policy unchanged. */
 export async function ensureBucket(
   buckets: Buckets,
   { id: owner, tenant, bucketsMax }: User,

@@ -2,7 +2,7 @@
  * Starts a local cluster and waits until it is ready. Monitors and OSDs start in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
  * TLS, the OSDs start later, because their credentials are recorded in the monitors.
- * The servers start last, so that they do not compete with the OSDs for the CPU.
+ * The servers (S3, NBD and NFS) start last, so that they do not compete with the OSDs for the CPU.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -63,7 +63,10 @@ const POLL_INTERVAL_MS = 50;
 const CLEAN_TIMEOUT_MS = 30_000;
 const MAX_START_ATTEMPTS = 3;
 
-/** Snapshots share the gateway's index pool, so they add no PGs and no time to the first start. */
+/**
+ * The setting that stores the cluster's snapshots in the gateway's index pool, so that they add no
+ * PGs and no time to the first start.
+ */
 export const SNAPSHOTS = [
   { who: "controller", name: "snapshot-pool", text: GATEWAY_POOL_NAMES.index },
 ] as const;
@@ -156,6 +159,7 @@ export class LocalCluster {
     return new Promise((resolve, reject) => this.#start(reject).then(resolve, reject));
   }
 
+  /** `abort` rejects `start` at once, even while a step here waits for a daemon that has failed. */
   async #start(abort: (error: unknown) => void): Promise<ConnectionInfo> {
     const { directory, layout, keyring, supervisor, agent, presets } = this.#options;
     const daemons = listDaemons(layout, directory);
@@ -178,7 +182,8 @@ export class LocalCluster {
     if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
     for (const daemon of deferred) if (daemon.layer < LAYER.server) supervisor.run(daemon);
-    // The pools are created with the redundancy that the running OSDs allow.
+    // Wait for the OSDs before buckets or pools are created. New pools get only the redundancy that
+    // the running OSDs allow.
     if (presets?.buckets.length || (await readRecordedPools(access.client)) === undefined) {
       const osdStartups = startups.filter((_, index) => daemons[index]?.layer === LAYER.osd);
       await Promise.all(osdStartups);
@@ -191,16 +196,21 @@ export class LocalCluster {
     return await createConnectionInfo(access, directory, layout, key);
   }
 
-  /** Runs before the gateways start, so that no probe of any gateway can pass too early. */
+  /**
+   * Creates the preset buckets. This must precede the start of the gateways, so that the buckets
+   * exist when a readiness probe first succeeds.
+   */
   async #createBuckets({ user }: KeyHolder, fail: (error: unknown) => void): Promise<void> {
     const { directory, layout, presets, notify } = this.#options;
     if (!presets?.buckets.length) return;
     const { ensureBucket, withBuckets } = await import("./initial-buckets.ts");
-    // The agent's keyring must not get a revocation list that is never refreshed.
+    // Use a separate keyring: `withBuckets` would give the agent's keyring a revocation list that
+    // is never refreshed.
     const keyring = await openKeyring(keyPath(directory));
     const access = { coordinator: connectStringOf(layout), client: this.#zookeeper, keyring, fail };
     const isNew = (await readRecordedPools(access.client)) === undefined;
-    // A full or damaged cluster must still start, so that it can be repaired.
+    // Errors are fatal only for a new cluster. A full or damaged one must still start, so that it
+    // can be repaired.
     const tolerate = (subject: string) => (error: Error) => {
       if (isNew) throw error;
       notify(`cannot create ${subject}: ${error.message}`);
@@ -211,7 +221,7 @@ export class LocalCluster {
     }).catch(tolerate("the initial buckets"));
   }
 
-  /** Takes over the daemons of a cluster that has already started. */
+  /** Used instead of `start` after a restart of the agent, when the daemons are already running. */
   resume(): void {
     this.#options.agent.register(this.#zookeeper);
   }
@@ -220,7 +230,10 @@ export class LocalCluster {
     await this.#zookeeper.close();
   }
 
-  /** Tolerates some failed monitors and OSDs, because their repair needs a running cluster. */
+  /**
+   * Resolves when the daemon is ready, and rejects if it cannot start. Some failed monitors and
+   * OSDs are only reported, because their repair needs a running cluster.
+   */
   async #waitForStartup(name: string): Promise<void> {
     const { layout, supervisor, notify } = this.#options;
     const reason = await supervisor.waitForStartup(name, MAX_START_ATTEMPTS);

@@ -28,6 +28,9 @@ export interface LayoutOptions {
   readonly listen?: string | undefined;
   /** Selects the defaults of a single server for a new cluster. */
   readonly single?: boolean | undefined;
+  /**
+   * The S3 port. 0 selects random ports for the gateways, and for all listeners that have none yet.
+   */
   readonly port?: number | undefined;
   readonly memory?: number | undefined;
   /** True selects a profile that suits the number of OSDs. */
@@ -38,12 +41,12 @@ export interface LayoutOptions {
 export function newLayout(cluster: string, options: LayoutOptions): Layout {
   const profile = options.erasure === true ? defaultProfile(options.osds) : options.erasure;
   const erasure = profile && formatProfile(profile);
-  const size = profile ? profile.k + profile.m : 3;
+  const poolSize = profile ? profile.k + profile.m : 3;
   // One more OSD than a PG needs lets the cluster recover from the loss of one.
-  const defaultCount = options.single ? 1 : size + 1;
+  const defaultCount = options.single ? 1 : poolSize + 1;
   const { single, osds = defaultCount, hosts = defaultCount } = options;
-  if (erasure && osds < size)
-    throw usageError(`--erasure ${erasure} needs at least ${size} OSDs, got --osds ${osds}`);
+  if (erasure && osds < poolSize)
+    throw usageError(`--erasure ${erasure} needs at least ${poolSize} OSDs, got --osds ${osds}`);
   const { monitors = single ? 1 : 3, gateways = 1, nbd = !single, nfs = !single } = options;
   const daemons = numberedDaemons("mon", monitors);
   for (let id = 0; id < osds; id++) daemons.push({ name: `osd.${id}`, host: `h${id % hosts}` });
@@ -70,7 +73,8 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
     const current = layout.erasure ? `uses erasure coding ${layout.erasure}` : "is replicated";
     return `its S3 data pool ${current}; use kelp bucket convert to move data to another pool`;
   }
-  // A new cluster has at most one host per OSD, and the options that created it must be accepted.
+  // A new cluster has at most one host per OSD, even if --hosts was larger. Cap the option
+  // likewise, so that the command that created the cluster can be repeated.
   const hosts = hostCount(layout);
   if (Math.min(options.hosts ?? hosts, osds) === hosts) return undefined;
   return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp disk add HOST to add a host`;
@@ -82,6 +86,7 @@ function matchesErasure(layout: Layout, wanted: LayoutOptions["erasure"]): boole
   return formatProfile(wanted) === layout.erasure;
 }
 
+/** Applies the options to a layout. OSDs are only ever added. Check `findLayoutConflict` first. */
 export function updateLayout(old: Layout, options: LayoutOptions): Layout {
   const { osds = 0, memory = old.memory, tls = old.tls, listen = old.listen } = options;
   let layout: Layout = { ...old, memory, tls, listen };
@@ -89,12 +94,14 @@ export function updateLayout(old: Layout, options: LayoutOptions): Layout {
   for (const kind of SERVICE_ROLES) {
     const count = options[kind === "gateway" ? "gateways" : kind];
     if (count === undefined) continue;
+    // For NBD and NFS, the option is a boolean, which becomes a count of 0 or 1.
     const others = layout.daemons.filter(({ name }) => kindOf(name) !== kind);
     layout = { ...layout, daemons: [...others, ...numberedDaemons(kind, Number(count))] };
   }
   return { ...layout, ports: choosePorts(layout, options.port) };
 }
 
+/** Appends an OSD with the next higher ID. */
 export function withOsd(layout: Layout, host: string): Layout {
   const id = Math.max(-1, ...osdsOf(layout).map((osd) => osd.id)) + 1;
   return withDaemon(layout, { name: `osd.${id}`, host });
@@ -108,17 +115,19 @@ export function hostCount(layout: Layout): number {
  * Gives the daemons of each kind consecutive ports, and keeps existing ones unless a new S3 port is
  * given. Gateway ports come first in the result, so they win any conflict in `assignPorts`.
  */
-function choosePorts(layout: Layout, s3?: number): Layout["ports"] {
+function choosePorts(layout: Layout, s3Port?: number): Layout["ports"] {
+  // Offsets the listener's default port. Each gateway takes two ports: S3 and the admin API.
   const choose = (listener: string, offset: number) =>
-    s3 === 0 ? 0 : portOf({ ports: {} }, listener) + offset;
+    s3Port === 0 ? 0 : portOf({ ports: {} }, listener) + offset;
   const gateways: Record<string, number> = {};
   const others: Record<string, number> = { agent: choose("agent", 0) };
   for (const { name } of layout.daemons) {
     const index = Number(idOf(name)) - 1;
     for (const listener of listListeners(layout, name)) {
       if (kindOf(name) !== "gateway") others[listener] = choose(listener, index);
-      else gateways[listener] = choose(listener, 2 * index + (s3 ?? S3_PORT) - S3_PORT);
+      else gateways[listener] = choose(listener, 2 * index + (s3Port ?? S3_PORT) - S3_PORT);
     }
   }
-  return { ...gateways, ...others, ...layout.ports, ...(s3 !== undefined && gateways) };
+  // The first spread sets the order of the keys, and later spreads override the values.
+  return { ...gateways, ...others, ...layout.ports, ...(s3Port !== undefined && gateways) };
 }

@@ -1,4 +1,7 @@
-/** The S3 keys and buckets that `kelp up` takes from environment variables. */
+/**
+ * The presets: the S3 key and the buckets that `kelp up` takes from environment variables. Also
+ * opens an S3 client for a local cluster.
+ */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { type PublicAccess, withPublicAccess } from "../../admin/view/public-access.ts";
@@ -20,6 +23,7 @@ export interface Presets {
 
 export interface PresetBucket {
   readonly name: string;
+  /** The bucket policy as JSON, or undefined for a private bucket. */
   readonly policy: string | undefined;
 }
 
@@ -31,19 +35,29 @@ const ACCESS_LEVELS = new Map<string, PublicAccess>([
   ["public", "read-write"],
 ]);
 
-/** Validates the variables and removes them from `env`, so that daemons do not inherit them. */
+/**
+ * Validates the variables and removes those that it uses from `env`, so that daemons do not inherit
+ * them. With `acceptsMinio`, MinIO's variables supply the key, or the buckets, if none of Kelp's
+ * own for that purpose is set.
+ */
 export function takePresets(env: NodeJS.ProcessEnv, acceptsMinio = false): Presets {
   const isSet = (name: string) => name in env || `${name}_FILE` in env;
   const usesMinio = (...own: string[]) => acceptsMinio && !own.some(isSet);
   const ownKeys = ["KELP_ACCESS_KEY", "KELP_SECRET_KEY"];
   const keyNames = usesMinio(...ownKeys) ? ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"] : ownKeys;
-  const source = usesMinio("KELP_BUCKETS") ? "MINIO_DEFAULT_BUCKETS" : "KELP_BUCKETS";
+  const bucketsName = usesMinio("KELP_BUCKETS") ? "MINIO_DEFAULT_BUCKETS" : "KELP_BUCKETS";
   const keys = keyNames.map((name) => takeVariable(env, name));
-  const items = takeVariable(env, source)?.match(/[^\s,;]+/g) ?? [];
-  return { key: parseKey(keys, keyNames), buckets: items.map((text) => parseBucket(text, source)) };
+  const items = takeVariable(env, bucketsName)?.match(/[^\s,;]+/g) ?? [];
+  return {
+    key: parseKey(keys, keyNames),
+    buckets: items.map((text) => parseBucket(text, bucketsName)),
+  };
 }
 
-/** Parses NAME or NAME:POLICY, the syntax of Bitnami's MinIO image. */
+/**
+ * Parses NAME or NAME:POLICY, the syntax of Bitnami's MinIO image. `source` names the variable or
+ * option in error messages.
+ */
 export function parseBucket(text: string, source: string): PresetBucket {
   const [name = "", ...suffix] = text.split(":");
   const access = ACCESS_LEVELS.get(suffix.join(":") || "none");
@@ -56,6 +70,7 @@ export function parseBucket(text: string, source: string): PresetBucket {
   return { name, policy: withPublicAccess(undefined, name, access) };
 }
 
+/** Returns undefined if neither part is set. `names` names the two parts in error messages. */
 export function parseKey(
   [accessKey, secretKey]: readonly (string | undefined)[],
   names: readonly string[],
@@ -64,12 +79,13 @@ export function parseKey(
   if (accessKey === undefined || secretKey === undefined)
     throw usageError(`set both ${names.join(" and ")}, or neither`);
   const key = createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
+  // The user is never stored. It exists only so that the key can be validated.
   const problem = validateUser(newUser({ name: "preset", keys: [key], createdMs: 0 }));
   if (problem) throw usageError(`invalid ${names.join(" or ")}: ${problem}`);
   return key;
 }
 
-/** Returns the value of NAME, or the contents of the file at NAME_FILE. */
+/** Returns the value of NAME, or the contents of the file at NAME_FILE. Deletes both from `env`. */
 function takeVariable(env: NodeJS.ProcessEnv, name: string): string | undefined {
   const value = env[name];
   const path = env[`${name}_FILE`];

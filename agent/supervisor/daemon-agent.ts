@@ -1,6 +1,10 @@
 /**
- * Base class of the agent of `kelp up` and of a joined host. It serves agent requests, and
- * starts, stops, restarts and removes daemons. Layout changes are serialized.
+ * Base class of the agent of `kelp up` and of a joined host. It serves agent requests, and starts,
+ * stops, restarts and removes daemons.
+ *
+ * A request that changes the layout runs in a serial queue (`enqueue`). If it starts a daemon, it
+ * returns a `PendingStart`, and the wait for that daemon happens outside the queue.
+ * layout/key-files.ts explains the stages of a key rotation.
  */
 import { generateKeyPairSync } from "node:crypto";
 import { rm } from "node:fs/promises";
@@ -47,7 +51,10 @@ import {
 } from "../layout/layout.ts";
 import type { Supervisor } from "./supervisor.ts";
 
-/** A process that waits for a hung disk survives SIGKILL, and must not block the queue. */
+/**
+ * How long to wait for an OSD to exit. A process that waits for a hung disk survives SIGKILL, and
+ * must not block the queue.
+ */
 export const OSD_EXIT_TIMEOUT_MS = 20_000;
 
 /** A Supervisor in this process or in its parent. */
@@ -86,6 +93,7 @@ export type AgentResponse = Extract<
   }
 >;
 
+/** A daemon that has been launched. The response is sent once it is ready or has exited. */
 export interface PendingStart {
   readonly type: "starting";
   readonly name: string;
@@ -102,6 +110,7 @@ export abstract class DaemonAgent<L extends Layout> {
   readonly #queue = new SerialQueue();
   /** Decrypts new key files. It is never stored, so a copy of the host's disk does not reveal it. */
   readonly #deliveryKey = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  /** True once the key files are newer than `options.keyring`, until the agent is replaced. */
   #hasChangedKeys = false;
 
   constructor(options: DaemonAgentOptions<L>) {
@@ -172,9 +181,9 @@ export abstract class DaemonAgent<L extends Layout> {
       case "removeOsd":
         return await this.enqueue(() => this.#removeOsd(message.osd));
       case "restartDaemon":
-        return await this.enqueue(() => this.#restart(message.name));
+        return await this.enqueue(() => this.#restartDaemon(message.name));
       case "queryKeys":
-        return await this.enqueue(() => this.#describeKeys());
+        return await this.enqueue(() => this.#publishKeyStatus());
       case "installKeys":
       case "advanceKeys":
         return await this.enqueue(() => this.#changeKeys(message));
@@ -183,15 +192,24 @@ export abstract class DaemonAgent<L extends Layout> {
     }
   }
 
+  /**
+   * Runs `work` after all earlier work. An expected error becomes an error response instead of a
+   * rejection. `work` must not wait for another `enqueue`, which would deadlock.
+   */
   protected enqueue<Result>(work: () => Promise<Result>): Promise<Result | AgentResponse> {
     return this.#queue.run(work).catch(toErrorResponse);
   }
 
+  /**
+   * Starts a daemon that the layout lists and does not mark as stopped. `text` is the message to
+   * report once it is ready.
+   */
   protected launch(name: string, text: string, osd?: OsdId): PendingStart {
     this.options.supervisor.run(assertDefined(this.#findDaemon(name), `the daemon ${name}`));
     return { type: "starting", name, osd, text };
   }
 
+  /** Restarts the agent itself. The daemons keep running. */
   protected restart(): void {
     this.isRestarting = true;
     this.options.restart();
@@ -213,6 +231,7 @@ export abstract class DaemonAgent<L extends Layout> {
     await rm(credentialPath(directory, name), { force: true });
   }
 
+  /** Returns the daemons that should run, which excludes those that an operator has stopped. */
   protected listDaemons(): Daemon[] {
     return listDaemons(this.layout, this.options.directory);
   }
@@ -232,7 +251,7 @@ export abstract class DaemonAgent<L extends Layout> {
   }
 
   /** The daemon is started again even if the client has disconnected in the meantime. */
-  async #restart(name: string): Promise<AgentResponse | PendingStart> {
+  async #restartDaemon(name: string): Promise<AgentResponse | PendingStart> {
     if (this.#findDaemon(name) === undefined) return refuse(`this agent does not run ${name}`);
     await this.options.supervisor.stop(name);
     const started = this.launch(name, `${name} restarted`);
@@ -242,7 +261,11 @@ export abstract class DaemonAgent<L extends Layout> {
     return started;
   }
 
-  async #describeKeys(): Promise<AgentResponse> {
+  /**
+   * Returns the host's rotation stage and its request for new key files. Also writes the request's
+   * fingerprint to a file, where the operator can compare it.
+   */
+  async #publishKeyStatus(): Promise<AgentResponse> {
     const { directory, keyring } = this.options;
     const publicKey = this.#deliveryKey.publicKey.export({ type: "spki", format: "der" });
     const request = { ...listKeyNeeds(this.layout), publicKey };
@@ -252,10 +275,12 @@ export abstract class DaemonAgent<L extends Layout> {
     return { type: "keyStatus", stageId: stageIdOf(keyring), request, outdated };
   }
 
+  /** Moves the host's key files to another stage of a rotation, and restarts the agent. */
   async #changeKeys(message: Extract<AgentMessage, { type: "installKeys" | "advanceKeys" }>) {
     const { directory, keyring } = this.options;
     if (this.#hasChangedKeys) return done("the agent is restarting");
-    // Otherwise the old key could add a key of its own just before it is retired (invariant S9).
+    // Accept no new keys during a rotation. Otherwise a holder of the old key could install a key
+    // of its own just before the old one is retired (invariant S9).
     if (message.type === "installKeys" && keyring.isRotating) {
       return refuse(`${this.layout.address} is in another key rotation; finish that one first`);
     }
@@ -264,6 +289,8 @@ export abstract class DaemonAgent<L extends Layout> {
         ? await openKeyFiles(this.#deliveryKey.privateKey, message.sealed)
         : await readAdvancedFiles(directory, this.layout, message.keepsPrevious);
     const write = prepareKeyFiles(directory, this.layout, files, message.stageId);
+    // Mark the daemons as outdated before the files change, so that a crash cannot hide the need to
+    // restart them.
     await this.saveLayout({ ...this.layout, outdated: this.listDaemons().map(({ name }) => name) });
     await write();
     this.#hasChangedKeys = true;
@@ -276,6 +303,7 @@ export abstract class DaemonAgent<L extends Layout> {
     if (entry === undefined) return unknownOsd(osd);
     if (entry.isStopped) return done(`osd.${osd} is already stopped`, osd);
     await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: true }));
+    // Map the exit to true, because `withDeadline` yields undefined on a timeout.
     const exit = this.options.supervisor[method](`osd.${osd}`).then(() => true);
     const hasExited = await withDeadline(exit, OSD_EXIT_TIMEOUT_MS, realClock);
     if (!hasExited) return stillRunning(osd);
@@ -325,7 +353,8 @@ export abstract class DaemonAgent<L extends Layout> {
     assert(entry.isStopped === true, `osd.${osd} must be stopped before its data is deleted`);
     let text = `osd.${osd} removed; its deleted files can be recovered until you wipe the disk`;
     if (disk) {
-      // The directory is kept, because it is a mount point. Another disk may be mounted there now.
+      // This keeps the directory, which is a mount point. It deletes nothing if another OSD's disk
+      // is mounted there now.
       const wasFound = await deleteOsdData(disk, this.layout.cluster, osd);
       const deleted = metadata ? "only its metadata" : "no data";
       if (!wasFound) text = `osd.${osd} removed; its disk was not found, so ${deleted} was deleted`;
@@ -335,13 +364,17 @@ export abstract class DaemonAgent<L extends Layout> {
       await rm(metadata, { recursive: true, force: true });
       return text;
     } catch (error) {
-      // Either disk may have failed. Leftover metadata is harmless, because no other OSD has its UUID.
+      // Continue the removal, because the metadata disk may have failed. Leftover metadata is
+      // harmless, because no other OSD has its UUID.
       const { code } = error as NodeJS.ErrnoException;
       return `osd.${osd} removed, but ${metadata} could not be deleted (${code})`;
     }
   }
 
-  /** Runs outside the queue, so that an OSD stuck in startup can be killed. */
+  /**
+   * Turns a `PendingStart` into the final response. This runs outside the queue, so that an OSD
+   * that is stuck in startup can be killed.
+   */
   async #awaitReady(response: AgentResponse | PendingStart): Promise<AgentResponse> {
     if (response.type !== "starting") return response;
     const { name, osd, text } = response;

@@ -22,6 +22,7 @@ const BACKOFF_RESET_MS = 60_000;
 const STOP_TIMEOUT_MS = SHUTDOWN_TIMEOUT_MS + 2_000;
 
 interface DaemonState {
+  /** The position in the shutdown order (see LAYER in layout/daemons.ts). */
   readonly layer: number;
   shouldRun: boolean;
   isRunning: boolean;
@@ -56,6 +57,7 @@ export function createSupervision(): Supervision {
   return { daemons: new Map(), isClosing: false };
 }
 
+/** Applies the event to `state` in place, and returns the effects that the caller must perform. */
 export function stepSupervision(
   state: Supervision,
   event: SupervisionEvent,
@@ -108,6 +110,7 @@ function applyEvent(
   }
 }
 
+/** Resets the backoff. A process that is still stopping is not replaced until it has exited. */
 function handleStartRequest(
   { daemons }: Supervision,
   { name, layer }: { readonly name: string; readonly layer: number },
@@ -152,6 +155,7 @@ function startDueDaemons({ daemons, isClosing }: Supervision, nowMs: number): Su
   return effects;
 }
 
+/** Sends SIGTERM to each daemon that must stop, and then SIGKILL after every STOP_TIMEOUT_MS. */
 function signalDaemons({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {
   const running = [...daemons].filter(([, { isRunning }]) => isRunning);
   const topLayer = Math.max(...running.map(([, { layer }]) => layer));

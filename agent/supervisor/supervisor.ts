@@ -95,7 +95,10 @@ export class Supervisor {
     return this.#children.get(name)?.pid;
   }
 
-  /** Stops the daemon gracefully and resolves when it has exited. It is not restarted. */
+  /**
+   * Stops the daemon gracefully and resolves when it has exited. It is not restarted. `run` must
+   * have been called for it.
+   */
   async stop(name: string): Promise<void> {
     this.#step({ type: "stopped", name });
     await this.#waitFor(() => !this.#children.has(name));
@@ -126,6 +129,7 @@ export class Supervisor {
     return this.#exits.get(name)?.count ?? 0;
   }
 
+  /** Stops all daemons, highest layer first, and resolves when they have exited. */
   async close(): Promise<void> {
     this.#step({ type: "closing" });
     await this.#waitFor(() => !isAnyRunning(this.#state));
@@ -159,6 +163,8 @@ export class Supervisor {
     const { name } = daemon;
     const logPath = join(this.#options.logDirectory, `${name}.log`);
     const log = this.#openLog(logPath);
+    // These callbacks must not be called before `child` is assigned below. Comparing with `child`
+    // ignores the late events of a process that has already exited.
     const events: ProcessEvents = {
       onReady: (line) => {
         if (this.#children.get(name) !== child) return;
@@ -219,7 +225,10 @@ export class Supervisor {
   }
 }
 
-/** Daemons share a host's cores, and each of V8's four default threads keeps about 1 MiB. */
+/**
+ * The size of each daemon's V8 thread pool. It is below the default of four on small hosts, because
+ * daemons share the cores, and each thread keeps about 1 MiB.
+ */
 const V8_THREADS = Math.min(4, Math.ceil(availableParallelism() / 4));
 /**
  * Limits a monitor's young generation to 32 MiB, as in Node 20. Under sustained load, Node 24 grows
@@ -227,7 +236,10 @@ const V8_THREADS = Math.min(4, Math.ceil(availableParallelism() / 4));
  */
 const MONITOR_V8_FLAGS = "--max-semi-space-size=16";
 
-/** If `log` is "pipe", the daemon's standard error goes to `onLog`. */
+/**
+ * Spawns a daemon. Its first line of standard output goes to `onReady`. Its standard error goes to
+ * the file descriptor `log`, or to `onLog` if `log` is "pipe".
+ */
 export function spawnDaemon(
   [command, ...args]: readonly [string, ...string[]],
   log: number | "ignore" | "pipe",
@@ -241,6 +253,7 @@ export function spawnDaemon(
     NODE_OPTIONS: `--v8-pool-size=${V8_THREADS} ${flags} ${NODE_OPTIONS}`,
   };
   if (dashboardFd !== undefined) {
+    // The child's descriptor number is the socket's position in `stdio`.
     env = { ...env, KELP_DASHBOARD_FD: `${stdio.length}` };
     stdio.push(dashboardFd);
   }

@@ -1,7 +1,10 @@
 /** The published types of fault injection. */
 
 export interface FaultOptions {
-  /** "truncate-body" and "drop-response" execute the request. The two errors do not. */
+  /**
+   * "slow-down" and "internal-error" return an error without executing the request. "truncate-body"
+   * and "drop-response" execute it, and then close the connection.
+   */
   readonly type: "slow-down" | "internal-error" | "delay" | "truncate-body" | "drop-response";
   /** S3 operation names, such as "PutObject". Like `bucket` and `key`, it defaults to all. */
   readonly operation?: string | readonly string[];

@@ -32,15 +32,19 @@ const RULES: OptionRules<FaultOptions> = {
 };
 
 export class FaultInjector {
-  /** In injection order. Each function returns its fault's options if the fault fires. */
+  /**
+   * One function for each fault, oldest first. If the fault fires for the request, the function
+   * counts that and returns the fault's options.
+   */
   readonly #triggers = new Set<(route: Route) => FaultOptions | undefined>();
   readonly #delayed = new Set<ServerResponse>();
 
+  /** Replaces the server's request listener, which must be its only one. */
   constructor(server: Server) {
     const [listener] = server.listeners("request") as [RequestListener];
     server.off("request", listener).on("request", (request, response) => {
       const serve = () => listener(request, response);
-      const fault = this.#selectFault(request);
+      const fault = this.#fireFault(request);
       if (fault === undefined) serve();
       else if (fault.type === "slow-down") sendError(response, "SlowDown");
       else if (fault.type === "internal-error") sendError(response, "InternalError");
@@ -78,11 +82,15 @@ export class FaultInjector {
 
   #delay(response: ServerResponse, serve: () => void, { delayMs }: FaultOptions): void {
     this.#delayed.add(response);
+    // Serve the request only if neither `clear` nor a disconnect has removed it meanwhile.
     setTimeout(() => this.#delayed.delete(response) && serve(), delayMs).unref();
     response.once("close", () => this.#delayed.delete(response));
   }
 
-  #selectFault(request: IncomingMessage): FaultOptions | undefined {
+  /**
+   * Returns the oldest fault that fires for the request, and counts it. Later faults are not tried.
+   */
+  #fireFault(request: IncomingMessage): FaultOptions | undefined {
     const route = this.#triggers.size > 0 && findS3Route(request);
     if (!route) return undefined;
     for (const trigger of this.#triggers) {
@@ -96,7 +104,8 @@ export class FaultInjector {
 /** Returns undefined for Swift requests, health probes and requests that the gateway cannot route. */
 function findS3Route(message: IncomingMessage): Route | undefined {
   const request = toHttpRequest(message, message.url ?? "/");
-  if (classifyRequest(request, { domains: [], websiteDomain: () => "" })) return undefined;
+  const swiftRoute = classifyRequest(request, { domains: [], websiteDomain: () => "" });
+  if (swiftRoute) return undefined;
   try {
     const route = routeRequest(request, []);
     return isProbe(request, route) ? undefined : route;
@@ -113,7 +122,10 @@ function matchesRoute({ operation, bucket, key }: FaultOptions, route: Route): b
   return key === undefined || key === route.key;
 }
 
-/** Reads the whole request first, because some clients miss a response while they are sending. */
+/**
+ * Sends the error once the whole request has been read, because some clients miss a response while
+ * they are sending.
+ */
 function sendError(response: ServerResponse, code: S3Error["code"]): void {
   const error = new S3Error(code);
   const body = writeXml(errorXml(error, { requestId: "injected-fault", hostId: "kelp/testing" }));
@@ -122,12 +134,15 @@ function sendError(response: ServerResponse, code: S3Error["code"]): void {
   });
 }
 
-/** Closes the connection at the gateway's first write, which follows the commit of any change. */
+/**
+ * Serves the request, but closes the connection at the gateway's first write, which follows the
+ * commit of any change. With `sendsPart`, the headers and half of that write are sent first.
+ */
 function serveAndDisconnect(response: ServerResponse, serve: () => void, sendsPart: boolean): void {
   const { socket, method } = response.req;
   const write = response.write.bind(response);
   const disconnect = (chunk: string | Uint8Array = ""): false => {
-    // Without a body, the headers alone would be a complete response.
+    // Send nothing if there is no body, because the headers alone would be a complete response.
     if (sendsPart && socket.writable && chunk.length > 0 && method !== "HEAD")
       write(Buffer.from(chunk.slice(0, chunk.length >> 1)));
     socket.destroySoon();

@@ -1,6 +1,10 @@
 /**
- * Runs the daemons of one cluster inside this process, with the production start-up code. The owner
- * supplies each daemon's machine and storage, which may be real or simulated.
+ * Runs the daemons of one cluster inside this process, with the production start-up code. The
+ * caller supplies each daemon's storage and machine (its clock, network and randomness), which may
+ * be real or simulated.
+ *
+ * A run is the life of a daemon from one start until it is stopped or killed, and corresponds to a
+ * process. A starter is the function that begins a run.
  */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
@@ -43,6 +47,7 @@ const MONITOR_MEMORY_BYTES = 256 << 20;
 const START_ORDER = ["monitor", "controller", "osd", "service"] as const;
 type DaemonKind = (typeof START_ORDER)[number];
 
+/** Placeholder statistics for a monitor that has no process of its own. */
 const NO_PROCESS: ProcessInfo = {
   runtime: "a shared process",
   hostName: "localhost",
@@ -208,9 +213,11 @@ interface InProcessDaemonOptions<Started> {
   onFailure(error: unknown): void;
 }
 
+/** The state of a run. `releases` holds the functions that were passed to `onKill`. */
 interface CurrentRun<Started> {
   readonly run: Run;
   readonly releases: (() => Promise<void>)[];
+  /** Released when the run ends, whether it was killed or stopped gracefully. */
   readonly killed: Latch;
   started?: Started;
 }
@@ -248,7 +255,8 @@ export class InProcessDaemon<Started = unknown> {
     assert(this.#current === undefined, `${this.name} is already running`);
     const current = this.#createRun();
     this.#current = current;
-    // The promises of a killed daemon never settle.
+    // Race the starter against the end of the run, because the promises of a killed daemon may
+    // never settle.
     const interrupted = current.killed.released.then(() => {
       throw new ClusterError("INTERRUPTED", `${this.name} was stopped during startup`);
     });
@@ -311,13 +319,17 @@ export class InProcessDaemon<Started = unknown> {
   }
 }
 
-/** Polling the state in this process is faster than letting other daemons retry with backoff. */
+/**
+ * Waits for the condition. Polling the state in this process is faster than letting other daemons
+ * retry with backoff.
+ */
 async function pollUntil({ machine }: RunContext, condition: () => boolean): Promise<void> {
   while (!condition()) await sleep(machine.clock, POLL_INTERVAL_MS);
 }
 
-/** The configuration of a monitor without peers. Port 0 selects a free port. */
+/** The configuration of a monitor without peers, which listens on a free port. */
 export function standaloneMonitorConfig(host: string): MonitorConfig {
+  // The monitor does not use this clientPort. It listens on the member's port, where 0 means any.
   const cfg = parseZooCfg({ path: UNUSED_PATH, text: `dataDir=${UNUSED_PATH}\nclientPort=2181\n` });
   return { cfg, member: { id: 1, client: { host, port: 0 } } };
 }
@@ -342,6 +354,7 @@ export function memoryMonitor(
   };
 }
 
+/** Returns a function that opens a store with the contents of the one that it opened before. */
 function createReopener(): () => KvStore {
   let store: MemoryStore | undefined;
   return () => {

@@ -68,7 +68,10 @@ export interface Cluster extends AsyncDisposable {
   startOsd(osd: number): Promise<void>;
   /** Resolves when every PG is active+clean. Rejects with the reason after 30 seconds. */
   waitForClean(): Promise<void>;
-  /** Restores the initial buckets and OSDs, and removes all data and faults. */
+  /**
+   * Restores the initial buckets and OSDs, and removes all data and faults. Rejects if `directory`
+   * already held a cluster when this one started.
+   */
   reset(): Promise<void>;
   /** Stops all daemons and releases their resources. Idempotent. */
   stop(): Promise<void>;
@@ -87,7 +90,8 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
   let httpServer: Server | undefined;
   let stopped: Promise<void> | undefined;
   const stop = (): Promise<void> => {
-    // A delayed request or an unread download would block the shutdown.
+    // Close all connections, because a delayed request or an unread download would block the
+    // shutdown.
     httpServer?.closeAllConnections();
     stopped ??= daemons.stop().finally(storage.release);
     return stopped;

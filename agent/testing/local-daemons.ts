@@ -38,21 +38,22 @@ export interface OsdStates {
  * because the controller's PG statistics lag by up to a second.
  */
 export function whyNotClean({ running, killed }: OsdStates): string | undefined {
-  const newest = running.reduce((epoch, { map }) => Math.max(epoch, map.epoch), 0);
-  let pgCount = 0;
+  const newestEpoch = running.reduce((epoch, { map }) => Math.max(epoch, map.epoch), 0);
   let cleanCount = 0;
   for (const { isUp, map, pgs } of running) {
-    if (map.epoch < newest || !isUp) return "not all OSDs are up in the latest map";
+    if (map.epoch < newestEpoch || !isUp) return "not all OSDs are up in the latest map";
     const stillUp = killed.find((osd) => map.osds.get(osd)?.up === true);
     if (stillUp !== undefined) return `osd.${stillUp} is not marked down yet`;
-    pgCount = 0;
-    for (const { pgNum } of map.pools.values()) pgCount += pgNum;
-    // A primary's state is recreated for each interval, so `isClean` is never left over from an
-    // earlier one.
+    // Only a PG's primary has this state, so each PG counts once. The state is recreated for each
+    // interval, so `isClean` is never left over from an earlier one.
     for (const { primary: primaryState } of pgs)
       if (primaryState?.isClean === true) cleanCount += 1;
   }
-  if (running.length === 0) return "no OSD is running";
+  const [firstOsd] = running;
+  if (firstOsd === undefined) return "no OSD is running";
+  // The loop has checked that all maps have the same epoch, so any of them gives the PG count.
+  let pgCount = 0;
+  for (const { pgNum } of firstOsd.map.pools.values()) pgCount += pgNum;
   if (cleanCount === pgCount) return undefined;
   const killedNote = killed.length === 0 ? "" : `; killed: ${killed.join(", ")}`;
   return `${pgCount - cleanCount} of ${pgCount} PGs are not clean${killedNote}`;
@@ -184,7 +185,10 @@ export class LocalDaemons {
     return (context) => starter({ ...context, fail: this.#recordFailure });
   }
 
-  /** Rejects with the first fatal error, because a start may be waiting for the failed daemon. */
+  /**
+   * Waits for `starting`, but rejects with the cluster's first fatal error, because the start may
+   * be waiting for the failed daemon.
+   */
   #unlessFailed<T>(starting: Promise<T>): Promise<T> {
     const failed = this.#failed.released.then(() => Promise.reject(this.#failures[0]));
     return Promise.race([failed, starting]);
@@ -204,6 +208,7 @@ export class LocalDaemons {
     return [...this.#osds].filter(([, osd]) => !osd.isRunning).map(([id]) => id);
   }
 
+  /** Creates the gateway's pools with few PGs, unless a gateway has already recorded its pools. */
   async #createPools(client: ZooKeeperClient): Promise<void> {
     const { keyring } = this.#storage;
     if ((await readRecordedPools(client)) !== undefined) return;
@@ -222,12 +227,15 @@ export class LocalDaemons {
           },
         }),
       );
-      // Ignore rejections: either the pool exists, or the gateway reports the problem.
+      // A refusal by the controller is a response, not an exception, and is ignored: either the
+      // pool exists, or the gateway reports the problem.
       await Promise.all(creating);
     });
   }
 
-  /** Prevents waits on a stopped cluster, which would keep the process alive. */
+  /**
+   * Throws if the cluster has stopped. A wait on a stopped cluster would keep the process alive.
+   */
   #requireRunning(): void {
     if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the cluster has stopped");
   }

@@ -16,11 +16,13 @@ export function integerBetween(min: number, max = Infinity): Rule {
   ];
 }
 
+/** Throws unless `name` is one of `known`. The message suggests a similar name. */
 export function checkName(kind: string, name: unknown, known: readonly string[]): void {
   if (!known.includes(name as string))
     throw configError(formatUnknownName({ kind }, String(name), known));
 }
 
+/** Throws for an unknown option or an invalid value. Any known option may be undefined. */
 export function checkOptions<T extends object>(options: T, rules: OptionRules<T>): void {
   for (const [name, value] of Object.entries(options)) {
     checkName("option", name, Object.keys(rules));

@@ -7,7 +7,10 @@ import type { Bucket, Buckets } from "../../gateway/store/buckets.ts";
 import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
 import { NO_SETTINGS } from "../../gateway/swift/settings.ts";
 
-/** Writes that a test has left in flight can commit after their bucket was emptied. */
+/**
+ * How often to empty a bucket and try to remove it. Writes that a test has left in flight can
+ * commit after the bucket was emptied.
+ */
 const MAX_ATTEMPTS = 100;
 
 export async function eraseAccount({ buckets, swift }: SwiftGateway, owner: string): Promise<void> {

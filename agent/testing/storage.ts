@@ -25,7 +25,7 @@ import {
   UNUSED_PATH,
 } from "./in-process-cluster.ts";
 
-const OSDS = 3;
+const DEFAULT_OSDS = 3;
 
 interface Counts {
   readonly osds?: number;
@@ -51,7 +51,7 @@ export interface ClusterStorage {
 }
 
 export async function createMemoryStorage({
-  osds = OSDS,
+  osds = DEFAULT_OSDS,
   monitors = 1,
 }: Counts): Promise<ClusterStorage> {
   const layout = newLayout(randomUUID(), { monitors, osds, port: 0 });
@@ -72,11 +72,15 @@ export function createMemoryDisk(name: string): OsdDisk {
   return memoryDisk(name, { uuid: randomUUID(), totalBytes: totalmem() });
 }
 
-/** The layout's ports must be assigned, because each monitor's configuration lists its peers. */
+/**
+ * Returns the configurations of monitors without files. The layout's ports must already be
+ * assigned, because each configuration lists the monitor's peers.
+ */
 export function embeddedMonitorConfigs(layout: Layout): MonitorConfig[] {
   return daemonsOf(layout, "mon").map(({ name }) => {
     const text = formatZooCfg(name, layout, UNUSED_PATH);
-    // The HTTP port collects process metrics, which would outlive an embedded cluster.
+    // Disable the HTTP port: it starts the collection of process metrics, which would outlive the
+    // cluster.
     const cfg = { ...parseZooCfg({ path: UNUSED_PATH, text }), http: undefined };
     return { cfg, member: identifyMember(cfg, { path: UNUSED_PATH, text: idOf(name) }) };
   });
@@ -103,14 +107,12 @@ async function lockAndOpen(
   if (existing?.tls) {
     throw configError(`the cluster in ${directory} uses TLS; run kelp up --no-tls on it first`);
   }
-  const defaults = existing ? {} : { osds: OSDS, monitors: 1 };
+  // For an existing cluster, an undefined count keeps the current number.
+  const defaults = existing ? {} : { osds: DEFAULT_OSDS, monitors: 1 };
   const { osds = defaults.osds, monitors = defaults.monitors } = counts;
-  const layout = await prepareDirectory(
-    directory,
-    { osds, monitors, port: 0 },
-    () => {},
-    () => lockDirectory(directory, signal),
-  );
+  const ignoreNotice = () => {};
+  const lock = () => lockDirectory(directory, signal);
+  const layout = await prepareDirectory(directory, { osds, monitors, port: 0 }, ignoreNotice, lock);
   const configs = daemonsOf(layout, "mon").map(({ name }) =>
     readMonitorConfig(join(directory, name, "zoo.cfg")),
   );

@@ -1,4 +1,10 @@
-/** Lists all versions of a bucket as of an earlier time, by undoing the later changes (invariant P24). */
+/**
+ * Lists all versions of a bucket as of an earlier time, by undoing the later changes (invariant
+ * P24).
+ *
+ * A *change* is an undo record in the bucket's index: it has the version that a write replaced or
+ * removed. The caller must hold the bucket's history, so that all changes since that time exist.
+ */
 import {
   type IndexPosition,
   keyContaining,
@@ -18,7 +24,10 @@ import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { END_KEY, toByteString, versionKey } from "./format.ts";
 import type { ShardStamps } from "./shard-stamps.ts";
 
-/** Each batch of a key's versions reads all changes of that key, so it can span many pages. */
+/**
+ * Each batch reads all changes of its keys. For a key with many versions, several pages are
+ * therefore combined into one batch, up to this size.
+ */
 const MAX_BATCH_VERSIONS = 20_000;
 
 type Entry = Omit<PastVersion, "from">;
@@ -34,9 +43,11 @@ export async function* listVersionsAt(
   let live: Entry[] = [];
   for (let next: IndexPosition | undefined = from; next !== undefined; ) {
     await stamps?.beforeListing(next);
-    const page = await readPage(bucket, next, MAX_PAGE_ITEMS, true);
+    const hasAllVersions = true;
+    const page = await readPage(bucket, next, MAX_PAGE_ITEMS, hasAllVersions);
     const versions = page.items.flatMap((item) => (item.type === "version" ? [item] : []));
     live.push(...versions);
+    // `end` is set if the shard has more entries. `to` is the start of the next shard, if any.
     next = page.end ?? page.to;
     stamps?.afterListing(next);
     const isOneKey = page.end !== undefined && versions[0]?.key === versions.at(-1)?.key;
@@ -47,7 +58,10 @@ export async function* listVersionsAt(
   }
 }
 
-/** The changes are read after the `live` versions, and so include any concurrent write. */
+/**
+ * Returns the versions that the range had at `atMs`, sorted by item key. The caller must read
+ * `live` first: the changes are read afterwards, and so include any concurrent write.
+ */
 async function undoChanges(
   bucket: Bucket,
   atMs: number,
@@ -55,6 +69,7 @@ async function undoChanges(
   live: readonly Entry[],
   stamps: ShardStamps | undefined,
 ) {
+  // The range can start or end among the versions of one key. Read all changes of such a key.
   const [firstKey, lastKey] = [range.from, range.until].map((at) => at && keyContaining(at));
   const wholeKeys = {
     from: firstKey === undefined ? range.from : positionOfKey(firstKey),
@@ -66,21 +81,28 @@ async function undoChanges(
   const tops = new Map<string, number>();
   const found = new Map<ByteString, PastVersion>();
   const seen = new Set<string>();
+  // The first call for a version ID wins, so add the changes, oldest first, before the live
+  // versions. A version above the key's entry in `tops` was written after `atMs`.
   const add = (key: string, version: IndexedVersion): void => {
     const id = `${formatVersionId(version)} ${key}`;
     if (seen.has(id) || version.sequence > (tops.get(key) ?? Infinity)) return;
     seen.add(id);
     found.set(versionKey(key, version.sequence), { key, version, from: starts.get(key) ?? 0 });
   };
-  // A shard whose clock is ahead dates the start of the hold after `atMs`.
+  // The time does not filter the changes: it only makes the listing throw unless the history
+  // reaches back that far. A shard whose clock is ahead dates the start of the hold after `atMs`,
+  // so allow for the skew.
   const changes = listChanges(bucket, wholeKeys, atMs + MAX_CLOCK_SKEW_MS);
   for await (const { key, sequence, change, isPostdated } of changes) {
     const hasLaterChange = tops.has(key);
+    // A change that a wrong clock has dated in the future counts as earlier than `atMs`, unless it
+    // follows a later change of the current version.
     const isPast = change.atMs <= atMs || isPostdated;
     if (isPast && !hasLaterChange) {
       starts.set(key, sequence + 1);
       continue;
     }
+    // 0 means that the key had no version at `atMs`.
     if (change.wasCurrent && !hasLaterChange) tops.set(key, change.version?.sequence ?? 0);
     if (change.version !== undefined) add(key, change.version);
   }

@@ -1,4 +1,10 @@
-/** The backups of buckets. */
+/**
+ * The backup provider for buckets: lists them, and restores them from their backups.
+ *
+ * There are two kinds of restore. `kelp restore` copies the objects that were current below a path.
+ * A *rebuild* (`kelp backup restore`) adds every version that the bucket lacks. In both, the
+ * *source* is the bucket that was backed up. A *namesake* is another bucket that now has its name.
+ */
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import { errorWithHint, isOperationError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
@@ -36,7 +42,10 @@ import { listServed } from "./reader.ts";
 import { measureRebuilds, rebuildBucket } from "./rebuild.ts";
 import { listBuckets } from "./subjects.ts";
 
-/** The other settings that a deleted bucket keeps refer to the original cluster. */
+/**
+ * The settings that a bucket gets from its backup: those that a deleted bucket keeps, except for
+ * two that refer to the original cluster.
+ */
 const SETTINGS = KEPT_SETTINGS.filter((name) => !["site", "storageClass"].includes(name));
 const PRIVATE_NOTE = "Its objects are private, because its policy was not restored.";
 const TO_HINT = "Restore into another bucket with kelp restore --to.";
@@ -69,6 +78,7 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
       const live = await new VisibleBuckets(storage, undefined).findHolder(parseBucketName(name));
       const isOriginal = live?.id === record.id;
       const isNamesake = live !== undefined && live.createdMs !== record.createdMs;
+      // A rebuild of the whole cluster skips the original bucket, and fails for a namesake.
       if (isOriginal || isNamesake) return new Demand();
       const bytes = manifest.backup.size - (live ? (await buckets.usage(live)).bytes : 0);
       return new Demand().add(storage.findClassPool(STANDARD) ?? storage.stripes.pool, bytes);
@@ -96,7 +106,10 @@ async function restoreFromBackup(
   return await rebuildVersions(opened, input, input.rebuild, source);
 }
 
-/** Returns the backed-up bucket. If it no longer exists, returns the record with which to create it. */
+/**
+ * Returns the backed-up bucket. If it no longer exists, returns the record with which to create it,
+ * without creating it. That record has a private ACL and an index that does not exist.
+ */
 async function resolveSource(opened: OpenedBackup, input: BackupRestoreInput): Promise<Bucket> {
   const { storage, header, live } = opened;
   const { name, rebuild } = input;
@@ -110,13 +123,17 @@ async function resolveSource(opened: OpenedBackup, input: BackupRestoreInput): P
   const settings = new Map(header.settings).set("acl", encode(storedAcl, privateAcl(owner)));
   const index = storage.buckets.getIndex(storage.newId());
   const bucket = same ?? { ...header.record, ...parseBucketName(name), owner, settings, index };
-  // A new destination gets this period, and must keep the versions that a restore replaces (invariant H6).
+  // A destination that the restore creates gets this history period. Except in a rebuild, which
+  // replaces nothing, it needs history to keep the replaced versions (invariant H6).
   const fallbackPeriodMs = rebuild ? 0 : DAY_MS;
   const periodMs = readHistory(bucket).periodMs || fallbackPeriodMs;
   return withHistory(bucket, { periodMs, holds: new Map(), deletedAtMs: undefined });
 }
 
-/** Returns the ID that the owner in the backup has in this cluster, or NO_OWNER. */
+/**
+ * Returns the ID that the owner in the backup has in this cluster. If that user is gone, returns
+ * NO_OWNER for a restore into an existing bucket, and otherwise throws.
+ */
 async function resolveOwner(
   { context, visible, summary, header }: OpenedBackup,
   { name, to, rebuild }: BackupRestoreInput,
@@ -165,11 +182,14 @@ async function rebuildVersions(
   const { context, storage, reader, summary, header, live } = opened;
   const { createdMs: atMs, size } = summary;
   const { isDryRun } = input;
-  // A bucket with another ID got its settings from the restore of the cluster's state.
+  // Only the original bucket needs this confirmation. A bucket with another ID got its settings
+  // from the restore of the cluster's state.
   if (live?.id === header.record.id)
     await confirmExposure(context, input, { source: live, target: live, atMs });
 
   const { counts, items, ...hooks } = createTally(context, isDryRun, (_, done) => done / size);
+  // If the bucket has lost its policy, make the objects private. The policy may have denied what
+  // their ACLs allow (invariant P7).
   const keepsAcls = !header.hasPolicy || source.settings.has("policy");
   const { signal } = context.caller;
   const request = { ...rebuild, bucket: source, keepsAcls, isDryRun, signal, ...hooks };
@@ -189,6 +209,7 @@ function mustCreateSource({ live }: OpenedBackup, { name, to, isDryRun }: Backup
 
 async function createSource({ context, storage, header }: OpenedBackup, source: Bucket) {
   const { author } = context.caller;
+  // The new bucket keeps the saved creation time, by which `resolveSource` recognizes it later.
   await storage.buckets.create({ ...source, author, bucketsMax: Infinity }, header.record);
   const created = await storage.buckets.get(source);
   // Another user may have taken the name since it was found to be free.
@@ -196,10 +217,12 @@ async function createSource({ context, storage, header }: OpenedBackup, source: 
   return created;
 }
 
+/** Decodes and validates the bucket's record and settings. Throws if they are damaged. */
 export function readBucketHeader({ tree }: TreeReader) {
   try {
     const { saved, hasPolicy } = decode(savedBucketHeader, tree.header);
     const settings = new Map([...saved.settings].filter(([key]) => SETTINGS.includes(key)));
+    // `checkSettings` requires an ACL, which the header does not have.
     checkSettings({ ...saved, settings: new Map(settings).set("acl", BUCKET_OWNER_ACL) });
     const lock = settings.get("objectLock");
     const rule = lock && decode(lockConfiguration, lock).defaultRetention;
@@ -213,7 +236,10 @@ export function readBucketHeader({ tree }: TreeReader) {
   throw damagedBackup("the header of the backup");
 }
 
-/** A user that is newer than the backup only has the same ID. */
+/**
+ * Returns `id` if that user exists and was created by `atMs`. A newer user has only reused the ID,
+ * and must not get the bucket.
+ */
 async function findOwner(context: OperationContext, id: string, atMs: number) {
   const user = await findUser(context, id);
   return user !== undefined && user.createdMs <= atMs ? id : undefined;

@@ -1,4 +1,10 @@
-/** Reads and validates the versions in a bucket's backup. Damage has the reason DamagedBackup. */
+/**
+ * Reads and validates the versions in a bucket's backup. format.ts describes the items. Errors
+ * about damage in the backup have the reason DamagedBackup.
+ *
+ * A *gap* is an item with an empty value. It stands for an unreadable part of the backup, which had
+ * an unknown number of items, up to the next readable one.
+ */
 import * as values from "../../../client/class/bucket-index/index-values.ts";
 import { isValidHeader, METADATA_PREFIX } from "../../../client/s3/protocol/object-headers.ts";
 import { splitRange } from "../../../client/striping.ts";
@@ -29,7 +35,7 @@ import * as format from "./format.ts";
 
 const MAX_SEGMENT_BYTES = 2 ** 43;
 
-/** Yields the items of each key's versions, newest first. An item without a value is a gap. */
+/** Yields each S3 key with the items of its versions, newest first, and the gaps among them. */
 export async function* listKeys(reader: TreeReader, range?: KeyRange) {
   const [from, until] = [range?.from, range?.until].map((at) => at && format.toByteString(at));
   let group: { key: string; items: [TreeItem, ...TreeItem[]] } | undefined;
@@ -49,19 +55,26 @@ export async function* listKeys(reader: TreeReader, range?: KeyRange) {
   if (group !== undefined) yield group;
 }
 
-/** Yields the versions that a GET returned. The key after a gap fails, as a newer one may be lost. */
+/**
+ * Yields the version of each key that a GET would have returned at the time of the backup.
+ *
+ * A gap yields an entry whose `open` throws. So does the key after a gap: its newest version may be
+ * in the gap, and an older one must not become current.
+ */
 export async function* listServed(
   gateway: Gateway,
   bucket: Bucket,
   reader: TreeReader,
   range: KeyRange,
 ): AsyncGenerator<ExternalVersion> {
+  // At the start of each iteration, this is the gap among the previous key's items.
   let gap: TreeItem | undefined;
   for await (const { key, items } of listKeys(reader, range)) {
     const item = gap ?? items[0];
     gap = items.find(isGap);
     const served = gap === undefined || gap === item ? [item] : [item, gap];
     for (const each of served) {
+      // A gap or invalid value counts as visible, so that it is not skipped silently.
       const { size = 0, isVisible = true } = tryDecode(format.versionValue, each.value) ?? {};
       const open = async () => {
         const { stored, readSegment } = await openVersion(gateway, bucket, reader, each);
@@ -73,7 +86,12 @@ export async function* listServed(
   }
 }
 
-/** Returns a version as `bucket` would store it. `stored` is undefined for a delete marker. */
+/**
+ * Returns a version as `bucket` would store it. `stored` is undefined for a delete marker.
+ *
+ * An encryption envelope is signed for `bucket` and the key without a check of its old name. That
+ * is safe only because source.ts checks the name before it saves an envelope.
+ */
 export async function openVersion(
   gateway: Gateway,
   bucket: Bucket,
@@ -90,7 +108,8 @@ export async function openVersion(
   }
   const { storageClass, pool = gateway.stripes.pool } = findPlacement(gateway, version.summary);
   if (data.type === "striped") {
-    // The saved IDs name the pools of the original cluster.
+    // The saved IDs name the pools of the original cluster. Rewrite them as `ORIGINAL~@POOL`, which
+    // keeps the original ID, because encryption keys depend on it.
     const move = (id: string) => stripesIdInPool(`${values.originalStripesId(id)}~`, pool);
     const segments = data.segments.map((each) => ({ ...each, stripes: move(each.stripes) }));
     data = { ...data, segments };
@@ -99,6 +118,7 @@ export async function openVersion(
   return { version, stored: { details, data, summary, extras: version.extras }, readSegment };
 }
 
+/** Falls back to STANDARD if this cluster does not define the version's storage class. */
 function findPlacement(gateway: Gateway, { storageClass }: values.VersionSummary) {
   try {
     return { storageClass, pool: resolveStorageClass(storageClass, gateway.findClassPool) };
@@ -108,7 +128,10 @@ function findPlacement(gateway: Gateway, { storageClass }: values.VersionSummary
   }
 }
 
-/** Yields a reader for each kept backup that has these segments, newest first. */
+/**
+ * Yields a function that reads the segments' data, for each kept backup that has exactly these
+ * segments under the key, newest first.
+ */
 export async function* listBackupCopies(
   series: Series,
   key: string,
@@ -154,7 +177,10 @@ async function readRecord(reader: TreeReader, item: TreeItem) {
   return { ...saved, key, metadata };
 }
 
-/** `readSegment` needs a range of whole encryption blocks. */
+/**
+ * Reads a version as it was saved. `readSegment` takes a range in plaintext bytes, which must
+ * consist of whole encryption blocks, and returns the stored bytes.
+ */
 async function readVersion(reader: TreeReader, item: TreeItem) {
   const { key, version, stored, embedded, metadata } = await readRecord(reader, item);
   const parts = stored?.data.type === "striped" ? stored.data.segments.map(({ part }) => part) : [];
@@ -178,6 +204,7 @@ async function readVersion(reader: TreeReader, item: TreeItem) {
   return { key, version, stored, metadata, readSegment };
 }
 
+/** Whether a saved version that has data is one that a gateway could have written. */
 function isConsistent(
   { summary, isDeleteMarker }: values.IndexedVersion,
   { details, data }: values.StoredDetails,

@@ -1,4 +1,10 @@
-/** Takes an incomplete file system as a repair does (invariant F2), and fills it from a backup. */
+/**
+ * Fills a new file system from a backup, without an NFS server.
+ *
+ * This process becomes the record's `owner`, as a repair does (invariant F2), and blocklists the
+ * owner from any earlier attempt. The record has `isCloning` until the file system is complete, and
+ * no server opens it meanwhile.
+ */
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { Catalog, type FileSystemRecord } from "../../../fs/catalog/record.ts";
@@ -8,7 +14,13 @@ import type { StoreClient } from "../../../fs/store/objects.ts";
 import { writeSnapshots } from "../../../fs/store/versions.ts";
 import { type LoadOptions, TreeLoader } from "./loader.ts";
 
-/** Servers export the result. A staged path gets a snapshot instead, and is never exported. */
+/**
+ * `seen` is the record as the caller has read it. Throws BUSY if another process has taken over.
+ * Returns the loader's counts, or undefined if the file system turns out to be complete already.
+ *
+ * Afterwards, servers export the file system. With `stagedPath`, it gets a snapshot to copy from
+ * instead, and is never exported.
+ */
 export async function fillFileSystem(
   environment: FileSystemEnvironment,
   seen: FileSystemRecord,
@@ -18,13 +30,14 @@ export async function fillFileSystem(
   const fenceEpoch = seen.owner ? await blocklist(seen.owner.client) : seen.fenceEpoch;
   const session = environment.openLockClient();
   const owner = { client: session.name, server: "(restore)", label };
+  // Changes the record only if it is still incomplete and `holder` is its owner.
   const update = (holder: string | undefined, changes: Partial<FileSystemRecord>) =>
     new Catalog(environment).update(seen, (record) => {
       if (record.isCloning && !record.isRemoving && record.owner?.client === holder)
         return { ...record, ...changes };
       throw new OperationError("BUSY", `another process has taken over file system ${seen.name}`);
     });
-  // No call is waiting, so the restore can wait for a PG.
+  // Wait for an unavailable PG instead of failing, because no NFS call is waiting for a reply.
   const client: StoreClient = {
     operate: (address, steps, rest) =>
       session.client.operate(address, steps, { ...rest, failFast: false }),
@@ -48,7 +61,8 @@ export async function fillFileSystem(
   try {
     const record = await update(seen.owner?.client, { owner, fenceEpoch });
     await session.client.waitForEpoch(fenceEpoch);
-    // If the catalog has reverted, clients may have used the files since (invariant F22).
+    // The record also has a copy outside the catalog. If that copy says "complete", the catalog has
+    // reverted. Do not load again: clients may have changed the files since (invariant F22).
     const copy = await readRecordCopy(client, record);
     const isComplete = copy && !copy.isCloning;
     const result = isComplete ? undefined : await load(record);

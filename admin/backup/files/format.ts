@@ -1,8 +1,9 @@
 /**
  * The items of a file system's backup, and their reader (invariant P25).
  *
- * Each inode is one item, keyed by its number, whose blob includes the contents if they are small.
- * Otherwise each extent, or each page of directory entries, is a child.
+ * Each inode is one item, with the key INO. Its blob includes the contents if they are small.
+ * Otherwise each extent (the data of one object), or each page of directory entries, is a child
+ * item with the key INO/INDEX. Small blobs are stored together in *packs*; see repository/tree.ts.
  */
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
 import { isValidPeriod } from "../../../cluster/coordination/history-clock.ts";
@@ -25,12 +26,12 @@ import { byteString, inodeCodec, measureXattr, OBJECT_SIZE } from "../../../fs/s
 import { damagedBackup, type TreeItem, type TreeReader } from "../../repository/tree.ts";
 
 export const MAX_PAGE_ENTRIES = 1_024;
-/** After this many inodes, a reader requests the packs and leaves that follow, up to either limit. */
+/** A reader prefetches once per this many inodes, up to PREFETCHED_PACKS or PREFETCHED_ITEMS. */
 const PREFETCH_INTERVAL = 64;
 const PREFETCHED_PACKS = 8;
 const PREFETCHED_ITEMS = 1_024;
 
-/** The record has no handle secret. */
+/** Describes the file system. The record's `secret`, which authenticates NFS handles, is empty. */
 export const fileTreeHeader = versioned(
   1,
   record({ record: fileSystemRecord, pool: str, nextIno: u53, inodeCount: u53 }),
@@ -39,6 +40,7 @@ export const fileTreeHeader = versioned(
 /** Entries are in the order of their hashes. */
 export const entryPage = list(record({ name: byteString, ino: u53 }), { max: MAX_PAGE_ENTRIES });
 const xattrs = list(record({ name: byteString, value: byteString }), { max: limits.MAX_XATTRS });
+/** `contents` is the only extent or page of a small inode, and is otherwise empty. */
 export const savedInode = versioned(1, record({ inode: inodeCodec, xattrs, contents: bytes }));
 export type SavedInode = TypeOf<typeof savedInode>;
 
@@ -47,6 +49,7 @@ export interface SavedPart {
   readonly index: number;
   readonly length: number;
   readonly digest?: string | undefined;
+  /** Returns undefined if the part is damaged in the backup. */
   read(): Promise<Uint8Array | undefined>;
 }
 
@@ -56,11 +59,13 @@ export function formatKey(number: number): string {
   return digits.length.toString(36) + digits;
 }
 
+/** `index` is undefined for the item of an inode itself. */
 export function parseKey(key: string) {
   const [ino = 0, index] = key.split("/").map((part) => Number.parseInt(part.slice(1), 36));
   return { ino, index };
 }
 
+/** Reads `isDirectory`, which is the first byte of `itemValue` in source.ts. */
 export const isDirectoryItem = ({ value }: TreeItem) => value[0] === 1;
 
 export function checkSaved(isValid: unknown, ino: number): asserts isValid {
@@ -73,7 +78,10 @@ const isText = (text = "", maxSize = limits.MAX_NAME_SIZE) =>
 const isEntryName = (name: string) =>
   isText(name) && name !== "." && name !== ".." && !name.includes("/");
 
-/** Lost items come back as undefined. Items that no file system could have are errors. */
+/**
+ * Reads and validates the items of a backup. A lost item is returned as undefined, so that a
+ * restore can continue without it. An item that no file system could have is an error.
+ */
 export class FileTreeReader {
   readonly items: TreeReader;
   #inodeCount = 0;
@@ -94,7 +102,7 @@ export class FileTreeReader {
   async readInode(item: TreeItem): Promise<SavedInode | undefined> {
     const { ino } = parseKey(item.key);
     this.#inodeCount += 1;
-    // The read that needs a chunk retries it, and reports the error.
+    // Ignore a failed prefetch. The read that needs the chunk retries it, and reports the error.
     if (this.#inodeCount % PREFETCH_INTERVAL === 0) this.#prefetch(item.key).catch(() => {});
     const blob = await this.#readBlob(item);
     if (blob === undefined) return undefined;
@@ -106,13 +114,17 @@ export class FileTreeReader {
     checkSaved((type === "directory") === isDirectoryItem(item), ino);
     checkSaved(type === "symlink" ? isText(target, limits.MAX_TARGET_SIZE) : !target, ino);
     const valid = xattrs.filter((x) => isText(x.name) && x.value.length <= limits.MAX_XATTR_SIZE);
+    // The counts differ if an attribute is invalid, or if a name occurs twice.
     checkSaved(new Set(valid.map(({ name }) => name)).size === xattrs.length, ino);
     const total = xattrs.reduce((sum, each) => sum + measureXattr(each), 0);
     checkSaved(total === xattrBytes && total <= limits.MAX_XATTR_BYTES, ino);
     return saved;
   }
 
-  /** Yields undefined if the extents do not add up. */
+  /**
+   * Yields the extents of a regular file. Yields undefined for each lost one, and once more at the
+   * end if the lengths do not add up to the inode's total.
+   */
   async *listExtents(saved: SavedInode) {
     const { ino, type, size, usedBytes, isTrimming } = saved.inode;
     if (type !== "file") return;
@@ -126,7 +138,11 @@ export class FileTreeReader {
     if (total !== usedBytes && !isTrimming) yield undefined;
   }
 
-  /** Yields the pages that survive, with the key of each entry. */
+  /**
+   * Yields the readable pages of a directory, and skips lost ones silently. To detect a loss,
+   * compare the number of entries with the inode's size. Each entry comes with its key in the
+   * directory's table: the name's hash plus the number of earlier names with that hash.
+   */
   async *listEntries(saved: SavedInode) {
     const { ino, size } = saved.inode;
     let count = 0;
@@ -181,12 +197,14 @@ export class FileTreeReader {
       for (const item of items) {
         count += 1;
         if (count > PREFETCHED_ITEMS || packs.size === PREFETCHED_PACKS) return;
+        // A blob with a digest has a chunk of its own, and is not in a pack.
         if (!item.blob || item.blob.digest || packs.has(item.blob.position)) continue;
         packs.add(item.blob.position);
         this.#readBlob(item).catch(() => {});
       }
   }
 
+  /** Returns undefined if the item was damaged in the cluster, or is damaged on the remote. */
   async #readBlob(item: TreeItem): Promise<Uint8Array | undefined> {
     try {
       return item.flaw ? undefined : await this.items.readBlob(item);

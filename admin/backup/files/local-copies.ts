@@ -1,4 +1,7 @@
-/** Finds a backup's extents in the destination of a restore, to save their download (invariant P25). */
+/**
+ * Finds a backup's extents in the destination of a restore, to save their download (invariant P25).
+ * An *extent* is the part of a file that one data object stores.
+ */
 import { inFork } from "../../../client/forks.ts";
 import type { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
@@ -8,6 +11,11 @@ import { checkResult } from "../../../fs/store/objects.ts";
 import * as schema from "../../../fs/store/schema.ts";
 import type { Series } from "../../repository/series.ts";
 
+/**
+ * Returns a function that reads an extent from the live `destination`. The file is given by the
+ * keys of its directory entries below `toPath`, which are name hashes. The function returns
+ * undefined unless the extent exists and has the digest.
+ */
 export async function openLocalCopies(
   fileSystems: FileSystems,
   destination: FileSystemRecord,
@@ -18,7 +26,8 @@ export async function openLocalCopies(
   await source.listSnapshots(); // Reads the journal.
   const get = async <Item extends object>(table: schema.Table<Item>, key: number) =>
     (await source.readPage(table, key, key + 1)).items[0] as Item | undefined;
-  // These reads race with clients and ignore hash collisions. Only the digest validates the data.
+  // These reads race with clients and ignore hash collisions, so they can return the wrong data.
+  // Only the comparison of the digest makes the result safe to use.
   return async (entryKeys: readonly number[], index: number, digest: string) => {
     let ino: number = schema.ROOT_INO;
     for (const key of [...splitPath(toPath).map(hashName), ...entryKeys]) {

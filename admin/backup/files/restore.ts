@@ -1,6 +1,12 @@
 /**
- * Restores files from a backup. NFS servers never get its key: this process fills a new file system,
- * which is either the result or the source of the server's copy (invariant H9).
+ * Restores files from a backup. NFS servers never get the backup key, so this process downloads the
+ * files and writes them into a new file system itself. There are two cases:
+ *
+ * - If a whole file system is restored to a free name, the new file system is the result.
+ * - Otherwise it is a temporary *staging* file system with only the requested path. The NFS server
+ *   copies from it into the destination (invariant H9), and then it is removed.
+ *
+ * A *rebuild* (`kelp backup restore`) only does the first, and leaves a file system in use alone.
  */
 import { sleep } from "../../../cluster/base/clock.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
@@ -47,6 +53,8 @@ export async function restoreFiles(
   const { fileSystems, saved, origin, usedMs } = restore;
   const { to = input, rebuild } = input;
   const existing = await fileSystems.catalog.read(to.name);
+  // A related file system is the one that was backed up, or was restored from one of its backups.
+  // An unfinished one is an interrupted restore of this very backup, and is resumed.
   const isRelated = existing?.id === saved.id || existing?.origin?.id === origin.id;
   const isUnfinished = isRelated && existing?.isCloning && existing.origin?.name === origin.name;
   const isVacant = !existing || isUnfinished || (rebuild && isUnused(existing));
@@ -60,7 +68,8 @@ export async function restoreFiles(
   if (rebuild) return { ...NOTHING, usedMs, notes: ["it exists, and was left as it is"] };
   if (existing) confirmDestination(input, saved, existing);
   const path = parsePath(input.path);
-  // A dry run's staging file system is never resumed, because it lacks data.
+  // Identical restores get the same name, so that they share a lock and resume each other. A dry
+  // run gets a random name: its staging file system lacks data, and must never be resumed.
   const key = input.isDryRun ? restore.newId() : `${origin.id} ${origin.name} ${to.name}${path}`;
   const name = `restore-${series.repository.digest(key).slice(0, 16)}`;
   const { client } = context.session;
@@ -80,6 +89,7 @@ function isRootToRoot(selection: Selection): boolean {
   return path === "" && toPath === "";
 }
 
+/** Returns the space that a rebuild still needs, which is none if the file system is in use. */
 export async function estimateFiles(
   context: OperationContext,
   series: Series,
@@ -93,13 +103,17 @@ export async function estimateFiles(
   return new Demand().add(restore.pool, restore.totals.bytes - loadedBytes);
 }
 
+/** Returns the bytes that an interrupted restore has already written to the file system. */
 async function measureLoaded({ fileSystems }: Restore, record: FileSystemRecord | undefined) {
   return record?.isInitialized ? (await fileSystems.measure(record)).usedBytes : 0;
 }
 
 /**
- * Every file is loaded once, unless `resumed` has it already. If it is only staged, the server then
- * stores it again, unless `existing` has the same data.
+ * Throws unless the restore fits. `resumed` is the file system that an interrupted restore was
+ * filling, and `existing` is the destination of a copy.
+ *
+ * Every file needs space once for its download, unless `resumed` has it already. A staged file
+ * needs space again for the server's copy, unless `existing` has the same data.
  */
 async function requireFileSpace(
   restore: Restore,
@@ -123,7 +137,8 @@ async function requireFileSpace(
       return true;
     };
     const demand = new Demand();
-    // A rebuild has no command for a part, and an incomplete file system accepts none.
+    // If the restore does not fit, the error suggests a path that does. Suggest none for a rebuild,
+    // which takes no path, or for a resumed restore, whose file system is incomplete.
     const hasParts = !input.rebuild && !resumed;
     let loadedBytes = await measureLoaded(restore, resumed);
     for await (const file of listSavedFiles(reader, splitPath(path))) {
@@ -141,6 +156,7 @@ async function requireFileSpace(
   return requirePathSpace(context, { kind: "fs", input, bound, measure });
 }
 
+/** The caller must hold the staging lock for `name`, which is the prefix of the staging name. */
 async function stageAndCopy(
   restore: Restore,
   name: string,
@@ -164,21 +180,27 @@ async function stageAndCopy(
     const stagedPath = splitPath(parsePath(input.path));
     await restore.fill(staging, { stagedPath, isDryRun, readLocal });
     const timeline = await openTimeline(context.session, fileSystems, staging);
+    // The copy takes the provisioner and the history period from its source. Give it those of the
+    // saved file system, because the staging one has neither.
     const record = { ...timeline.record, provisioner: saved.provisioner };
     const source = { ...timeline, record, periodMs: saved.historyMs ?? 0 };
     const history = new FileHistory(context, fileSystems);
     return await history.copy(source, timeline.all[0] as Snapshot, usedMs, { ...input, to });
   } finally {
-    // The server finishes the removal, which lists the pools.
+    // Only start the removal. It has to list the pools, so the server finishes it.
     await fileSystems.startRemoval(staging.name);
   }
 }
 
-/** A restore of the cluster state creates unused file systems, which a rebuild may replace. */
+/**
+ * Whether no server has opened the file system, and it is neither a clone nor a provisioner's. A
+ * restore of the cluster state creates such file systems, which a rebuild may replace.
+ */
 function isUnused({ isInitialized, holder, origin, provisioner }: FileSystemRecord): boolean {
   return !(isInitialized || holder || origin || provisioner);
 }
 
+/** Creates the destination itself from the backup, or continues to fill `unfinished`. */
 async function restoreWhole(
   restore: Restore,
   input: BackupRestoreInput,
@@ -207,12 +229,14 @@ async function restoreWhole(
   return { ...NOTHING, ...result, usedMs, notes };
 }
 
+/** Reads the backup's header, and returns what the steps of a restore share. Changes nothing. */
 async function openRestore(context: OperationContext, series: Series, manifest: Manifest) {
   const { fileSystems, environment } = await openFileSystems(context);
   const { id, createdMs: usedMs, size } = manifest.backup;
   const reader = new FileTreeReader(new TreeReader(series, manifest));
   const header = reader.readHeader();
   const { record: saved, nextIno } = header;
+  // The new file system is recorded as a clone of the backup, so that a later attempt finds it.
   const origin = {
     name: `backup ${id}`,
     id: BACKUP_ORIGIN_PREFIX + saved.id,
@@ -221,6 +245,7 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   };
   const { poolSettings } = await context.map();
   const { author, signal, progress } = context.caller;
+  // Undefined, which selects the default pool, if this cluster has no pool with the saved name.
   const dataPool = [...poolSettings.values()].find(({ name }) => name === header.pool)?.name;
   const totalCost = size + header.inodeCount * INODE_COST_BYTES;
   const trackProgress = (isWhole: boolean): LoadOptions["onProgress"] => {
@@ -229,7 +254,7 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
     return ({ usedBytes, inodeCount }) => {
       signal?.throwIfAborted();
       estimate.update((usedBytes + inodeCount * INODE_COST_BYTES) / totalCost, clock.nowMs());
-      // The backup does not record the size of a path.
+      // Show the remaining time only for a whole file system: the size of a path is not recorded.
       const timeLeft = isWhole && estimate.label ? `, ${estimate.label}` : "";
       progress?.showFraction("Downloading", estimate.fraction, formatBytes(usedBytes) + timeLeft);
     };

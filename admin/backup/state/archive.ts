@@ -1,4 +1,8 @@
-/** The format of the cluster's state in a backup, and of the report of its restore. */
+/**
+ * The format of the cluster state in a backup, and of the report of its restore. The *state* is the
+ * users, keys and settings, without any objects, volumes or files. It has secrets in plaintext, and
+ * relies on the encryption of the backup.
+ */
 import {
   bytes,
   type Codec,
@@ -27,6 +31,9 @@ import { alertDestinations } from "../../alerts/destination.ts";
 const MAX_STATE_RECORDS = 1_000_000;
 const many = <T>(codec: Codec<T>) => list(codec, { max: MAX_STATE_RECORDS });
 
+/**
+ * `record` has the bucket's ID, owner and creation time. Each setting is in its stored encoding.
+ */
 export const savedBucket = record({
   tenant: str,
   name: str,
@@ -35,6 +42,7 @@ export const savedBucket = record({
 });
 export type SavedBucket = TypeOf<typeof savedBucket>;
 
+/** An OIDC provider, with its client secret in plaintext. */
 export const savedProvider = record({ settings: providerRecord, secret: optional(str) });
 
 export const clusterState = extendedRecord(
@@ -86,6 +94,7 @@ const FIELD_LABELS: Readonly<Record<string, string>> = {
   trustsLoopback: "loopback setting",
 };
 
+/** Returns the note for a conflict, given the names of the fields that differ from the backup. */
 export function describeKept(fields: readonly string[]): string {
   const labels = fields.map(
     (field) => FIELD_LABELS[field] ?? field.replace(/[A-Z]/g, " $&").toLowerCase(),

@@ -4,6 +4,13 @@
  * A missing bucket is created empty. A replica is transferred to the original owner, and gains the
  * settings that it lacks. Both get the original's creation time, which marks them as restored, so
  * that a second restore does not bring back a grant that was revoked in between.
+ *
+ * - A *saved* bucket is one in the backup, which the *lost cluster* made. A *local* bucket is one
+ *   in the cluster that restores it.
+ * - The `site` setting of a replicated bucket has its role, its *lineage*, which is the ID of the
+ *   first source bucket, and secret *tokens*. Here, both saved and local tokens are hashes (see
+ *   export.ts).
+ * - A *stranger* is a local user that is not in the backup (see identities.ts).
  */
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { decodeUtf8, EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
@@ -96,12 +103,13 @@ export class BucketPlanner {
     }
   }
 
+  /** Decides whether to create the bucket, transfer its replica, or change nothing. Does no I/O. */
   plan(saved: SavedBucket): BucketPlan {
     if (readSite(saved)?.role === "replica")
       return { outcome: "skipped", notes: ["it was a replica; restore the state of its source"] };
     const owner = this.#destination.identities.mapId(saved.record.owner);
     if (owner === undefined) return refuse(`its owner ${saved.record.owner} is not in the backup`);
-    const replica = this.#findReplica(saved) ?? this.#findLaterReplica(saved, owner);
+    const replica = this.#findReplicaByToken(saved) ?? this.#findReplicaBySender(saved, owner);
     const local = replica ?? this.#byName.get(formatBucketName(saved));
     const draft = this.#adapt(saved, owner, local ?? saved);
     if (local === undefined) {
@@ -114,7 +122,8 @@ export class BucketPlanner {
       return this.#planTransfer(saved, draft, replica, owner);
     if (local.record.owner !== owner)
       return refuse(`the name belongs to a bucket of user ${local.record.owner}`);
-    // The transfer of the replica has disabled the rules, so that is no difference.
+    // An earlier transfer has disabled the replica's rules. Do the same to the draft, so that the
+    // comparison does not report them as a difference.
     if (replica) disableLifecycle(draft);
     return compareWithLocal(saved, draft, local);
   }
@@ -139,26 +148,35 @@ export class BucketPlanner {
     );
     for (const [name, local] of this.#byName) {
       const site = readSite(local);
-      if (site?.role !== "replica" || known.has(site.lineage) || !this.#isSent(local)) continue;
+      if (site?.role !== "replica" || known.has(site.lineage)) continue;
+      if (!this.#hasOnlyTrustedWriters(local)) continue;
       const notes = ["newer than the backup; fail it over, and share it with kelp bucket grant"];
       yield { kind: "bucket", name, outcome: "skipped", notes };
     }
   }
 
-  /** A backup from before the replication began has no token, so the sender vouches for the lineage. */
-  #findLaterReplica(saved: SavedBucket, owner: string): SavedBucket | undefined {
+  /**
+   * Finds the replica of a bucket whose backup predates its replication, and so has no token. The
+   * replica must have the bucket's name and lineage. A lineage can be forged, so no other user, on
+   * either cluster, may have been able to replicate to it.
+   */
+  #findReplicaBySender(saved: SavedBucket, owner: string): SavedBucket | undefined {
     const local = this.#byName.get(formatBucketName(saved));
     if (local === undefined) return undefined;
     if (readSite(saved) !== undefined) return undefined;
     if (readSite(local)?.lineage !== saved.record.id) return undefined;
     const { remotes } = this.#backup;
     const isShared = remotes.some((each) => findForeignGrant(each, saved.record.owner, saved.name));
-    return !isShared && this.#isSent(local, owner) ? local : undefined;
+    return !isShared && this.#hasOnlyTrustedWriters(local, owner) ? local : undefined;
   }
 
-  /** Whether the lost cluster may replicate to the bucket, and no other user but the operator or `owner`. */
-  #isSent(local: SavedBucket, owner?: string): boolean {
+  /**
+   * Whether the lost cluster can replicate to the bucket, and nobody else can, apart from the
+   * default user (the operator) and `owner`.
+   */
+  #hasOnlyTrustedWriters(local: SavedBucket, owner?: string): boolean {
     const { users } = this.#destination;
+    // An unknown grantee becomes "", which matches no trusted user.
     const grantees = readGrants(local)
       .filter(({ access }) => access === "replicate")
       .map(({ granteeId }) => users.find((user) => userGranteeId(user) === granteeId)?.id ?? "");
@@ -168,8 +186,12 @@ export class BucketPlanner {
     return writers.every((id) => isSender(id) || id === DEFAULT_USER || id === owner);
   }
 
-  /** A user can give its own bucket any lineage, so a match needs a token, which only the sites know. */
-  #findReplica(saved: SavedBucket): SavedBucket | undefined {
+  /**
+   * Finds the local bucket that shares the saved one's lineage and a token. A user can give its own
+   * bucket any lineage, but only the replicating sites know a token. Prefers the original bucket,
+   * and then the configured target of the replication.
+   */
+  #findReplicaByToken(saved: SavedBucket): SavedBucket | undefined {
     const { lineage = saved.record.id, tokens = [] } = readSite(saved) ?? {};
     const matches = (this.#byLineage.get(lineage) ?? []).filter((local) =>
       readSite(local)?.tokens.some((token) => tokens.includes(token)),
@@ -191,6 +213,10 @@ export class BucketPlanner {
       .map((holder) => ("accessKey" in holder ? `key ${holder.accessKey}` : `user ${holder.name}`));
   }
 
+  /**
+   * Translates the saved settings for this cluster, and drops those that are unsafe here. `target`
+   * is the local bucket that would get them, or `saved` if the bucket is to be created.
+   */
   #adapt(saved: SavedBucket, owner: string, target: SavedBucket): Draft {
     const { identities, webhookIds, storageClasses } = this.#destination;
     const draft = new Draft(saved);
@@ -227,14 +253,19 @@ export class BucketPlanner {
     );
     const policy = saved.settings.get("policy");
     if (policy === undefined) return draft;
+    // A local bucket keeps its own policy, so a different saved one would not apply.
     const isDisplaced = target.settings.has("policy") && !hasSame(saved, target, "policy");
-    const fits = !isDisplaced && this.#keepsMeaning(decodeUtf8(policy), saved.name, target);
+    const fits = !isDisplaced && this.#policyKeepsMeaning(decodeUtf8(policy), saved.name, target);
     if (!fits) dropPolicy(draft, saved, policy, owner);
     return draft;
   }
 
-  /** Conditions and variables can match users by a pattern, so a policy is never rewritten. */
-  #keepsMeaning(policy: string, oldName: string, target: SavedBucket): boolean {
+  /**
+   * Whether the policy applies to the same people here, and allows no more on `target`. A policy is
+   * either kept or dropped. It is never rewritten, because conditions and variables can match users
+   * by a pattern.
+   */
+  #policyKeepsMeaning(policy: string, oldName: string, target: SavedBucket): boolean {
     const { identities } = this.#destination;
     if (testsIdentity(policy) && identities.strangers.length > 0) return false;
     try {
@@ -250,6 +281,10 @@ export class BucketPlanner {
     }
   }
 
+  /**
+   * Changes `draft` into the settings to write to the replica. A setting that the replica has is
+   * removed from the draft, and so stays, except for those in `merged`. The grants of both apply.
+   */
   #mergeInto(draft: Draft, replica: SavedBucket, owner: string): void {
     const { settings, notes } = draft;
     const hasRetention = readSetting(replica, "objectLock", lockConfiguration)?.defaultRetention;
@@ -262,7 +297,8 @@ export class BucketPlanner {
     if (kept.length > 0) notes.push(describeKept(kept));
     if (!replica.settings.has("lifecycle")) disableLifecycle(draft);
 
-    // The old site may still have writes to send with the previous owner's key.
+    // The old site may still have writes to send with the previous owner's key. Let that user keep
+    // replicating, unless the replica has a grant for replication already.
     const previous = this.#destination.users.find(({ id }) => id === replica.record.owner);
     const grants = [...readGrants(replica), ...readGrants(draft)];
     const hasSender = readGrants(replica).some(({ access }) => access === "replicate");
@@ -306,7 +342,10 @@ function compareWithLocal(saved: SavedBucket, draft: Draft, local: SavedBucket):
   return { outcome: "unchanged", notes: [] };
 }
 
-/** The policy may deny what the other settings allow, so they must not apply without it. */
+/**
+ * Removes the policy, and makes the bucket private. The policy may deny what the ACLs and grants
+ * allow, so they must not apply without it.
+ */
 function dropPolicy(draft: Draft, saved: SavedBucket, policy: Uint8Array, owner: string): void {
   draft.settings.delete("policy");
   draft.settings.delete("grants");
@@ -322,7 +361,10 @@ function dropPolicy(draft: Draft, saved: SavedBucket, policy: Uint8Array, owner:
   );
 }
 
-/** Returns the user or tenant in an entry of a Swift ACL, unless the entry means the same everywhere. */
+/**
+ * Returns the user or tenant that an entry of a Swift ACL names. Returns undefined if the entry
+ * means the same on every cluster, in which case the caller keeps it.
+ */
 function findUserInAclEntry(entry: string, owner: string): string | undefined {
   const account = parseAccount(entry);
   if (account !== undefined) return account;
@@ -334,6 +376,7 @@ function findUserInAclEntry(entry: string, owner: string): string | undefined {
   return first;
 }
 
+/** Gives the ACL a new owner, and translates its users. Drops the grants of unknown users. */
 export function mapAcl(acl: Acl, owner: string, mapId: Identities["mapId"]): Acl {
   const grants = acl.grants.flatMap((grant) => {
     if (grant.grantee.type === "group") return grant;
@@ -343,7 +386,10 @@ export function mapAcl(acl: Acl, owner: string, mapId: Identities["mapId"]): Acl
   return { owner, grants };
 }
 
-/** Otherwise, a rule that was set with a stolen key on the lost cluster would erase the replica. */
+/**
+ * Disables the rules that delete noncurrent versions. Such a rule may have been set with a stolen
+ * key on the lost cluster, and would erase the versions that the replica has kept.
+ */
 function disableLifecycle(draft: Draft): void {
   draft.edit(
     "lifecycle",
@@ -368,6 +414,7 @@ function keyOf({ granteeId, access, prefix }: BucketGrant): string {
   return `${granteeId}|${access}|${prefix}`;
 }
 
+/** Whether `local` has the wanted value of a setting. It may have additional grants. */
 function hasSame(
   wanted: Pick<SavedBucket, "settings">,
   local: SavedBucket,

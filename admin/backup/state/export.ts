@@ -1,9 +1,13 @@
 /**
- * Reads the cluster's own state for an off-site backup (invariant P7).
+ * Reads the cluster's own state (its users, keys and settings) for an off-site backup (invariant
+ * P7).
  *
  * Unlike a snapshot of the znode tree, the result does not depend on the cluster key: it holds its
  * secrets in plaintext, and the caller must encrypt it. Records are read one by one, so a change
  * during the export may be only partly included.
+ *
+ * An *omission* is a message about records that are damaged or may be outdated. The export
+ * continues after one, but the backup counts as partial.
  */
 
 import { hash } from "node:crypto";
@@ -98,8 +102,11 @@ export async function exportState(context: OperationContext) {
 }
 
 /**
- * The defaults suit a restore: the limit leaves room for the buckets of an earlier restore, and an
- * omitted bucket could hide a grant to a group that the backup also has.
+ * Reads the state, for a backup or for the comparison with one during a restore.
+ *
+ * The defaults are for a restore. Its higher limit leaves room for the buckets of an earlier
+ * restore. It must fail rather than omit a bucket over the limit, because that bucket could have a
+ * grant to a group whose name the backup also uses.
  */
 export async function readState(
   context: OperationContext,
@@ -120,12 +127,12 @@ export async function readState(
   const seal = await openTempUrlSeal(context);
   const decrypt = (key: string) => seal.open(key) ?? key;
   const room = { bytes: maxSettingsBytes, mayOmit: onOverflow === "omit" };
-  // Buckets come first, so that the users, keys and webhooks that they refer to are included.
-  // The catalog's copy of a bucket lacks large settings.
+  // Read the buckets first, so that the users, keys and webhooks that they refer to are included.
+  // Get each bucket again, because the catalog's copy in the listing lacks large settings.
   const buckets = await collect(
     "bucket",
     () => store.listAll(),
-    async (name) => saveBucket(mapContainerKeys(await store.get(name), decrypt), room),
+    async (name) => chargeAndConvertBucket(mapContainerKeys(await store.get(name), decrypt), room),
   );
   const users = await exportUsers(context, ({ message }) => omissions.push(message));
   const owners = new Set([
@@ -141,7 +148,7 @@ export async function readState(
   const listAlerts = () => readDestinations(context.session);
   const alerts = await collect("alert destination", listAlerts, (destination) => destination);
   return {
-    // Without destinations, older builds can read the backup.
+    // Leave out an empty list, so that older builds can read the backup.
     alerts: alerts.length > 0 ? alerts : undefined,
     buckets,
     users,
@@ -172,6 +179,7 @@ export async function readState(
     fileSystems: await collect(
       "file system",
       async () => (await fileSystems.list()).filter((each) => !each.isRemoving && !isStaging(each)),
+      // The secret authenticates NFS file handles. A restored file system gets a new one.
       (record) => ({ ...record, secret: EMPTY_BYTES }),
     ),
     config: [
@@ -185,7 +193,11 @@ export async function readState(
   };
 }
 
-/** Returns a function that converts each item of a listing, and records the damaged ones. */
+/**
+ * Returns a function that reads each item of a listing, in no particular order. A damaged item or
+ * listing is added to `omissions`, a bucket that was just deleted is skipped, and any other error
+ * is thrown.
+ */
 function createCollector(omissions: string[]) {
   return async function collect<Item extends { readonly name: string }, T>(
     noun: string,
@@ -207,7 +219,10 @@ function createCollector(omissions: string[]) {
   };
 }
 
-/** Finds the signs that an intact object lacks some of its entries. */
+/**
+ * Returns omissions for records that are readable but may have reverted to an earlier state: those
+ * in a pool with a lost PG, and master keys that lack versions which their saved copy has.
+ */
 async function findReversions(context: OperationContext): Promise<string[]> {
   const { client } = context.session;
   const { pools } = await openIndex(context);
@@ -231,6 +246,7 @@ async function findReversions(context: OperationContext): Promise<string[]> {
 
 /** Throws unless the bucket has an ACL, and this build can read all its settings. */
 export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
+  // A missing ACL is replaced by an empty value, which fails to decode.
   const settings = new Map<BucketSetting, Uint8Array>([["acl", EMPTY_BYTES], ...bucket.settings]);
   for (const [name, value] of settings) {
     if (name === "policy") parseBucketPolicy(decodeUtf8(value), bucket);
@@ -238,6 +254,9 @@ export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
   }
 }
 
+/**
+ * Returns the bucket with `convert` applied to its Swift TempURL keys, to decrypt or encrypt them.
+ */
 export function mapContainerKeys<B extends Pick<Bucket, "settings">>(
   bucket: B,
   convert: (key: string) => string,
@@ -248,7 +267,14 @@ export function mapContainerKeys<B extends Pick<Bucket, "settings">>(
   return { ...bucket, settings: new Map(bucket.settings).set("swift", value) };
 }
 
-function saveBucket(bucket: Bucket, room: { bytes: number; mayOmit: boolean }): SavedBucket {
+/**
+ * Subtracts the size of the bucket's settings from `room`, and returns the bucket as a backup
+ * stores it. Throws if the settings do not fit or cannot be read.
+ */
+function chargeAndConvertBucket(
+  bucket: Bucket,
+  room: { bytes: number; mayOmit: boolean },
+): SavedBucket {
   // The caller records an IO error as an omission, and fails on REJECTED.
   const code = room.mayOmit ? "IO" : "REJECTED";
   if (chargedSettingsBytes(bucket) > room.bytes)
@@ -260,7 +286,8 @@ function saveBucket(bucket: Bucket, room: { bytes: number; mayOmit: boolean }): 
   const { periodMs } = readHistory(bucket);
   if (periodMs > 0) settings.set("history", encode(storedHistory, { periodMs, holds: new Map() }));
   else settings.delete("history");
-  // The tokens authorize a change of roles. Their hashes are enough to recognize a replica.
+  // Replication tokens authorize a change of roles, so save only their hashes. Those are enough to
+  // recognize a replica, because a restore reads the local buckets through this function too.
   const site = readSite(bucket);
   const tokens = site?.tokens.map((token) => hash("sha256", token)) ?? [];
   if (site) settings.set("site", encode(storedSite, { ...site, tokens }));

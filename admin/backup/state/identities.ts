@@ -4,6 +4,9 @@
  * A local user that is not in the backup is a *stranger*. A user or group whose name a stranger has
  * is restored under a new name, so that neither side gains the other's rights. The exception is an
  * unused default user, which the saved one replaces.
+ *
+ * A *saved* user is one in the backup. A *proof* is a value that shows two users to be the same
+ * person; an equal name or ID is not enough. Proofs can contain secret keys, so never log one.
  */
 import { EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
@@ -27,10 +30,11 @@ const MAX_STEM_LENGTH = 112;
 /** The bucket settings that can name a user. The ACL includes the owner. */
 const ACCESS_SETTINGS = ["acl", "grants", "policy", "swift"] as const;
 
+/** Returns the name without the suffix "-restored", and short enough to add one. */
 const stemOf = (name: string) => name.replace(/-restored\d{0,6}$/, "").slice(0, MAX_STEM_LENGTH);
 
 /** Returns an unused variant of the name, and adds it to `taken`. */
-function rename(name: string, taken: Set<string>): string {
+function claimNewName(name: string, taken: Set<string>): string {
   for (let count = 1; ; count++) {
     const candidate = `${stemOf(name)}-restored${count === 1 ? "" : count}`;
     if (taken.has(candidate)) continue;
@@ -45,7 +49,10 @@ export const proofOfKey = (key: Pick<UserKey, "accessKey" | "secretKey">) =>
 /** A user that an earlier restore has created shares this value with the saved one. */
 const proofOfCreation = ({ id, createdMs }: User) => `created ${stemOf(id)} ${createdMs}`;
 
-/** Two users are the same person if they share one of these values. */
+/**
+ * Two users are the same person if they share one of these values. A scoped key is no proof,
+ * because its rights differ from those of its user.
+ */
 function proofsOf(user: User): string[] {
   const { oidc, keys } = user;
   return [
@@ -57,11 +64,14 @@ function proofsOf(user: User): string[] {
 
 /** Whether a policy has a condition or a variable that depends on the requester's name or ID. */
 export function testsIdentity(policy: string): boolean {
+  // Parse and print the JSON, so that an escape such as \u0061 cannot hide a name.
   const unescaped = JSON.stringify(JSON.parse(policy));
   return /aws:(?:userid|username|principalarn|principalaccount)/i.test(unescaped);
 }
 
-/** Whether a Deny in the policy of the user or of a key could stop matching after a rename. */
+/**
+ * Whether a Deny in the policy of the user or of a key could stop matching under this name and ID.
+ */
 export function mayEscapePolicy(saved: User, { id, name }: Pick<User, "id" | "name">): boolean {
   if (id === saved.id && name === saved.name) return false;
   return [saved, ...saved.keys].some(({ policy }) => policy && testsIdentity(policy));
@@ -71,6 +81,7 @@ export interface Person {
   readonly saved: User;
   /** The saved user with its local name, ID and groups. */
   readonly user: User;
+  /** The local user that is the same person. Undefined if the restore creates or replaces one. */
   readonly existing: User | undefined;
   /** The unused default user that `user` replaces. */
   readonly replaced?: User | undefined;
@@ -83,6 +94,7 @@ export class Identities {
   /** The local groups that have members or grants, none of which came from the backup. */
   readonly foreignGroups: ReadonlySet<string>;
   readonly #renamedGroups = new Map<string, string>();
+  /** The mapped users, by the ID under which the backup's grants refer to them. */
   readonly #grantees = new Map<string, User>();
 
   /** `retiredIds` belonged to removed local users, whose buckets and permissions may remain. */
@@ -90,6 +102,7 @@ export class Identities {
     const byProof = new Map(
       local.users.flatMap((user) => proofsOf(user).map((proof) => [proof, user])),
     );
+    // Returns the local user that is the same person, or undefined.
     const find = (saved: User) => proofsOf(saved).flatMap((proof) => byProof.get(proof) ?? [])[0];
     const replaced = findReplaceableDefault(backup, local, find);
     const known = new Set([replaced, ...backup.users.map(find)]);
@@ -101,13 +114,14 @@ export class Identities {
     const savedGroups = listGroups(backup);
     const takenGroups = new Set([...foreignGroups, ...savedGroups]);
     for (const group of savedGroups) {
-      if (foreignGroups.has(group)) this.#renamedGroups.set(group, rename(group, takenGroups));
+      if (foreignGroups.has(group))
+        this.#renamedGroups.set(group, claimNewName(group, takenGroups));
     }
 
     const namesOf = ({ users }: ClusterState) => users.flatMap(({ name, id }) => [name, id]);
     const localNames = new Set([...namesOf(local), ...retiredIds]);
     const taken = new Set([...localNames, ...namesOf(backup)]);
-    const choose = (name: string) => (localNames.has(name) ? rename(name, taken) : name);
+    const choose = (name: string) => (localNames.has(name) ? claimNewName(name, taken) : name);
     for (const saved of backup.users) {
       const existing = find(saved);
       const groups = saved.groups.map((group) => this.#renamedGroups.get(group) ?? group);
@@ -119,7 +133,8 @@ export class Identities {
       }
       const id = existing?.id ?? choose(saved.id);
       const name = existing?.name ?? (saved.name === saved.id ? id : choose(saved.name));
-      // The removed user may be this person, whose keys must not start working again unnoticed.
+      // If a local user with this ID was removed, restore the user as suspended. It may be the same
+      // person, whose keys must not start working again unnoticed.
       const mayBeRemoved = retiredIds.has(saved.id);
       const isSuspended = existing
         ? existing.isSuspended
@@ -136,7 +151,10 @@ export class Identities {
     this.#grantees.set(userGranteeId(person.saved), person.user);
   }
 
-  /** Returns undefined for a user that the backup lacks. Keystone's project IDs are global. */
+  /**
+   * Returns the local ID of a saved user, or undefined if the backup lacks that user. The owner ID
+   * of a Keystone project is the same on every cluster, and is returned as it is.
+   */
   mapId(id: string): string | undefined {
     return this.people.get(id)?.user.id ?? (isProjectOwner(id) ? id : undefined);
   }
@@ -148,7 +166,9 @@ export class Identities {
     return [...this.people.values()].some(({ user }) => user.tenant === account);
   }
 
-  /** Drops the grants of users that the backup lacks. */
+  /**
+   * Translates grants to the local users and groups. Drops those of users that the backup lacks.
+   */
   mapGrants<T extends { type: string; name: string; granteeId: string }>(
     grants: readonly T[],
   ): T[] {
@@ -163,7 +183,11 @@ export class Identities {
   }
 }
 
-/** Returns the local default user if it has only its initial key, and no record refers to it. */
+/**
+ * Returns the local default user if the saved one may replace it: it has only its initial key, and
+ * no record refers to it. The merged user has the keys of both, so any existing right would pass to
+ * the other side.
+ */
 function findReplaceableDefault(
   backup: ClusterState,
   local: ClusterState,
@@ -180,16 +204,19 @@ function findReplaceableDefault(
   if (backup.users.some((other) => findLocal(other) === user)) return undefined;
   const { name, createdMs, keys } = user;
   const initial = newUser({ name, createdMs, role: "admin", keys: keys.slice(0, 1) });
-  // The operator may have created replicas, which the saved user is about to own in any case.
+  // Ignore the local replicas of the saved user's buckets. The operator may have created them, and
+  // the saved user is about to own them in any case.
   const owned = backup.buckets.filter(({ record }) => record.owner === name);
   const tokens = new Map(owned.map((bucket) => [bucket.name, readSite(bucket)?.tokens[0]]));
   const others = local.buckets.filter(
     (bucket) => !readSite(bucket)?.tokens.some((token) => token === tokens.get(bucket.name)),
   );
-  // An accidental match only causes a rename.
+  // Search the encoded setting for the name. An accidental match only causes a rename.
   const mentions = (value: Uint8Array = EMPTY_BYTES) => Buffer.from(value).includes(name);
   const isUsed =
+    // An unreadable record could refer to the user.
     local.omissions.length > 0 ||
+    // The lost cluster used this user's key to reach this cluster.
     backup.remotes.some(({ accessKey }) => accessKey === keys[0]?.accessKey) ||
     !equalBytes(encode(userRecord, user), encode(userRecord, initial)) ||
     others.some(({ settings }) => ACCESS_SETTINGS.some((key) => mentions(settings.get(key)))) ||
@@ -204,12 +231,17 @@ function mergeKeys({ keys }: User, saved: User): User["keys"] {
   return [...keys, ...saved.keys.filter(isMissing)].slice(0, MAX_KEYS_PER_USER);
 }
 
-/** `restored` are the local users that an earlier restore has created, with their groups. */
+/**
+ * Returns the local groups that did not come from the backup. `restored` are the local users that
+ * are saved ones by their creation time, such as those from an earlier restore.
+ */
 function findForeignGroups(local: ClusterState, restored: readonly User[]): Set<string> {
   const ids = new Set(restored.map(({ id }) => id));
   const buckets = local.buckets.filter(({ record }) => !ids.has(record.owner));
   const foreign = listGroups({ ...local, buckets });
   const own = new Set(restored.flatMap(({ groups }) => groups));
+  // The groups of those users came from the backup. The exception is a group whose renamed variant
+  // they also have: an earlier restore found that name foreign.
   for (const group of own) if (!own.has(`${group}-restored`)) foreign.delete(group);
   return foreign;
 }

@@ -1,4 +1,7 @@
-/** Compares what a policy says about a bucket and about a replica with another name. */
+/**
+ * Compares what a policy says about a bucket and about a replica with another name. Policies select
+ * resources by name, so a Deny can stop matching the replica, and an Allow can start to.
+ */
 import type { Policy } from "../../../gateway/s3/access/policy.ts";
 import type { PolicyText } from "../../../gateway/s3/access/policy-text.ts";
 import {
@@ -11,7 +14,10 @@ const ANY = encodeWildcards("*");
 /** Stands for a policy variable. */
 const VARIABLE = "\0";
 
-/** Conservative: each statement is compared on its own, and by the text of its patterns. */
+/**
+ * Whether the policy may allow something on `newName` that it does not allow on `oldName`. It errs
+ * towards true: each statement is compared on its own, and by the text of its patterns.
+ */
 export function mayAllowMore({ statements }: Policy, oldName: string, newName: string): boolean {
   if (oldName === newName) return false;
   return statements.some(({ effect, resources }) => {
@@ -21,13 +27,18 @@ export function mayAllowMore({ statements }: Policy, oldName: string, newName: s
       );
     const before = listFor(oldName);
     const after = listFor(newName);
-    const excludes = (effect === "Deny") !== resources.isNegated;
-    if (excludes) return before.some((pattern) => !after.includes(pattern));
+    // The patterns of a Deny, or of an Allow with NotResource, take access away, so none may be
+    // lost. The patterns of other statements give access, so none may be gained.
+    const isRestriction = (effect === "Deny") !== resources.isNegated;
+    if (isRestriction) return before.some((pattern) => !after.includes(pattern));
     return after.some((pattern) => !before.includes(pattern));
   });
 }
 
-/** Returns the patterns that can be left of a resource after it has matched the bucket's name. */
+/**
+ * Returns the patterns that can be left of a resource after it has matched the bucket's name. For
+ * the bucket `logs`, `logs/a*` leaves `/a*`, `lo*` leaves `*`, and `other/*` leaves none.
+ */
 function listRemainders(path: PolicyText, bucket: string): string[] {
   const pattern = path.map((part) => (typeof part === "string" ? part : VARIABLE)).join("");
   const [head = ""] = pattern.split("/", 1);
@@ -36,6 +47,7 @@ function listRemainders(path: PolicyText, bucket: string): string[] {
   if (fixed !== head) return matchesWildcards(fixed + ANY, bucket) ? [bucket] : [];
   const remainders: string[] = [];
   for (let end = 1; end <= head.length; end++) {
+    // A `*` that ends the bucket's name can also match the start of the key, so it stays.
     const rest = pattern.slice(head[end - 1] === ANY ? end - 1 : end);
     const canEndName = end === head.length || hasWildcards(rest.charAt(0));
     if (canEndName && matchesWildcards(head.slice(0, end), bucket)) remainders.push(rest);

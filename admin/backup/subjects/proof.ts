@@ -1,4 +1,7 @@
-/** Restores a sample of a new backup, and compares it with the source (invariant P21). */
+/**
+ * The restore test, or *proof*: reads a sample of a new backup as a restore would, and compares it
+ * with the source (invariant P21).
+ */
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { Source } from "../../repository/image-writer.ts";
@@ -7,10 +10,14 @@ import { damagedBackup, TreeReader } from "../../repository/tree.ts";
 import { isImage, type OpenTree } from "./provider.ts";
 
 const SAMPLE = { maxItems: 32, maxBytes: 8 * CHUNK_SIZE };
-/** The fractional parts of its multiples are spread evenly. */
+/**
+ * The fractional parts of its multiples are spread evenly, so consecutive backup IDs sample
+ * different places.
+ */
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 const MAX_NAMED_ITEMS = 20;
 
+/** Throws an IO error unless backup `id` is the newest, and its sample equals the source. */
 export async function proveBackup(series: Series, id: number, source: Source | OpenTree) {
   const { newest } = await series.readNewest();
   if (newest?.backup.id !== id) throw damagedBackup(`the manifest of backup ${id}`);
@@ -21,7 +28,7 @@ export async function proveBackup(series: Series, id: number, source: Source | O
 }
 
 async function proveImage(series: Series, manifest: Manifest, source: Source, fraction: number) {
-  // The whole part selects the page, and the remainder selects the chunks within it.
+  // The integer part of `at` selects a page of the image, and the rest selects chunks within it.
   const at = fraction * manifest.pages.size;
   const page = [...manifest.pages.keys()][Math.floor(at)] ?? 0;
   const chunks = await source.listChunks(page);
@@ -36,6 +43,7 @@ async function proveImage(series: Series, manifest: Manifest, source: Source, fr
   }
   for (const { position, read } of sample) {
     const data = await read();
+    // The backup does not store chunks of zeros, so a chunk that it lacks must be zeros.
     if (!equalBytes(data, restored.get(position) ?? new Uint8Array(data.byteLength)))
       throw new OperationError("IO", `the restored data differs at byte ${position * CHUNK_SIZE}`);
   }

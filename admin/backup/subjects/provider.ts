@@ -1,4 +1,10 @@
-/** What backups need from buckets, volumes and file systems. */
+/**
+ * The interface between the backup code and its three *providers*: for buckets, volumes and file
+ * systems. Each single bucket, volume or file system is a *subject*.
+ *
+ * A run calls `measure`, `hold`, `withSource` and `release` on a subject, in that order. A
+ * *rebuild* is a restore by `kelp backup restore`, which adds what is missing and replaces nothing.
+ */
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { Demand } from "../../cluster/restore-space.ts";
 import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
@@ -33,30 +39,43 @@ export interface BackupSubject {
   readonly createdMs: number;
   /** Why the subject is left out, unless the plan includes it. */
   readonly exclusion?: string | undefined;
-  /** Like `exclusion`, for reasons that depend on the contents. */
+  /** Like `exclusion`, for reasons that depend on the contents. Undefined means "back it up". */
   findExclusion?(): Promise<string | undefined>;
   /** The subject is still being created, and has nothing to protect yet. */
   readonly isUnfinished?: boolean;
-  /** The shared series to which a backup may upload. They must not be retired meanwhile (invariant P33). */
+  /**
+   * The shared series, which store the common data of clones, to which a backup of this subject may
+   * upload. They must not be retired meanwhile (invariant P33).
+   */
   readonly shared?: readonly string[];
   /** Returns the approximate size of the data. */
   measure(): Promise<number>;
-  /** The first call fixes the instant that `withSource` shows. Later calls renew the hold. */
+  /**
+   * The first call fixes the instant that `withSource` shows. Later calls renew the hold. Only
+   * buckets have this; the other subjects take a snapshot in `withSource`.
+   */
   hold?(): Promise<void>;
-  /** Removes the hold, and what abandoned runs have left. Sends no request if there is neither. */
+  /**
+   * Removes the hold and any temporary snapshots, including those of abandoned runs. It is also
+   * called for subjects that were never held.
+   */
   release(): Promise<void>;
   /** The source shows one instant until `body` ends. `id` is unique among the subject's backups. */
   withSource<T>(id: number, body: (source: Source | OpenTree) => Promise<T>): Promise<T>;
 }
 
-/** Empty objects and files take time too, so a tree of many must not count as small (invariant P30). */
+/**
+ * Returns the size by which a run orders a bucket or file system. Empty objects and files take time
+ * too, so a tree of many must not count as small (invariant P30).
+ */
 export function estimateTreeSize(bytes: number, itemCount: number): number {
   return Math.max(bytes, itemCount * MIN_ITEM_BYTES);
 }
 
+/** A bucket or file system as of one instant. It is valid only during `withSource`. */
 export interface OpenTree extends TreeSource {
   readonly createdMs: number;
-  /** Names the object or file to which a flawed item belongs. */
+  /** Names the object or file to which a damaged item belongs. */
   describeItem(item: TreeItem): string | Promise<string>;
   /** Reads a sample as a restore does, and throws unless it equals the source (invariant P21). */
   prove(reader: TreeReader, sample: Sample): Promise<void>;
@@ -67,7 +86,10 @@ export function isImage(source: Source | OpenTree): source is Source {
   return "listChunks" in source;
 }
 
-/** Starts with the object or file that has the item `from`, and ends at either limit. */
+/**
+ * The part of a backup that a restore test reads. It starts with the object or file that has the
+ * item `from`, and ends at either limit.
+ */
 export interface Sample {
   readonly from: ByteString;
   readonly maxItems: number;
