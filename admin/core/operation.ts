@@ -3,18 +3,11 @@
  * the CLI and the admin API call it through `runOperation`, which checks the caller's role and the
  * input, and records the change (invariant A2). docs/internals/admin-api.md shows how to add one.
  */
-import { errorWithHint, isOperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
 import type { Topic } from "../../cluster/coordination/announcements.ts";
-import {
-  type Fields,
-  findProblem,
-  json,
-  noExtraProperties,
-  type Schema,
-  type Shape,
-  type View,
-} from "../view/json-schema.ts";
+import { type Fields, findProblem, json, noExtraProperties, type Schema, type Shape, type View } from "../view/json-schema.ts";
 import { type CallerRole, OperationContext } from "./context.ts";
 
 /** `Io` holds the arguments that are not data, such as a stream or a callback. */
@@ -84,16 +77,18 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
       output = await operation.run(watched, input, ...io);
     } catch (error) {
       // If a revocation has stopped a change, record that: the change may be partly made.
-      const reason = revocation?.reason;
-      if (audit !== "read-only" && isOperationError(reason, "DENIED"))
-        await context.audit(`stopped ${name}: ${reason.message}`);
+      if (audit !== "read-only" && revocation?.aborted)
+        await context.audit(`stopped ${name}: ${messageOf(revocation.reason)}`);
       throw error;
     }
-    const change = typeof audit === "string" ? undefined : audit(input, output);
-    // Discard the result of a query if the caller was revoked meanwhile. Such a caller may still
-    // learn of its own change.
-    if (change === undefined && audit !== "controller") revocation?.throwIfAborted();
-    if (change === undefined) return output;
+    if (audit === "controller") return output;
+    const change = audit === "read-only" ? undefined : audit(input, output);
+    if (change === undefined) {
+      // A caller who was revoked meanwhile must not receive the result of a query.
+      revocation?.throwIfAborted();
+      return output;
+    }
+    // The operation fails if its change cannot be announced (invariant A15), although it is made.
     const topic = operation.announce?.(input, output);
     const recordings = [context.audit(change)];
     if (topic) recordings.push(context.announce(topic, change));

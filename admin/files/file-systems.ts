@@ -90,6 +90,7 @@ export const updateFileSystem = defineOperation({
   output: fileSystemEntry,
   run: (context, { name, ...changes }) =>
     describeResult(context, (fileSystems) => fileSystems.set(name, changes)),
+  // The list of clients can be long, so it comes last.
   audit: ({ name, clients, ...changes }) =>
     `changed file system ${name}: ${JSON.stringify({ ...changes, clients })}`,
 });
@@ -136,10 +137,10 @@ export const removeFileSystem = defineOperation({
     await fileSystems.checkNotCopied(await fileSystems.require(name));
     const loss = `removing file system ${name} deletes all its files and snapshots, even if it is mounted`;
     const outage = `removing file system ${name} breaks its mounts, and its files expire with its history`;
-    // The callback gets the new record. A file system that keeps its history is only renamed, and
-    // does not have `isRemoving`.
-    return await fileSystems.startRemoval(name, ({ isRemoving }) =>
-      context.caller.confirm?.(isRemoving ? loss : outage),
+    // The callback gets the new record: a file system that keeps its history is only renamed.
+    // `confirm` throws to cancel the removal. The admin API has none, because its client asks.
+    return await fileSystems.startRemoval(name, ({ isRemoving: isPermanent }) =>
+      context.caller.confirm?.(isPermanent ? loss : outage),
     );
   },
   audit: ({ name }) => `removed file system ${name}`,

@@ -73,6 +73,7 @@ function findLatestLoss({ name, backup }: Manifest, losses: readonly Loss[]) {
  */
 export async function reopenForgottenLosses(client: ZooKeeperClient, newest: Manifest) {
   const { losses, ended } = await readLossList(client);
+  // An open loss already keeps the incident open, and the backups pinned.
   if (findLatestLoss(newest, losses)) return;
   const target = newest.name === STATE ? "cluster state" : seriesToTarget(newest.name);
   // The lost keys are no longer known, so a bucket's loss covers all of them.
@@ -87,7 +88,7 @@ export async function reopenForgottenLosses(client: ZooKeeperClient, newest: Man
 
 /**
  * Returns the pins for a new manifest. Each new cause pins the last complete backup in `history`.
- * All pins stay until a backup finishes without any cause.
+ * Up to MAX_PINS pins stay until a backup finishes without any cause.
  */
 export function updatePins(
   base: Manifest | undefined,
@@ -95,7 +96,9 @@ export function updatePins(
   causes: readonly string[],
   { kind, createdMs: supersededMs }: BackupSummary,
 ): Manifest["pins"] {
-  if (causes.length === 0) return kind === "partial" ? base?.pins : undefined;
+  if (causes.length === 0 && kind === "partial") return base?.pins;
+  // The backup has finished and no cause is left, so all pins are released.
+  if (causes.length === 0) return undefined;
   const pins = [...(base?.pins ?? [])];
   const id = history.findLast((each) => each.kind === "complete")?.id;
   for (const cause of causes)

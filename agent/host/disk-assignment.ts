@@ -18,8 +18,8 @@ import { type Applicant, deriveStores, type EmptyDisk } from "./join-protocol.ts
 interface Assignment {
   readonly uuid: string;
   /** Undefined if the disk becomes a new OSD. */
-  osd: OsdId | undefined;
-  /** Set if the disk is empty, and the map does not have its UUID yet. */
+  readonly osd: OsdId | undefined;
+  /** The store to create. It is set if the disk is empty, and the map does not have its UUID yet. */
   readonly store: EmptyDisk | undefined;
 }
 
@@ -35,28 +35,35 @@ export async function assignDisks(
   applicant: Applicant,
 ) {
   const disks = matchStores(map, owned, applicant);
-  // These are the same objects as in `disks`, so setting `osd` below changes the result.
-  const empty = disks.filter(({ store }) => store);
+  const empty = disks.flatMap(({ uuid, store }) => (store ? [{ uuid, bytes: store.bytes }] : []));
   if (empty.length === 0) return disks;
   await requireNoRotation(context.session, "add an empty disk");
   // The largest disk goes to the largest OSD, so that the least data moves.
   const weights = deviceWeights(map.crush);
   const absent = [...owned.keys()].filter((osd) => !disks.some((disk) => disk.osd === osd));
   absent.sort((left, right) => (weights.get(right) ?? 0) - (weights.get(left) ?? 0));
-  empty.sort((left, right) => (right.store?.bytes ?? 0) - (left.store?.bytes ?? 0));
+  empty.sort((left, right) => right.bytes - left.bytes);
   if (empty.length > absent.length && !applicant.roles.includes("osd"))
     throw refusalError("the token does not grant the osd role", "Omit the additional disks.");
   const force = applicant.replacement?.force === true;
+  const replacedByUuid = new Map<string, OsdId>();
   for (const [index, osd] of absent.entries()) {
     const disk = empty[index];
-    if (disk?.store === undefined) break;
-    // Without a `store`, this command changes nothing. It throws if the OSD may not be replaced.
-    await context.execute({ type: "osdReplace", osd });
+    if (disk === undefined) break;
+    await requireReplaceable(context, osd);
     await requireSoundPeers(context, map, osd);
-    await previewDisk(context, map, { osd, disk: disk.uuid, bytes: disk.store.bytes, force });
-    disk.osd = osd;
+    await previewDisk(context, map, { osd, disk: disk.uuid, bytes: disk.bytes, force });
+    replacedByUuid.set(disk.uuid, osd);
   }
-  return disks;
+  return disks.map((disk) => ({ ...disk, osd: disk.osd ?? replacedByUuid.get(disk.uuid) }));
+}
+
+/**
+ * Throws if the OSD may not be replaced. Never give this command a `store`: with one, it destroys
+ * the OSD, and without one it only checks.
+ */
+async function requireReplaceable(context: OperationContext, osd: OsdId): Promise<void> {
+  await context.execute({ type: "osdReplace", osd });
 }
 
 /** Looks up each disk's UUID in the map. Throws if the host may not use one of the disks. */

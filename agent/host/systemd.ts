@@ -111,7 +111,7 @@ export function requireSystemd(): void {
     throw usageError("systemd is not running on this host; omit --systemd");
   }
   const program = kelpProgram();
-  // The user kelp may not exist yet, so test the program as the user nobody.
+  // The service user may not exist yet, so test the program as the user nobody.
   const failure = tryRun([...program, "--version"], { uid: NOBODY, gid: NOBODY, cwd: "/" });
   if (failure === undefined) return;
   const hint = "Install Node and Kelp where all users can read them, such as in /opt.";

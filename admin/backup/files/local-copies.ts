@@ -14,7 +14,7 @@ import type { Series } from "../../repository/series.ts";
 /**
  * Returns a function that reads an extent from the live `destination`. The file is given by the
  * keys of its directory entries below `toPath`, which are name hashes. The function returns
- * undefined unless the extent exists and has the digest.
+ * undefined unless the extent exists and has the digest, and rejects if a read fails.
  */
 export async function openLocalCopies(
   fileSystems: FileSystems,
@@ -22,10 +22,12 @@ export async function openLocalCopies(
   toPath: schema.ByteString,
   { repository, directory }: Series,
 ) {
-  const source = await fileSystems.openSnapshots(destination);
-  await source.listSnapshots(); // Reads the journal.
+  const reader = await fileSystems.openSnapshots(destination);
+  // This makes the reader load the journal, unless the file system has never had a snapshot. An
+  // extent that it misses is merely downloaded.
+  await reader.listSnapshots();
   const get = async <Item extends object>(table: schema.Table<Item>, key: number) =>
-    (await source.readPage(table, key, key + 1)).items[0] as Item | undefined;
+    (await reader.readPage(table, key, key + 1)).items[0] as Item | undefined;
   // These reads race with clients and ignore hash collisions, so they can return the wrong data.
   // Only the comparison of the digest makes the result safe to use.
   return async (entryKeys: readonly number[], index: number, digest: string) => {
@@ -39,7 +41,7 @@ export async function openLocalCopies(
     if (!extent) return undefined;
     const address = schema.forkAddress(destination, extent);
     const steps = inFork(address, [{ type: "read", offset: 0, length: extent.length }]);
-    const data = checkResult(await source.client.operate(address, steps), "NOT_FOUND")?.data;
+    const data = checkResult(await reader.client.operate(address, steps), "NOT_FOUND")?.data;
     return data && repository.digest(data, directory) === digest ? data : undefined;
   };
 }

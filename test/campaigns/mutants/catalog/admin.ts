@@ -61,8 +61,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/no-audit",
     invariant: "A2: every change is recorded in the cluster log.",
     file: "admin/core/operation.ts",
-    find: "if (change === undefined) return",
-    replace: 'if (change !== "") return',
+    find: "if (change === undefined) {",
+    replace: 'if (change !== "") {',
     killedBy: { test: "test/admin/core/operation.test.ts", title: "records a change" },
   },
   {
