@@ -114,7 +114,8 @@ export class VolumeHistory implements HistoryProvider {
     const timelines = await this.#requireTimelines(input);
     const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, input.atMs);
     const problem = input.checksData ? await this.#findLoss(timeline.volume, point) : undefined;
-    const replacesData = input.to === undefined && !isUnchangedSince(timeline.volume, point);
+    const isInPlace = (input.to ?? input).name === input.name;
+    const replacesData = isInPlace && !isUnchangedSince(timeline.volume, point);
     if (problem !== undefined && replacesData) input.confirm?.(problem);
     // A damaged point is still restored, but is reported as failed.
     const report = await this.#restorePoint(timeline.volume, point, input);

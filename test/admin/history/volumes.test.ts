@@ -156,6 +156,20 @@ test("the history of a removed volume is checked, and survives the loss of the c
   expect(await site.readAll()).toEqual({ a: "abc.e." });
 });
 
+test("H17: a restore asks before damaged data replaces the volume's own", async () => {
+  const { site, ref, restore } = await setUp();
+  await site.lose(`data.${ref.id}.0.1`);
+  const refusal = new Error("not confirmed");
+  const confirm = () => {
+    throw refusal;
+  };
+  const restoreTo = (to: RestoreInput["to"]) => restore(1_000, { to, confirm, checksData: true });
+  await expect(restoreTo(undefined)).rejects.toBe(refusal);
+  await expect(restoreTo(TARGET)).rejects.toBe(refusal);
+  expect(await restoreTo({ name: "b", path: "" })).toMatchObject({ failed: 1 });
+  expect(await site.read("a")).toBe("A.c.e.");
+});
+
 test("the preview of a purge names the damage that prevents a measurement", async () => {
   const { site, history, ref } = await setUp();
   await site.lose(`map.${ref.id}.0`);
