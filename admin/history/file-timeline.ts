@@ -18,7 +18,7 @@ import { isBackupSnapshot, isHistorySnapshot, type Snapshot } from "../../fs/sto
 import type { IdleSpan } from "./idle-spans.ts";
 import type { HistoryAdapter, RunInput, ScheduledSubject } from "./scheduler.ts";
 import { planHistory } from "./timeline.ts";
-import { listUnfinishedRestores } from "./unfinished-restores.ts";
+import { readNeededStates } from "./unfinished-restores.ts";
 
 /**
  * Only the newest "undo" and "last" snapshots are exempt from thinning (see timeline.ts), so that
@@ -150,9 +150,10 @@ async function maintainFileSystem(
   const time = await fileSystems.catalog.readTime();
   const timeline = await openTimeline(session, fileSystems, record);
   const { isDue, dropped: expired } = planHistory(timeline, { time, ...input });
-  // The source of an unfinished restore is neither thinned nor expired (invariant H16).
-  const restores = await listOwnRestores(session.client, record);
-  const dropped = expired.filter(({ atMs }) => !restores.some(({ usedMs }) => usedMs === atMs));
+  // The source of an unfinished restore is neither thinned nor expired, unless history has been
+  // turned off (invariant H16).
+  const isNeeded = await readNeededStates(session.client, `fs:${formerNameOf(record)}`);
+  const dropped = record.historyMs ? expired.filter(({ atMs }) => !isNeeded(atMs)) : expired;
 
   if (record.removedAtMs && dropped.length === timeline.points.length) {
     await fileSystems.erase(record, signal);
@@ -176,14 +177,4 @@ async function maintainFileSystem(
   if (isIdle) return { points: timeline.points, untilMs: time.wallMs };
   if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
   return undefined;
-}
-
-/**
- * Returns the unfinished restores from a file system. Returns none, and so protects no snapshot, if
- * its history has been turned off or the list of restores is damaged.
- */
-async function listOwnRestores(client: ZooKeeperClient, record: FileSystemRecord) {
-  if (!record.historyMs) return [];
-  const restores = (await listUnfinishedRestores(client)) ?? [];
-  return restores.filter(({ subject }) => subject === `fs:${formerNameOf(record)}`);
 }

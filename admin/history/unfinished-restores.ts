@@ -6,6 +6,7 @@
  * snapshot that it uses.
  */
 import { toWellFormed } from "../../cluster/base/bytes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
@@ -42,6 +43,28 @@ const unfinishedRestores = versioned(1, list(entry, { max: MAX_UNFINISHED_RESTOR
 /** Returns undefined if the record is damaged. */
 export async function listUnfinishedRestores(client: ZooKeeperClient) {
   return decodeEntries(client, (await readNode(client, UNFINISHED_RESTORES_PATH))?.data);
+}
+
+/**
+ * Returns a test for whether an unfinished restore may need the state that `subject` had at a time.
+ *
+ * A damaged record may have listed any state from before its last write. All of those count as
+ * needed until its entries would have lapsed. Later states do not, which bounds the history.
+ */
+export async function readNeededStates(
+  client: ZooKeeperClient,
+  subject: string,
+): Promise<(atMs: number) => boolean> {
+  const node = await readNode(client, UNFINISHED_RESTORES_PATH);
+  if (node === undefined) return () => false;
+  const entries = decodeEntries(client, node.data);
+  if (entries !== undefined) {
+    const own = entries.filter((each) => each.subject === subject);
+    return (atMs) => own.some(({ usedMs }) => usedMs === atMs);
+  }
+  const writtenMs = node.stat.mtime + MAX_CLOCK_SKEW_MS;
+  const hasLapsed = client.clock.wallMs() >= writtenMs + ABANDON_MS;
+  return (atMs) => !hasLapsed && atMs <= writtenMs;
 }
 
 /**

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test } from "vitest";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
+import { UNFINISHED_RESTORES_PATH } from "../../../cluster/coordination/paths.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -137,6 +138,16 @@ test("copied files return in parts, and their snapshot is neither advertised nor
   expect(await json(restore)).toMatchObject({ bytes: 2 * MIB });
   expect((await json("fs info copy")).usage).toMatchObject({ bytes: 4 * MIB });
   expect((await kelp("history purge fs:share")).err).not.toContain("unfinished");
+});
+
+test("a snapshot does not expire while the list of unfinished restores is damaged", async () => {
+  const { cluster, fillShare } = await start();
+  const { removeAll } = await fillShare();
+  const restore = `restore fs:share ${await markTime()} --dry-run`;
+  await cluster.client.create(UNFINISHED_RESTORES_PATH, Buffer.from("damaged"));
+  await removeAll();
+  await skipTime(4 * 60_000);
+  expect(await json(restore)).toMatchObject({ bytes: 4 * MIB });
 });
 
 test("a purge is announced only if it erases history", async () => {

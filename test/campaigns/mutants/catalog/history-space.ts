@@ -123,7 +123,7 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
   {
     name: "history-space/source-expires",
     invariant: "The snapshot of an unfinished restore does not expire (H16).",
-    file: "admin/history/file-timeline.ts",
+    file: "admin/history/unfinished-restores.ts",
     find: "usedMs === atMs",
     replace: "usedMs === -atMs",
     killedBy: { test: RESTORE, title: "return in parts" },
