@@ -5,7 +5,7 @@
  * it shows whether the remote has lost backups.
  */
 import { formatTime } from "../../cluster/base/format.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { backupInventory, type Repository } from "./repository.ts";
 import { type KeptBackup, listKept, type Manifest, Series, STATE } from "./series.ts";
@@ -43,8 +43,12 @@ export async function readHistories(
   names: readonly string[],
   listed?: readonly Series[],
 ) {
-  const data = await repository.read(repository.inventoryPath);
-  // The inventory is only a cross-check, so an unreadable one must not prevent a restore.
+  // The inventory is only a cross-check, so an unreadable one must not prevent a restore. A server
+  // can report a corrupt object with an error that arrives as TIMEOUT.
+  const data = await repository.read(repository.inventoryPath).catch((error: unknown) => {
+    if (!isOperationError(error, "TIMEOUT")) throw error;
+    return undefined;
+  });
   const inventory = data && tryDecode(backupInventory, data);
   const found = new Map<string, History>();
   const add = async (series: Series, fallbackName: string): Promise<void> => {

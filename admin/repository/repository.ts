@@ -118,7 +118,7 @@ export class Repository {
 
   /**
    * Returns undefined if the object is missing, unreadable or not authentic. An outage of the
-   * remote throws, except for a timeout on the inventory (see `#download`).
+   * remote throws, and so does any timeout on the inventory (see `#download`).
    */
   async read(name: string): Promise<Uint8Array | undefined> {
     return await this.#open(name, await this.#download(name));
@@ -162,7 +162,7 @@ export class Repository {
    * A server that detects corruption fails the request in the same way as in an outage, and both
    * arrive as TIMEOUT. To tell them apart, this fetches the inventory and then retries. The object
    * counts as corrupt only if the inventory arrives and the retry fails too. The inventory itself
-   * has no such test, so its first timeout returns undefined.
+   * has no such test, so its first timeout throws.
    */
   async #download(name: string): Promise<Uint8Array | undefined> {
     for (const isFirst of [true, false]) {
@@ -170,7 +170,7 @@ export class Repository {
         return await this.store.get(name);
       } catch (error) {
         if (!isOperationError(error, "TIMEOUT")) throw error;
-        if (name === this.inventoryPath) break;
+        if (name === this.inventoryPath) throw error;
         if (!isFirst) break;
         const inventory = await this.store.get(this.inventoryPath);
         if (inventory === undefined) throw error;

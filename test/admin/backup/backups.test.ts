@@ -246,6 +246,17 @@ describe("a restore of all volumes", () => {
     expect(await selectBackup(await readHistory(backups, Buffer.of(9)), {})).toEqual(manifest);
   });
 
+  test("works after a timeout on the inventory, which other readers get as an error", async () => {
+    const backups = new Backups();
+    const { repository } = backups.series;
+    const { manifest } = await backups.add("a");
+    backups.store.failsToRead = (name) => name === repository.inventoryPath;
+    expect(await selectBackup(await readHistory(backups, withoutBackup), {})).toEqual(manifest);
+    // A run that took this for a missing inventory would write a new one without its entries.
+    const reading = repository.read(repository.inventoryPath);
+    await expect(reading).rejects.toMatchObject({ code: "TIMEOUT" });
+  });
+
   test("is not misled by a trailing partial backup", async () => {
     const backups = new Backups();
     await backups.add("a", { kind: "partial" });
