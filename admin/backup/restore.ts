@@ -241,9 +241,10 @@ class RestoreRun {
     const planned = this.#isNamed ? histories : await planClones(context, this.#input, histories);
     if (this.#mergesState) await requireTotalSpace(context, this.#input, planned);
     if (!this.#isDryRun) await context.audit("started restoring off-site backups");
-    // The histories are sorted by name, which puts the state ("@state") first. The subjects depend
-    // on that, because they need `#merge` for their owners.
-    for (const history of planned) {
+    // The state goes first, because the subjects need `#merge` for their owners.
+    const state = planned.filter(({ name }) => name === STATE);
+    const subjects = planned.filter(({ name }) => name !== STATE);
+    for (const history of [...state, ...subjects]) {
       const { name } = history;
       this.#problemsOf(name).push(...describeMissingBackup(history));
       try {
