@@ -36,6 +36,7 @@ export const MAX_PARTS = 256;
 export const PART_BYTES = 8 << 20;
 const LABEL_ATTRIBUTE = "label";
 const TIMEOUT_MS = 30_000;
+const REMOVE_STEPS: readonly ObjectStep[] = [{ type: "assertExists" }, { type: "remove" }];
 
 const manifest = record({ zxid: u53, mapEpoch: epochCodec, partCount: u32, size: u53 });
 
@@ -108,7 +109,7 @@ export class SnapshotPool {
     const existing = stored.slice(0, SLOT_COUNT - 1);
     // If every slot is taken, free that of the oldest snapshot. This happens only if earlier
     // removals were interrupted.
-    for (const { slot } of stored.slice(SLOT_COUNT - 1)) await this.#removeParts(slot, 0);
+    for (const { slot } of stored.slice(SLOT_COUNT - 1)) await this.#removeSnapshot(slot);
     let slot = 0;
     while (existing.some((snapshot) => snapshot.slot === slot)) slot += 1;
     assert(slot < SLOT_COUNT, "a new snapshot must have a free slot");
@@ -130,13 +131,13 @@ export class SnapshotPool {
         size += data.byteLength;
         partCount += 1;
       }
-      // Remove any further parts that an interrupted attempt has left in this slot.
+      // Remove any further parts that an interrupted attempt or removal has left in this slot.
       await this.#removeParts(slot, partCount);
       const zxid = assertDefined(download.zxid, "the zxid of a finished download");
       const written = { zxid, mapEpoch, partCount, size };
       await this.#writePart(slot, 0, { ...label, manifest: written }, first);
       // The new snapshot counts as one of the kept ones.
-      for (const old of existing.slice(keptCount - 1)) await this.#removeParts(old.slot, 0);
+      for (const old of existing.slice(keptCount - 1)) await this.#removeSnapshot(old.slot);
       return { slot, createdMs, ...written };
     } finally {
       await file.close();
@@ -153,13 +154,23 @@ export class SnapshotPool {
     if (results === undefined) throw new ClusterError("POOL_MISSING", "the pool was deleted");
   }
 
-  /** Removes the parts from index `from` on, and stops at the first one that does not exist. */
+  async #removeSnapshot(slot: number): Promise<void> {
+    await this.#operate(slot, 0, REMOVE_STEPS);
+    await this.#removeParts(slot, 1);
+  }
+
+  /**
+   * Removes the parts from index `from` on. The highest goes first, so that an interruption leaves
+   * no gap, which would hide the remaining parts from the next call.
+   */
   async #removeParts(slot: number, from: number): Promise<void> {
-    const steps: ObjectStep[] = [{ type: "assertExists" }, { type: "remove" }];
-    for (let part = from; part < MAX_PARTS; part++) {
-      const results = await this.#operate(slot, part, steps);
-      if (results === undefined) return;
-    }
+    let end = from;
+    while (end < MAX_PARTS && (await this.#hasPart(slot, end))) end += 1;
+    for (let part = end - 1; part >= from; part--) await this.#operate(slot, part, REMOVE_STEPS);
+  }
+
+  async #hasPart(slot: number, part: number): Promise<boolean> {
+    return (await this.#operate(slot, part, [{ type: "getAttributes" }])) !== undefined;
   }
 
   /** Returns undefined if the object does not exist. */
