@@ -248,8 +248,14 @@ function* checkListeners(host: HostSurvey, hosts: readonly HostSurvey[]): Genera
 function* checkLimits(survey: Survey): Check {
   for (const { name, report } of survey.hosts) {
     if (report === undefined) continue;
-    const { availableMemoryBytes = MIN_MEMORY_BYTES, freeBytes, maxOpenFiles } = report;
-    if (availableMemoryBytes < MIN_MEMORY_BYTES) {
+    const { availableMemoryBytes, freeBytes, maxOpenFiles } = report;
+    if (availableMemoryBytes === undefined) {
+      yield unchecked(
+        name,
+        "cannot read its available memory",
+        "Check it with the system's tools.",
+      );
+    } else if (availableMemoryBytes < MIN_MEMORY_BYTES) {
       const text = `only ${formatBytes(availableMemoryBytes)} of memory is available`;
       yield problem("MEMORY_LOW", name, text, "Stop other programs, or add memory.");
     }

@@ -194,6 +194,20 @@ test("finds revoked credentials", async () => {
   expect((await doctor()).problems).toEqual([1, 2, 3].map((id) => `CREDENTIAL_UNUSABLE osd.${id}`));
 });
 
+test("the check of limits is incomplete if a host does not report its memory", async () => {
+  await startHosts();
+  const { handle } = HostInspector.prototype;
+  const spy = vi.spyOn(HostInspector.prototype, "handle");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(async function (this: HostInspector, message, layout) {
+    const response = await handle.call(this, message, layout);
+    if (response?.type !== "hostReport") return response;
+    const limits = { availableMemoryBytes: undefined, freeBytes: 2 ** 40, maxOpenFiles: 1 << 20 };
+    return { ...response, report: { ...response.report, ...limits } };
+  });
+  expect((await doctor()).statuses).toMatchObject({ limits: "incomplete" });
+});
+
 test("blames the right host for a wrong clock, a blocked port and low resources", async () => {
   await startHosts();
   const { handle } = HostInspector.prototype;
