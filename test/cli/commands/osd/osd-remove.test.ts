@@ -45,6 +45,17 @@ describe("kelp disk rm without an agent", () => {
     expect(await osds()).toEqual([0, 1, 2, 3]);
   });
 
+  test("purges an OSD that was stopped during its drain", async () => {
+    await kelp.out("pool", "create", "images", "8");
+    await kelp.reportStats();
+    const removing = kelp.run("disk", "rm", "3", "--yes");
+    await expect.poll(() => kelp.map.reweights.get(osdId(3))?.weight).toBe(0);
+    await kelp.out("osd", "down", "3");
+    await kelp.reportStats();
+    expect(await removing).toMatchObject({ exitCode: 0 });
+    expect(await osds()).toEqual([0, 1, 2]);
+  });
+
   test("marking the OSD in cancels the drain", async () => {
     await kelp.out("pool", "create", "images", "8");
     await kelp.reportStats();
