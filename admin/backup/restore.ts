@@ -127,18 +127,23 @@ export function findBackupTime(
   });
 }
 
-/** Serves `kelp restore` from a backup. Returns undefined if no backup is that old. */
+/**
+ * Serves `kelp restore` from a backup. Returns undefined if no backup is that old. The user confirms
+ * `callerWarnings` together with the warning that the backup was made after a loss.
+ */
 export async function restorePath(
   context: OperationContext,
   kind: HistoryKind,
   input: BackupRestoreInput,
+  callerWarnings: readonly string[] = [],
 ) {
   return await withRepository(context, { atMs: input.atMs }, async (repository) => {
     const history = await readHistory(repository, kind, input.name);
     if (history.backups.length === 0 && history.damaged.length === 0) return undefined;
     const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
     const pin = findLossPin(manifest);
-    if (pin) input.confirm?.(describeLossPin(pin));
+    const warnings = pin ? [...callerWarnings, describeLossPin(pin)] : callerWarnings;
+    if (warnings.length > 0) input.confirm?.(...warnings);
     const provider = await PROVIDERS[kind](context);
     const report = await provider.restore(history.series, manifest, input);
     const { id, doubt } = describeBackup(history, manifest);

@@ -1,6 +1,10 @@
 /**
  * Runs a restore from the history or from the off-site backups (invariant H15). A dry run takes the
  * same path, so it previews the source that the restore will use.
+ *
+ * `input.confirm` throws UNCONFIRMED with the warnings so far. The user is asked only once: the
+ * confirmed attempt also accepts warnings that the first attempt did not reach. A warning about the
+ * source's age must therefore not end the attempt before a warning about damage has been added.
  */
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
@@ -18,6 +22,7 @@ import { formatInstant, type HistoryKind } from "../view/history.ts";
 import { chooseSources, isSnapshotExact, type RestoreSource } from "./choose-sources.ts";
 
 const SHORTAGE_NOTE = "The newer backup does not fit in the cluster; see --from-backup.";
+const MISSING_NOTE = "The newer backup has disappeared from the remote; see kelp backup ls.";
 
 export interface Restore {
   readonly context: OperationContext;
@@ -80,13 +85,18 @@ export async function restoreLatest(restore: Restore): Promise<RestoreReport> {
   const lookup: BackupLookup = isSnapshotExact(facts) ? {} : await lookUpBackup(restore);
   const { newerBackup, snapshot } = chooseSources({ ...facts, backupMs: lookup.backupMs });
 
-  if (newerBackup !== undefined) {
-    const attempt = await tryNewerBackup(restore, newerBackup, snapshot);
-    if (attempt.type === "restored") return attempt.report;
-    if (attempt.type === "doesNotFit")
+  if (newerBackup === undefined)
+    return await restoreSnapshot(restore, snapshot, lookup.note === undefined ? [] : [lookup.note]);
+
+  const attempt = await tryNewerBackup(restore, newerBackup, snapshot);
+  switch (attempt.type) {
+    case "restored":
+      return attempt.report;
+    case "missing":
+      return await restoreSnapshot(restore, snapshot, [MISSING_NOTE]);
+    case "doesNotFit":
       return await restoreOlderSnapshot(restore, snapshot, attempt.error);
   }
-  return await restoreSnapshot(restore, snapshot, lookup.note === undefined ? [] : [lookup.note]);
 }
 
 async function lookUpBackup({ context, kind, input }: Restore): Promise<BackupLookup> {
@@ -108,12 +118,12 @@ async function tryNewerBackup(
   backup: RestoreSource,
   snapshot: RestoreSource,
 ): Promise<BackupAttempt> {
-  if (backup.isStale) input.confirm?.(describeGap("backup", backup));
-  // The download can be slow or fail, and the snapshot's own time never needs the remote.
+  // The download can be slow or fail, so name a time whose restore does not need the remote.
   const line = `A backup is newer than the history. To use the snapshot instead, pass --at ${formatInstant(snapshot.atMs)}`;
   context.caller.progress?.printLine(line);
+  const warnings = backup.isStale ? [describeGap("backup", backup)] : [];
   try {
-    const report = await restorePath(context, kind, input);
+    const report = await restorePath(context, kind, input, warnings);
     return report === undefined ? { type: "missing" } : { type: "restored", report };
   } catch (error) {
     if (!isOperationError(error) || error.reason !== "DOES_NOT_FIT") throw error;
@@ -152,11 +162,13 @@ async function restoreOlderSnapshot(
   }
 }
 
+/** Throws UNCONFIRMED unless the user has accepted the warning. */
 async function confirmSnapshot({ provider, input }: Restore, warning: string): Promise<void> {
   try {
     input.confirm?.(warning);
   } catch (unconfirmed) {
-    // The user is asked only once, so a warning of damage must be part of the same question.
+    // The dry run only looks for damage, so its report is not needed. If it finds any, it calls
+    // `input.confirm`, which throws an error that has both warnings.
     if (input.checksData) await provider.restore({ ...input, isDryRun: true });
     throw unconfirmed;
   }
@@ -166,6 +178,7 @@ function describeGap(noun: "backup" | "snapshot", { atMs, gapMs }: RestoreSource
   return `snapshots were skipped, so this restores the ${noun} of ${formatInstant(atMs)}, which can lack the last ${formatDuration(gapMs)} of changes before the requested time.`;
 }
 
+/** Whether `error` means that the history does not reach the time, or lacks the whole subject. */
 async function isBeyondHistory({ provider, input }: Restore, error: OperationError) {
   if (error.reason === "BEFORE_HISTORY") return true;
   if (error.code !== "NOT_FOUND") return false;
@@ -176,7 +189,7 @@ async function isBeyondHistory({ provider, input }: Restore, error: OperationErr
 
 /** Backups also hold purged history and the data of earlier owners, so the API may not use them. */
 function mayUseBackups({ caller }: OperationContext): boolean {
-  return !caller.role.startsWith("api");
+  return caller.role === "admin" || caller.role === "monitor";
 }
 
 function addHint({ code, message, reason }: OperationError, hint: string): OperationError {

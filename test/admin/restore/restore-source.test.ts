@@ -4,8 +4,10 @@ import type { OperationContext } from "../../../admin/core/context.ts";
 import { IdleSpans } from "../../../admin/history/idle-spans.ts";
 import { maintainVolume } from "../../../admin/history/volume-schedule.ts";
 import { VolumeHistory } from "../../../admin/history/volumes.ts";
-import { restoreLatest } from "../../../admin/restore/restore-source.ts";
+import { restoreFromBackup, restoreLatest } from "../../../admin/restore/restore-source.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
+import { BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { DamageFixture } from "../../block/check/fixture.ts";
 import { createMemoryCoordinator } from "../history/memory-coordinator.ts";
@@ -93,4 +95,15 @@ test("the last snapshot of a removed volume is never stale", async () => {
   await site.remove("a");
   setHour(50);
   expect(await warnsAt(50)).toBe(false);
+});
+
+test.each(["apiAdmin", "apiUser", "rgwAdmin"])("the role %s cannot use backups", async (role) => {
+  const { context, history, nodes } = await setUp();
+  Object.assign(context.caller, { role });
+  // Any use of this plan would fail with another error.
+  nodes.set(BACKUP_PLAN_PATH, Uint8Array.of(255));
+  const input = { name: "a", path: "", atMs: 0, deletesNewer: false, isDryRun: true };
+  const restore = { context, kind: "volume", provider: history, input } as const;
+  const result = restoreFromBackup(restore, "", new OperationError("NOT_FOUND", ""));
+  await expect(result).rejects.toMatchObject({ code: "NOT_FOUND" });
 });
