@@ -68,8 +68,10 @@ export const refillLosses = defineOperation({
       await context.audit(`started to refill ${target}`);
       const losses = refillable.filter((each) => each.target === target);
       try {
-        await refillBucket(context, target, losses, from);
-        await removeLosses(client, losses);
+        const refilled = await refillBucket(context, target, losses, from);
+        if (refilled.length > 0) await removeLosses(client, refilled);
+        if (refilled.length < losses.length)
+          throw new OperationError("NOT_FOUND", "found no full copy from before the loss");
       } catch (error) {
         signal?.throwIfAborted();
         progress?.printLine(sanitize(`Cannot refill ${target}: ${messageOf(error)}`));

@@ -21,8 +21,12 @@ export function chooseRefillSources(facts: RefillFacts): RefillSource[] {
   const backups = { type: "backups" } as const;
   const replica = chooseReplica(facts);
   if (replica === undefined) return [backups];
-  // Without versioning, the first copy of a key stays, and only a backup reports an outdated one.
-  return facts.isVersioned ? [backups, replica] : [replica, backups];
+  // A replica may have its own version IDs. Its versions are also matched by ETag, but those of a
+  // backup only by ID, so the backups would add duplicates if they came second.
+  if (facts.isVersioned) return [backups, replica];
+  // Without versioning, the first copy of a key stays, and the replica's is usually the newer one.
+  // If it is not, the backups report that. In the other order, an outdated key would go unnoticed.
+  return [replica, backups];
 }
 
 function chooseReplica({ from, replica }: RefillFacts): ReplicaSource | undefined {

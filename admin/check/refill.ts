@@ -1,4 +1,9 @@
-/** Adds the versions in a bucket's lost key ranges from its backups and its replica (invariant L31). */
+/**
+ * Adds the versions in a bucket's lost key ranges from its backups and its replica (invariant L31).
+ *
+ * A source *covers* a loss if it is a copy of all objects from before that loss. Any source may add
+ * versions, but only one that covers a loss can end it.
+ */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
@@ -46,34 +51,40 @@ interface Refill {
   readonly target: string;
   readonly bucket: Bucket;
   readonly losses: readonly Loss[];
-  /** Later backups and versions have none of the lost data. */
+  /** The time of the latest loss. Later backups and versions have none of the lost data. */
   readonly beforeMs: number;
   /** Must finish before any version is added. */
   beforeAdd(): Promise<void>;
   note(text: string): void;
+}
+
+/** A refill from one source. */
+interface SourceRefill extends Refill {
   onKey(result: KeyResult): void;
 }
 
-/** Only a "full" copy, which has all objects from before the losses, can end them. */
-type Coverage = "full" | "incomplete";
+interface SourceResult {
+  readonly addedCount: number;
+  /** The source could not be read, or one of its versions could not be added. */
+  readonly hasFailed: boolean;
+  readonly coveredLosses: readonly Loss[];
+}
 
-/** Throws unless a copy from before the loss has been added in full. Repeating it resumes it. */
+/**
+ * Returns the losses that a source has covered, whose records the caller can remove. Throws if any
+ * source or version has failed. Repeating the refill resumes it.
+ */
 export async function refillBucket(
   context: OperationContext,
   target: string,
   losses: readonly Loss[],
   from: string | undefined,
-): Promise<void> {
+): Promise<Loss[]> {
   const { buckets } = await openObjects(context);
   const bucket = await buckets.get(parseBucketName(parseTarget(target).name));
   if (losses.some(({ recordedMs }) => recordedMs < bucket.createdMs))
     throw new OperationError("EXISTS", "a newer bucket has its name");
-  const counts = { restored: 0, unchanged: 0, deleted: 0, failed: 0 };
   const note = (text: string) => context.caller.progress?.printLine(sanitize(`${target}: ${text}`));
-  const onKey = ({ key, outcome, problem }: KeyResult) => {
-    counts[outcome] += 1;
-    if (problem) note(`${key}: ${problem}`);
-  };
   const beforeMs = Math.max(...losses.map(({ recordedMs }) => recordedMs));
   // The history shows refilled keys as new, so a restore would omit them, or even delete them.
   // It restarts first, because a repeated refill cannot tell which keys a killed one has added.
@@ -82,35 +93,50 @@ export async function refillBucket(
     restarted ??= restartHistory(bucket, losses);
     return restarted;
   };
-  const refill = { context, target, bucket, losses, beforeMs, beforeAdd, note, onKey };
-  const copyFrom = async (source: RefillSource): Promise<Coverage> => {
-    try {
-      if (source.type === "replica") return await copyReplica(refill, source);
-      return await withRepository(context, {}, (repository) => copyBackups(refill, repository));
-    } catch (error) {
-      counts.failed += 1;
-      note(messageOf(error));
-      return "incomplete";
-    }
-  };
+  const refill = { context, target, bucket, losses, beforeMs, beforeAdd, note };
 
-  const coverages: Coverage[] = [];
+  const results: SourceResult[] = [];
   for (const source of chooseRefillSources(readFacts(bucket, from))) {
     if (context.caller.signal?.aborted) break;
     if (source.type === "backups") {
-      // A backup's older copy would take the place of a key that the replica has failed to provide.
-      if (counts.failed > 0) continue;
+      // Skip the backups if the replica has failed. The first copy of a key stays, so a backup's
+      // older copy would keep a repeated refill from adding the replica's newer one.
+      if (results.some(({ hasFailed }) => hasFailed)) continue;
       // The plan is read this late so that a damaged one cannot hold up an earlier source.
       const plan = await readPlan(context.session.client);
       if (!plan?.coversAll) continue;
     }
-    coverages.push(await copyFrom(source));
+    results.push(await copyFrom(source, refill));
   }
-  note(`added ${formatQuantity(counts.restored, "version")}`);
+  const addedCount = results.reduce((sum, result) => sum + result.addedCount, 0);
+  note(`added ${formatQuantity(addedCount, "version")}`);
   context.caller.signal?.throwIfAborted();
-  if (counts.failed > 0) throw new OperationError("FAILED", "fix the errors above, and repeat it");
-  if (!coverages.includes("full"))
-    throw new OperationError("NOT_FOUND", "found no full copy from before the loss");
+  if (results.some(({ hasFailed }) => hasFailed))
+    throw new OperationError("FAILED", "fix the errors above, and repeat it");
+  return losses.filter((loss) => results.some(({ coveredLosses }) => coveredLosses.includes(loss)));
+}
+
+/** Prints errors instead of throwing them, so that the next source can still be tried. */
+async function copyFrom(source: RefillSource, refill: Refill): Promise<SourceResult> {
+  const { context, note } = refill;
+  let addedCount = 0;
+  let hasFailed = false;
+  const onKey = ({ key, outcome, problem }: KeyResult) => {
+    if (outcome === "restored") addedCount += 1;
+    if (outcome === "failed") hasFailed = true;
+    if (problem) note(`${key}: ${problem}`);
+  };
+  const job = { ...refill, onKey };
+  try {
+    const coveredLosses =
+      source.type === "replica"
+        ? await copyReplica(job, source)
+        : await withRepository(context, {}, (repository) => copyBackups(job, repository));
+    return { addedCount, hasFailed, coveredLosses };
+  } catch (error) {
+    note(messageOf(error));
+    return { addedCount, hasFailed: true, coveredLosses: [] };
+  }
 }
 
 function readFacts(bucket: Bucket, from: string | undefined): RefillFacts {
@@ -122,8 +148,8 @@ function readFacts(bucket: Bucket, from: string | undefined): RefillFacts {
   return { isVersioned: bucket.versioning !== "off", from, replica };
 }
 
-/** Copies from the last backup before the losses, and from the pinned ones. */
-async function copyBackups(refill: Refill, repository: Repository): Promise<Coverage> {
+/** Copies from the last backup before the losses, and from the pinned ones. Returns the covered losses. */
+async function copyBackups(refill: SourceRefill, repository: Repository): Promise<readonly Loss[]> {
   const { context, target, bucket, losses, beforeMs, beforeAdd, note, onKey } = refill;
   const series = Series.named(repository, target);
   const { storage } = await openObjects(context);
@@ -137,7 +163,7 @@ async function copyBackups(refill: Refill, repository: Repository): Promise<Cove
   const backups = earlier.filter(({ id }) => wantedIds.includes(id)).reverse();
   const request = { bucket, beforeAdd, onKey, signal: context.caller.signal, isDryRun: false };
   const asPrivate = { keepsAcls: false, mapUserId: () => undefined };
-  let coverage: Coverage = "incomplete";
+  let coversLosses = false;
   for (const { id, createdMs } of backups) {
     const manifest = await series.readManifest(id);
     if (manifest === undefined) throw damagedBackup(`backup ${id}`);
@@ -149,20 +175,23 @@ async function copyBackups(refill: Refill, repository: Repository): Promise<Cove
     await requireSpace(context, await measureRebuilds(storage, reader, parts));
     for (const part of parts) await rebuildBucket(storage, reader, part);
     const predatesAllLosses = findLossPin(manifest) === undefined;
-    if (predatesAllLosses) coverage = "full";
+    if (predatesAllLosses) coversLosses = true;
   }
-  return coverage;
+  return coversLosses ? losses : [];
 }
 
-/** A replica that has no version in the lost ranges does not count as a full copy. */
-async function copyReplica(refill: Refill, replica: ReplicaSource): Promise<Coverage> {
+/**
+ * Returns the covered losses. The replica covers a loss only if it has an earlier version in that
+ * loss's range: an empty range may mean that the replica is incomplete, or is another bucket's.
+ */
+async function copyReplica(refill: SourceRefill, replica: ReplicaSource): Promise<Loss[]> {
   const { context, bucket, losses, beforeMs, note, onKey } = refill;
   const { name } = replica;
   note(`reading ${name}`);
   const job = { ...(await openObjects(context)), note, onBytes() {} };
   const omit = (_: unknown, problem: string) =>
     onKey({ key: name, outcome: "failed", bytes: 0, problem });
-  let hasVersions = false;
+  const lossesWithVersions = new Set<Loss>();
   await withStore(context, name, async ({ client }) => {
     const remote = new S3Source(client, parseRemotePath(name).bucket || bucket.name);
     const local = new LocalTarget({ ...job, omit }, bucket, remote);
@@ -172,9 +201,12 @@ async function copyReplica(refill: Refill, replica: ReplicaSource): Promise<Cove
       forEachConcurrently(copying.mergeListings(remote, local), slots, async (versions) => {
         const { key } = versions;
         if (key.startsWith(UNLISTED_PREFIX)) return;
-        if (!losses.some((loss) => hasKey(loss, key))) return;
+        const lossesOfKey = losses.filter((loss) => hasKey(loss, key));
+        if (lossesOfKey.length === 0) return;
         const source = versions.source.filter(({ modifiedAtMs }) => modifiedAtMs < beforeMs);
-        if (source.length > 0) hasVersions = true;
+        for (const loss of lossesOfKey)
+          if (source.some(({ modifiedAtMs }) => modifiedAtMs < loss.recordedMs))
+            lossesWithVersions.add(loss);
         if (versions.isTruncated) return omit(key, `${key} has too many versions`);
         for await (const each of listMissing(bucket, { ...versions, source })) await visit(each);
       });
@@ -191,7 +223,7 @@ async function copyReplica(refill: Refill, replica: ReplicaSource): Promise<Cove
       else omit(key, `${key} has disappeared`);
     });
   });
-  return hasVersions && replica.hasAllObjects ? "full" : "incomplete";
+  return replica.hasAllObjects ? [...lossesWithVersions] : [];
 }
 
 /** Yields the replica's versions that the bucket neither has nor is known to have removed. */

@@ -21,6 +21,9 @@ import type { TreeReader } from "../../repository/tree.ts";
 import { mapAcl } from "../state/bucket-plan.ts";
 import { listKeys, openVersion } from "./reader.ts";
 
+const OLDER_OBJECT_PROBLEM = "the bucket has an older object; delete that, and refill again";
+const LOST_DATA_PROBLEM = "It exists without its data; run kelp check --repair.";
+
 type OpenVersion = Awaited<ReturnType<typeof openVersion>>;
 
 export interface Rebuild
@@ -30,7 +33,9 @@ export interface Rebuild
   readonly keepsAcls: boolean;
   /** Adds only these keys, and none of their versions that a client has superseded (invariant L31). */
   readonly lostRange?: KeyRange;
+  /** Called before each version is written. */
   beforeAdd?(): Promise<void>;
+  /** Returns the ID that a user of the backup has in this cluster, if the user exists. */
   mapUserId(id: string): string | undefined;
 }
 
@@ -72,12 +77,22 @@ async function addVersion(
   copier: RemoteCopier,
   saved: OpenVersion & { readonly key: string; readonly orderTimeMs: number },
 ): Promise<"restored" | "unchanged"> {
-  const { bucket, keepsAcls, mapUserId, isDryRun, signal } = request;
+  const { bucket, mapUserId, isDryRun, signal } = request;
   const { key, orderTimeMs, version, stored, readSegment } = saved;
-  if (request.lostRange && (await isSuperseded(bucket, key, version))) return "unchanged";
-  // The commit detects an existing version too, which saves inline objects a request.
+  if (request.lostRange) {
+    const state = await compareWithHistory(bucket, key, version);
+    if (state === "superseded") return "unchanged";
+    if (state === "blockedByOlder") throw new OperationError("EXISTS", OLDER_OBJECT_PROBLEM);
+  }
+  // An inline object needs no lookup: it has no data to copy before its commit, which detects an
+  // existing version too.
   const mustLookUp = isDryRun || stored?.data.type !== "inline";
-  if (mustLookUp && (await hasVersion(gateway, bucket, key, version))) return "unchanged";
+  if (mustLookUp) {
+    const state = await lookUpVersion(gateway, bucket, key, version);
+    if (state === "intact") return "unchanged";
+    if (state === "damaged") throw new ServiceError("DATA_DAMAGED", LOST_DATA_PROBLEM);
+  }
+  checkCopiedLock(bucket, stored?.extras?.lock);
   if (isDryRun) {
     if (stored) request.onCopy?.(key, stored);
     return "restored";
@@ -87,6 +102,7 @@ async function addVersion(
   const { modifiedAtMs } = version;
   const copy = { id: formatVersionId(version), modifiedAtMs, orderTimeMs, revision: 0 };
   const owner = mapUserId(version.summary.owner) ?? bucket.owner;
+  // A delete marker has no stored object.
   if (stored === undefined) {
     const marker = { selector: { type: "current" }, owner, copy } as const;
     await retryOnConflict(async () => {
@@ -96,10 +112,7 @@ async function addVersion(
     return "restored";
   }
 
-  checkCopiedLock(bucket, stored.extras?.lock);
-  const old = decode(storedAcl, stored.details.acl);
-  const keepsAcl = keepsAcls && mapUserId(old.owner);
-  const acl = keepsAcl ? encode(storedAcl, mapAcl(old, owner, mapUserId)) : BUCKET_OWNER_ACL;
+  const acl = chooseAcl(request, stored.details.acl, owner);
   const mapped = { summary: { ...stored.summary, owner }, details: { ...stored.details, acl } };
   const writer = new VersionWriter(gateway, bucket, key, { ...stored, ...mapped, copy });
   const { splitNeed, isExisting } = await copier.copy(writer, stored, async (segment, range) => {
@@ -112,18 +125,35 @@ async function addVersion(
   return isExisting ? "unchanged" : "restored";
 }
 
-/** Whether the key has, or has removed, this version or a later one with the same ID. */
-async function isSuperseded(bucket: Bucket, key: string, saved: IndexedVersion): Promise<boolean> {
+/** Returns the saved ACL with this cluster's user IDs, or else a private one. */
+function chooseAcl({ keepsAcls, mapUserId }: Rebuild, savedAcl: Uint8Array, owner: string) {
+  const old = decode(storedAcl, savedAcl);
+  if (!keepsAcls) return BUCKET_OWNER_ACL;
+  const isOwnerKnown = Boolean(mapUserId(old.owner));
+  if (!isOwnerKnown) return BUCKET_OWNER_ACL;
+  return encode(storedAcl, mapAcl(old, owner, mapUserId));
+}
+
+/**
+ * Compares a saved version with the key's versions of the same ID. Only the ID "null" is ever reused.
+ *
+ * - "superseded": the key has, or has removed, this version or a later one.
+ * - "blockedByOlder": the key has an earlier one, which a refill must not replace.
+ * - "missing": the version can be added.
+ */
+async function compareWithHistory(
+  bucket: Bucket,
+  key: string,
+  saved: IndexedVersion,
+): Promise<"superseded" | "blockedByOlder" | "missing"> {
   const timeMs = (await findById(bucket, key, saved))?.version.modifiedAtMs;
-  if (timeMs !== undefined && timeMs >= saved.modifiedAtMs) return true;
+  if (timeMs !== undefined && timeMs >= saved.modifiedAtMs) return "superseded";
   for await (const { change } of listChanges(bucket, rangeOfKey(key))) {
     const { version } = change;
     const hasSameId = version && formatVersionId(version) === formatVersionId(saved);
-    if (hasSameId && version.modifiedAtMs >= saved.modifiedAtMs) return true;
+    if (hasSameId && version.modifiedAtMs >= saved.modifiedAtMs) return "superseded";
   }
-  if (timeMs === undefined) return false;
-  const problem = "the bucket has an older object; delete that, and refill again";
-  throw new OperationError("EXISTS", problem);
+  return timeMs === undefined ? "missing" : "blockedByOlder";
 }
 
 function findById(bucket: Bucket, key: string, version: IndexedVersion) {
@@ -134,10 +164,15 @@ function findById(bucket: Bucket, key: string, version: IndexedVersion) {
   });
 }
 
-async function hasVersion(gateway: Gateway, bucket: Bucket, key: string, version: IndexedVersion) {
+/** A version with the same ID but another time counts as "missing". */
+async function lookUpVersion(
+  gateway: Gateway,
+  bucket: Bucket,
+  key: string,
+  version: IndexedVersion,
+): Promise<"missing" | "intact" | "damaged"> {
   const found = await findById(bucket, key, version);
-  if (found?.version.modifiedAtMs !== version.modifiedAtMs) return false;
-  if (found.stored && (await isDataLost(gateway.stripes, found.stored.data)))
-    throw new ServiceError("DATA_DAMAGED", "It exists without its data; run kelp check --repair.");
-  return true;
+  if (found?.version.modifiedAtMs !== version.modifiedAtMs) return "missing";
+  if (found.stored && (await isDataLost(gateway.stripes, found.stored.data))) return "damaged";
+  return "intact";
 }

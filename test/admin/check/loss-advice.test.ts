@@ -4,11 +4,13 @@ import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { listUnfinishedRestores } from "../../../admin/history/unfinished-restores.ts";
+import { VolumeHistory } from "../../../admin/history/volumes.ts";
 import { Repository } from "../../../admin/repository/repository.ts";
 import { S3Store } from "../../../admin/repository/s3-store.ts";
 import { Series } from "../../../admin/repository/series.ts";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
+import { addLoss, readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { LOSSES_PATH } from "../../../cluster/coordination/paths.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -190,6 +192,45 @@ test("the printed restore ends the loss of a volume's map", async () => {
   expect(await exitCodeOf("check")).toBe(0);
 });
 
+/** The only backup of the volume follows a loss. To a restore, it is a day old, and the snapshot older. */
+async function startWithStaleBackup() {
+  const { cluster, run, json } = await start();
+  await run("pool create volumes 1 --size 1 --yes");
+  await run("volume create disk --size 1M");
+  await addLoss(cluster.client, { target: "volume:disk", message: "lost", recordedMs: 0 });
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  const nowMs = Date.now() + DAY_MS;
+  const point = { id: "disk", atMs: 1, nowMs, periodMs: 7 * DAY_MS, isCurrent: false };
+  const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };
+  const report = { ...counts, usedMs: point.atMs, items: [], notes: [] };
+  vi.spyOn(VolumeHistory.prototype, "findPoint").mockResolvedValue({
+    ...point,
+    removedAtMs: undefined,
+  });
+  vi.spyOn(VolumeHistory.prototype, "restore").mockResolvedValue(report);
+  onTestFinished(() => void vi.restoreAllMocks());
+  return { json, restore: `restore volume:disk --at ${new Date(nowMs).toISOString()}` };
+}
+
+test("a stale backup from after a loss gets both warnings before the user is asked", async () => {
+  const { json, restore } = await startWithStaleBackup();
+  const { warnings } = await json(`${restore} --dry-run`);
+  expect(warnings).toHaveLength(2);
+  const { exitCode, err } = await attempt(restore);
+  expect(exitCode).toBe(3);
+  for (const warning of warnings) expect(err).toContain(warning);
+});
+
+test("a restore warns if the newer backup disappears after the lookup", async () => {
+  const { json, restore } = await startWithStaleBackup();
+  const { readNewest } = Series.prototype;
+  const spy = vi.spyOn(Series.prototype, "readNewest");
+  spy.mockImplementationOnce(readNewest).mockResolvedValue({ damaged: [] });
+  const { warnings } = await json(`${restore} --dry-run`);
+  expect(warnings).toEqual([expect.stringContaining("kelp backup ls")]);
+});
+
 test("a rebuilt catalog is reported until it is accepted", async () => {
   const { kelp, s3, lose } = await start();
   await lose("gateway.index", "buckets");
@@ -260,6 +301,28 @@ test("a named copy refills only one bucket, and wins over an older backup", asyn
   await run("check --refill --yes");
   expect.soft((await s3.listObjectsV2({ Bucket: "other" })).KeyCount).toBe(1);
   await expectRefilled();
+});
+
+test("a named copy ends only the losses in whose range it has an earlier version", async () => {
+  const { cluster, s3, remote } = await start();
+  await remote.createBucket({ Bucket: "copy" });
+  const put = async (Key: string) => {
+    await skipTime(2_000);
+    await remote.putObject({ Bucket: "copy", Key, Body: OLD });
+    await skipTime(2_000);
+  };
+  const record = (from: string, until: string) => {
+    const loss = { target: "s3://photos", message: "lost", recordedMs: Date.now() };
+    return addLoss(cluster.client, { ...loss, range: { from, until } });
+  };
+  await put("c");
+  await record("e", "f");
+  await put("e");
+  await record("c", "d");
+  await record("d", "e");
+  expect(await exitCodeOf("check --refill s3://photos --from vault/copy --yes")).toBe(1);
+  expect((await readLosses(cluster.client)).map(({ range }) => range?.from)).toEqual(["e", "d"]);
+  await s3.headObject({ Bucket, Key: "c" });
 });
 
 test("a volume whose download fails keeps its history, and the resumed restore can be undone", async () => {

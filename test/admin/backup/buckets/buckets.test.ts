@@ -130,6 +130,15 @@ test("a rebuild returns every version as it was, and can be repeated", async () 
   expect(readHistory(await old.open()).holds.size).toBe(0);
 });
 
+test("a dry run reports a locked version that the bucket would refuse", async () => {
+  const [old, fresh] = [await startSite(), await startSite()];
+  await put(old, "?object-lock", LOCK);
+  await put(old, "/locked", "", { "x-amz-object-lock-legal-hold": "ON" });
+  const backup = await old.backUp();
+  for (const isDryRun of [true, false])
+    expect(await fresh.rebuild(backup, { isDryRun })).toEqual({ failed: ["locked"] });
+});
+
 test("a rebuild returns the objects below a deleted key", async () => {
   const [old, fresh] = [await startSite(), await startSite()];
   await put(old, "/reports", "a file");
