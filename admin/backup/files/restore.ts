@@ -66,8 +66,8 @@ export async function restoreFiles(
   const { client } = context.session;
   const copy = () => stageAndCopy(restore, name, existing, input);
   for (let attempt = 0; ; attempt++) {
-    const report = await tryWithStagingLock(client, name, copy);
-    if (report !== undefined) return report;
+    const outcome = await tryWithStagingLock(client, name, copy);
+    if (outcome.type === "done") return outcome.result;
     if (attempt === 0) context.caller.progress?.printLine("Waiting for an identical restore.");
     await sleep(client.clock, LOCK_POLL_MS);
     context.caller.signal?.throwIfAborted();
