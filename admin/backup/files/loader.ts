@@ -1,8 +1,17 @@
 /**
  * Writes a backup into the tables of a file system that no server has open (invariant P25).
  *
- * The walk visits inodes in ascending order, which is that of the packs. An entry that points to a
- * lower number waits for the next sweep. Losses stay visible as the damage that `kelp check` knows.
+ * The walk visits inodes in ascending order, which is their order in the backup's *packs*, the remote
+ * objects that hold many small items each. An entry that points to a lower number waits for the next
+ * *sweep* over the numbers. Losses stay visible as the damage that `kelp check` knows.
+ *
+ * A load is of one of two kinds:
+ * - A *whole* load fills the file system that the user gets. It recounts the links, and also loads
+ *   the files that have lost their directory.
+ * - A *staged* load has only `stagedPath`, and ends with a snapshot from which a server copies that
+ *   path. It takes unchanged extents from the destination. As a dry run, it downloads no large extent.
+ *
+ * Either kind resumes an interrupted load: it repeats the walk, and skips what `#findStored` finds.
  */
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { PgUnavailableError } from "../../../cluster/base/error.ts";
@@ -27,15 +36,31 @@ const MAX_CONCURRENT_EXTENTS = 16;
 /** Maximum entries whose inodes have yet to be visited. */
 const MAX_PENDING_ENTRIES = 1 << 24;
 
-/** An inode, and the entry that leads to it. The root and orphans have the directory 0. */
-type Visit = Readonly<{ sweep: number; ino: number; directory: number; key: number; up?: Visit }>;
+/** An inode, and the entry that leads to it. */
+interface Visit {
+  readonly sweep: number;
+  readonly ino: number;
+  /** The directory and key of the entry. Both are 0 for the root and for orphans. */
+  readonly directory: number;
+  readonly key: number;
+  /** The number of entries between the root and this inode. */
+  readonly depth: number;
+  /** The visit of `directory`. */
+  readonly up?: Visit;
+}
+
+/** Why an extent is not loaded: the backup has lost it, or a dry run would have to download it. */
+type Omission = "lost" | "skipped";
 
 export interface LoadOptions {
   readonly reader: format.FileTreeReader;
   readonly nextIno: number;
   /** Loads only this path and its ancestors, as the source of a copy. */
   readonly stagedPath?: readonly schema.ByteString[] | undefined;
-  /** Omits the extents that need a download, and stages their files as changed. Cannot be resumed. */
+  /**
+   * Only with `stagedPath`. Omits the extents that need a download, and stages their files as
+   * changed. A dry run cannot be resumed.
+   */
   readonly isDryRun?: boolean;
   /** Reads an extent from the destination. The keys are those of the entries below `stagedPath`. */
   readonly readLocal?: Awaited<ReturnType<typeof openLocalCopies>> | undefined;
@@ -50,7 +75,7 @@ export class TreeLoader {
   readonly #options: LoaderOptions;
   readonly #isResuming: boolean;
   readonly #pending = new Heap<Visit>((a, b) => (a.sweep - b.sweep || a.ino - b.ino) < 0);
-  /** A bitmap of inode numbers. */
+  /** A bitmap of inode numbers, in words of 32 bits. */
   readonly #visited = new Map<number, number>();
   /** The further names of each file, and the subdirectories of each directory. */
   readonly #addedLinks = new Map<number, number>();
@@ -66,27 +91,27 @@ export class TreeLoader {
 
   async load() {
     const store = this.#store;
-    const { stagedPath, nowNs } = this.#options;
+    const { stagedPath } = this.#options;
     const slots = new Semaphore(MAX_CONCURRENT_INODES);
     await forEachConcurrently(this.#walk(), slots, (task) => task());
-    // A staged path keeps the saved link counts.
-    const addedLinks = stagedPath ? [] : this.#addedLinks;
-    await forEachConcurrently(addedLinks, slots, ([ino, count]) => this.#setLinkCount(ino, count));
-    const createdMs = Number(nowNs / 1_000_000n);
-    const snapshot = { name: "staged", createdMs, isDeleting: false, ...store.counters };
-    if (stagedPath)
-      await this.#transact((each) => writeSnapshots(each, [{ id: nextStamp(each), ...snapshot }]));
+    const { inodeCount, usedBytes } = store.counters;
+    if (stagedPath) await this.#takeSnapshot();
+    else
+      await forEachConcurrently(this.#addedLinks, slots, ([ino, count]) =>
+        this.#setLinkCount(ino, count),
+      );
     const items: RestoredItem[] = [];
     for (const visit of this.#losses) {
       const path = await describeInode(store, visit.ino, visit);
       items.push({ path, outcome: "failed", bytes: 0, problem: "it is damaged in the backup" });
     }
-    return {
-      restored: snapshot.inodeCount,
-      bytes: snapshot.usedBytes,
-      failed: this.#lossCount,
-      items,
-    };
+    return { restored: inodeCount, bytes: usedBytes, failed: this.#lossCount, items };
+  }
+
+  #takeSnapshot(): Promise<void> {
+    const createdMs = Number(this.#options.nowNs / 1_000_000n);
+    const snapshot = { name: "staged", createdMs, isDeleting: false, ...this.#store.counters };
+    return this.#transact((each) => writeSnapshots(each, [{ id: nextStamp(each), ...snapshot }]));
   }
 
   #setLinkCount(ino: number, addedCount: number): Promise<void> {
@@ -101,8 +126,7 @@ export class TreeLoader {
   /** Reads the directories, and yields the tasks that can run concurrently. */
   async *#walk(): AsyncGenerator<() => Promise<unknown>> {
     const { reader, stagedPath } = this.#options;
-    const names = [...(stagedPath ?? [])];
-    this.#pending.push({ sweep: 0, ino: ROOT_INO, directory: 0, key: 0 });
+    this.#pending.push({ sweep: 0, ino: ROOT_INO, directory: 0, key: 0, depth: 0 });
     while (this.#pending.size > 0) {
       const visit = this.#pending.pop() as Visit;
       const item = await reader.items.get(format.formatKey(visit.ino));
@@ -111,7 +135,7 @@ export class TreeLoader {
       else if (format.isDirectoryItem(item)) {
         format.checkSaved(isFirst, visit.ino);
         this.#addLink(visit.directory);
-        yield* this.#loadDirectory(visit, item, names.shift());
+        yield* this.#loadDirectory(visit, item);
       } else if (isFirst) yield () => this.#loadFile(visit, item);
       else this.#addLink(visit.ino);
     }
@@ -126,27 +150,34 @@ export class TreeLoader {
         if (item.flaw || index !== undefined) continue;
         const isFirst = this.#markVisited(ino);
         if (!isFirst) continue;
-        const visit = { sweep: 0, ino, directory: 0, key: 0 };
+        const visit = { sweep: 0, ino, directory: 0, key: 0, depth: 0 };
         if (format.isDirectoryItem(item)) yield* this.#loadDirectory(visit, item);
         else yield () => this.#loadFile(visit, item);
       }
   }
 
-  async *#loadDirectory(visit: Visit, item: TreeItem, onlyName?: string) {
+  /** Queues the directory's children, and yields the tasks that write its entries and its inode. */
+  async *#loadDirectory(visit: Visit, item: TreeItem) {
     const { reader, stagedPath, nextIno } = this.#options;
     const directory = visit.ino;
     const saved = await reader.readInode(item);
     if (saved === undefined) return this.#addLoss(visit);
+    // An ancestor of the staged path gets only the entry that leads to that path.
+    const onlyName = stagedPath?.[visit.depth];
+    // `#walkOrphans` finds the children of an orphan by itself.
     const isReachable = visit.directory > 0 || directory === ROOT_INO;
     let missingCount = saved.inode.size;
+    let loadedCount = 0;
     for await (const page of reader.listEntries(saved)) {
       const wanted = page.filter(({ entry }) => onlyName === undefined || entry.name === onlyName);
       missingCount -= page.length;
+      loadedCount += wanted.length;
       for (const { key, entry } of wanted) {
         const { ino } = entry;
-        const sweep = visit.sweep + Number(ino < directory);
+        const sweep = ino < directory ? visit.sweep + 1 : visit.sweep;
         format.checkSaved(ino < nextIno && this.#pending.size < MAX_PENDING_ENTRIES, directory);
-        if (isReachable) this.#pending.push({ sweep, ino, directory, key, up: visit });
+        if (isReachable)
+          this.#pending.push({ sweep, ino, directory, key, depth: visit.depth + 1, up: visit });
       }
       yield () =>
         this.#transact((transaction) => {
@@ -156,21 +187,25 @@ export class TreeLoader {
     }
     if (missingCount > 0) this.#addLoss(visit);
     // Without the mark, a copy would take the lost names for files that it has to delete.
-    const hasLostEntries = (stagedPath && missingCount > 0) || undefined;
-    const size = onlyName === undefined ? saved.inode.size : this.#pending.size;
+    const hasLostEntries = stagedPath && missingCount > 0 ? true : undefined;
+    const size = onlyName === undefined ? saved.inode.size : loadedCount;
     const parent = visit.directory || ROOT_INO;
     yield () => this.#putInode(visit, saved, { size, parent, hasLostEntries });
   }
 
   async #loadFile(visit: Visit, item: TreeItem): Promise<void> {
-    const { reader, isDryRun, nowNs } = this.#options;
+    const { reader, nowNs } = this.#options;
     const { ino } = visit;
     format.checkSaved(ino !== ROOT_INO, ino);
     const stored = await this.#findStored(inodeTable(ino), ino);
+    // The inode is written after its extents, so a stored one needs no more work unless some were lost.
     if (stored && !stored.hasLostExtents) return;
     const saved = await reader.readInode(item);
     if (saved === undefined) return this.#addLoss(visit);
-    const slots = saved.contents.length > 0 ? new Semaphore(1) : this.#extentSlots;
+    // The one extent of a small file has been read with its inode. It gets a slot of its own, so
+    // that small files are not held to the limit on downloads.
+    const isInline = saved.contents.length > 0;
+    const slots = isInline ? new Semaphore(1) : this.#extentSlots;
     let usedBytes = 0;
     let hasLostExtents: true | undefined;
     let { size, mtimeNs } = saved.inode;
@@ -179,38 +214,40 @@ export class TreeLoader {
         hasLostExtents = true;
         return;
       }
-      const isLoaded = await this.#loadExtent(visit, part);
-      const isOmitted = !isLoaded && isDryRun && part.digest;
-      // With another mtime, the copier reports the file without reading it.
-      if (isOmitted) mtimeNs = nowNs;
-      if (isLoaded || isOmitted) usedBytes += part.length;
-      else hasLostExtents = true;
+      const outcome = await this.#loadExtent(visit, part);
+      if (outcome === "lost") hasLostExtents = true;
+      else usedBytes += part.length;
+      // With another mtime, the copier reports the file as changed without reading it.
+      if (outcome === "skipped") mtimeNs = nowNs;
     });
     if (hasLostExtents) this.#addLoss(visit);
     await this.#putInode(visit, saved, { size, mtimeNs, usedBytes, hasLostExtents });
   }
 
-  async #readExtent(visit: Visit, { index, length, digest, read }: format.SavedPart) {
+  async #readExtent(visit: Visit, part: format.SavedPart): Promise<Uint8Array | Omission> {
     const { stagedPath, readLocal, isDryRun } = this.#options;
-    if (!stagedPath || !digest) return await read();
-    const keys: number[] = [];
-    for (let at = visit; at.up; at = at.up) keys.unshift(at.key);
-    // Damage in the destination must not prevent its restore.
-    const local = await readLocal?.(keys.slice(stagedPath.length), index, digest).catch(() => {});
-    if (local && local.length === length) return local;
-    return isDryRun ? undefined : await read();
+    const { index, length, digest } = part;
+    // An extent without a digest is in a pack, so even a dry run reads it.
+    if (stagedPath && digest) {
+      const keys = listEntryKeys(visit).slice(stagedPath.length);
+      // Damage in the destination must not prevent its restore.
+      const local = await readLocal?.(keys, index, digest).catch(() => {});
+      if (local && local.length === length) return local;
+      if (isDryRun) return "skipped";
+    }
+    return (await part.read()) ?? "lost";
   }
 
   /** Reserves the object first, so that the next server deletes it after a crash (invariant F4). */
-  async #loadExtent(visit: Visit, part: format.SavedPart) {
+  async #loadExtent(visit: Visit, part: format.SavedPart): Promise<"loaded" | Omission> {
     const { ino } = visit;
     const { index } = part;
     const store = this.#store;
     const { layout, onProgress } = this.#options;
     onProgress(store.counters);
-    if (await this.#findStored(schema.extentTable(ino), index)) return true;
+    if (await this.#findStored(schema.extentTable(ino), index)) return "loaded";
     const data = await this.#readExtent(visit, part);
-    if (data === undefined) return false;
+    if (data === "lost" || data === "skipped") return data;
     const object = await this.#transact((transaction) => {
       const number = nextStamp(transaction);
       transaction.put(schema.RESERVED_TABLE, number, schema.MARKER);
@@ -223,7 +260,7 @@ export class TreeLoader {
       transaction.put(schema.extentTable(ino), index, { object, length: data.length });
       transaction.counters.usedBytes += data.length;
     });
-    return true;
+    return "loaded";
   }
 
   async #putInode(visit: Visit, saved: format.SavedInode, fields: Partial<schema.Inode>) {
@@ -232,7 +269,7 @@ export class TreeLoader {
     const inode = buildInode(ino, saved.inode, ctimeNs);
     const lastEntry = visit.directory > 0 ? visit : undefined;
     Object.assign(inode, { atimeNs, mtimeNs, ctimeNs, xattrBytes, lastEntry }, fields);
-    // A copy has to know about the links outside the path.
+    // A staged load keeps the saved link count: the copy must know of links outside the path.
     if (stagedPath) Object.assign(inode, { nlink });
     if (ino === ROOT_INO) Object.assign(inode, { generation: undefined });
     onProgress(this.#store.counters);
@@ -247,7 +284,7 @@ export class TreeLoader {
     });
   }
 
-  /** The store refuses changes while a slow shard lags behind. */
+  /** Retries while the store refuses changes, as it does while a slow shard lags behind. */
   async #transact<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
     for (;;) {
       try {
@@ -284,4 +321,11 @@ export class TreeLoader {
     this.#lossCount += 1;
     if (this.#losses.length < MAX_REPORTED_ITEMS) this.#losses.push(visit);
   }
+}
+
+/** Returns the keys of the entries that lead from the root to the visited inode. */
+function listEntryKeys(visit: Visit): number[] {
+  const keys: number[] = [];
+  for (let at = visit; at.up; at = at.up) keys.push(at.key);
+  return keys.reverse();
 }

@@ -1,4 +1,14 @@
-/** Lists a snapshot's inodes as the items of a backup, and compares a backup with them. */
+/**
+ * Lists a snapshot's inodes as the items of a backup (see format.ts), and compares a backup with them.
+ *
+ * A *segment* is a range of inodes. The tree writer skips a range whose segments have the same
+ * *versions* as in the last backup (invariant P32). Listing a range changes what `readVersion` and
+ * `census.findLoss` return, so the writer must record a version only after it has listed the range,
+ * and call `findLoss` last. `TreeSource` and `Census` in tree-writer.ts require that order.
+ *
+ * Damage in the file system does not fail the backup. An item whose `read` returns undefined is
+ * recorded as lost.
+ */
 import { hash } from "node:crypto";
 import { readAhead } from "../../../block/transfer/changes.ts";
 import { EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
@@ -53,6 +63,7 @@ interface Proof {
   bytesLeft: number;
 }
 
+/** provider.ts spreads an instance into a `TreeSource`, so the members of that interface are fields. */
 export class SnapshotItems {
   readonly #view: SnapshotView;
   readonly #shards: readonly number[];
@@ -60,18 +71,19 @@ export class SnapshotItems {
   readonly #versions: Map<number, string>;
   /** The listed files that are only held open. They count as inodes, but have no item. */
   readonly #unlinked = new Set<number>();
+  /** Throws if the snapshot has been deleted, in which case missing data is not damage. */
   readonly #confirm = coalesce(() => this.#view.confirm());
   /** The child that was listed last, at which the next slice continues. */
   #lastChild: { ino: number; key: string; start: ScanPosition } | undefined;
 
-  /** `shards` are in ascending order. */
+  /** `shards` are in ascending order. Takes ownership of `versions`, and deletes entries from it. */
   constructor(view: SnapshotView, shards: readonly number[], versions: Map<number, string>) {
     this.#view = view;
     this.#shards = shards;
     this.#versions = versions;
   }
 
-  /** Only the total reveals a lost inode. */
+  /** A lost inode leaves no trace in its table, so the items are compared with the inode count. */
   readonly census: Census = {
     isCounted: (key) => !this.isChild(key),
     findLoss: async (count) => {
@@ -83,7 +95,9 @@ export class SnapshotItems {
   };
 
   readonly listItems = (from: string) =>
-    readAhead(this.#listRuns({ from }, INODES_PER_TABLE), (ino) => this.#readTable(ino));
+    readAhead(this.#listRuns({ from }, INODES_PER_TABLE), (ino) =>
+      this.#listTableAndRecordGaps(ino),
+    );
 
   readonly isChild = (key: string) => key.includes("/");
 
@@ -111,24 +125,32 @@ export class SnapshotItems {
     }
   }
 
-  async #readTable(from: number): Promise<SourceItem[]> {
-    const items: SourceItem[] = [];
+  /** Returns the items of one inode table. Updates `#unlinked` and `#versions` for inodes without one. */
+  async #listTableAndRecordGaps(from: number): Promise<SourceItem[]> {
+    const { inodes, isDamaged } = await this.#readTable(from);
+    const unlinked = inodes.filter(({ nlink }) => nlink === 0);
+    for (const { ino } of unlinked) this.#unlinked.add(ino);
+    // Without a version, the next backup lists the segment again. It must count the unlinked files
+    // itself, and may find the table readable.
+    if (isDamaged || unlinked.length > 0) this.#versions.delete(segmentOf(from));
+    return inodes.filter(({ nlink }) => nlink > 0).map((inode) => this.#toItem(inode));
+  }
+
+  /** If a page is damaged, returns the inodes before it. */
+  async #readTable(from: number): Promise<{ inodes: schema.Inode[]; isDamaged: boolean }> {
+    const inodes: schema.Inode[] = [];
     const until = Math.min(from + INODES_PER_TABLE, this.#view.snapshot.nextIno);
     const table = schema.inodeTable(from);
     for (let next = from; next < until; ) {
       const page = await ignoring(["IO"], this.#view.tables.readPage(table, next, until));
-      const inodes = (page?.items ?? []) as schema.Inode[];
-      for (const inode of inodes) {
-        if (inode.nlink > 0) items.push(this.#toItem(inode));
-        else this.#unlinked.add(inode.ino);
-      }
-      if (page === undefined || inodes.some(({ nlink }) => nlink === 0))
-        this.#versions.delete(segmentOf(from));
-      next = page?.until ?? until;
+      if (page === undefined) return { inodes, isDamaged: true };
+      inodes.push(...(page.items as schema.Inode[]));
+      next = page.until;
     }
-    return items;
+    return { inodes, isDamaged: false };
   }
 
+  /** The restore test: throws if a sample of the backup differs from the snapshot. */
   async prove(items: TreeReader, { from, maxItems, maxBytes }: Sample): Promise<void> {
     const reader = new format.FileTreeReader(items);
     const start = format.parseKey(from);
@@ -141,7 +163,7 @@ export class SnapshotItems {
         if (isKnownLoss || this.isChild(item.key)) continue;
         const saved = await reader.readInode(item);
         format.checkSaved(saved, format.parseKey(item.key).ino);
-        // The backup can have the only good copy of a file.
+        // Damage in the snapshot does not fail the test: the backup may have the only good copy.
         await ignoring(["IO"], this.#proveInode(proof, saved));
         proof.itemsLeft -= 1;
         if (proof.itemsLeft <= 0 || proof.bytesLeft <= 0) return;
@@ -152,7 +174,7 @@ export class SnapshotItems {
     const { ino, type, stamp, usedBytes, isTrimming } = saved.inode;
     // The end of a truncation updates these fields without a new change attribute.
     const inode = { ...(await this.#view.getAttributes(ino)), stamp, usedBytes, isTrimming };
-    const expected = await this.#save(inode, saved.contents);
+    const expected = await this.#encodeInode(inode, saved.contents);
     format.checkSaved(equalBytes(encode(format.savedInode, saved), expected), ino);
     if (type === "directory") await this.#proveEntries(proof, saved);
     else await this.#proveExtents(proof, saved);
@@ -199,17 +221,22 @@ export class SnapshotItems {
     const listParts = (start = START) =>
       isDirectory ? this.#listPages(inode, start) : this.#listExtents(inode, value, start);
     const read = async () => {
-      let contents: Uint8Array = EMPTY_BYTES;
-      if (isSmall && size > 0) for await (const part of listParts()) contents = await part.read();
-      return await this.#save(inode, contents);
+      const contents = isSmall && size > 0 ? await readSmallContents(listParts()) : EMPTY_BYTES;
+      return await this.#encodeInode(inode, contents);
     };
     const listChildren = isSmall
       ? undefined
       : (from: string) => this.#listChildren(ino, from, listParts);
-    return { key: formatKey(ino), value, read: () => this.#guard(read()), listChildren };
+    return {
+      key: formatKey(ino),
+      value,
+      read: () => this.#undefinedIfDamaged(read()),
+      listChildren,
+    };
   }
 
-  async #save(inode: schema.Inode, contents: Uint8Array): Promise<Uint8Array> {
+  /** Returns the blob of an inode's item, with its extended attributes. */
+  async #encodeInode(inode: schema.Inode, contents: Uint8Array): Promise<Uint8Array> {
     const xattrs = await this.#view.tables.transact((each) => listXattrs(each, inode));
     return encode(format.savedInode, { inode, xattrs: xattrs.map(({ item }) => item), contents });
   }
@@ -227,7 +254,7 @@ export class SnapshotItems {
       for await (const { index, start, value, size, read } of parts) {
         const key = `${parent}/${formatKey(index)}`;
         this.#lastChild = { ino, key, start };
-        yield [{ key, value, size, read: () => this.#guard(read()) }];
+        yield [{ key, value, size, read: () => this.#undefinedIfDamaged(read()) }];
       }
     } catch (error) {
       if (!(error instanceof FileError && error.code === "IO")) throw error;
@@ -235,6 +262,7 @@ export class SnapshotItems {
     }
   }
 
+  /** Throws a DamageError after the last extent if some are missing. */
   async *#listExtents(
     inode: schema.Inode,
     value: Uint8Array,
@@ -256,7 +284,10 @@ export class SnapshotItems {
     if (total < usedBytes || hasLostExtents) throw new DamageError(`inode ${ino} has lost extents`);
   }
 
-  /** Hashes select the ends of pages, so a new entry changes only one page. */
+  /**
+   * Hashes select the ends of pages, so a new entry changes only one page. Throws a DamageError
+   * after the last page if entries are missing.
+   */
   async *#listPages(inode: schema.Inode, from: ScanPosition): AsyncGenerator<Part> {
     const page: schema.DirectoryEntry[] = [];
     let start = from;
@@ -283,8 +314,19 @@ export class SnapshotItems {
     return { key, value: LOSS_VALUE, read: () => this.#confirm().then(() => undefined) };
   }
 
-  /** A result counts only if the snapshot has outlived the read (invariant F19). */
-  #guard(read: Promise<Uint8Array>) {
+  /**
+   * Turns an I/O error into undefined, which the backup records as a lost item. Throws instead of
+   * returning either result if the snapshot was deleted during the read (invariant F19).
+   */
+  #undefinedIfDamaged(read: Promise<Uint8Array>): Promise<Uint8Array | undefined> {
     return ignoring(["IO"], read).finally(this.#confirm);
   }
+}
+
+/** Reads the contents of a small inode: one extent, one page of entries, or nothing for a hole. */
+async function readSmallContents(parts: AsyncIterable<Part>): Promise<Uint8Array> {
+  let contents: Uint8Array = EMPTY_BYTES;
+  // Do not return from the loop: the listing checks for lost parts only when it reaches its end.
+  for await (const part of parts) contents = await part.read();
+  return contents;
 }

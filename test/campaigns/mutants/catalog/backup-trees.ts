@@ -40,7 +40,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
     name: "backup/unreadable-segment-trusted",
     invariant: "P32: A segment that could not be read is listed again.",
     file: "admin/backup/files/source.ts",
-    find: "page === undefined || ",
+    find: "isDamaged || ",
     replace: "",
     killedBy: { test: INCREMENTAL, title: "counts the inodes" },
   },
