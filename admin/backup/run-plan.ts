@@ -1,4 +1,5 @@
 /** Decides which subjects a round backs up, and what its inventory keeps. run.ts performs the I/O. */
+import type { Result } from "../repository/plan.ts";
 import { STATE } from "../repository/series.ts";
 import type { Round } from "./run-queue.ts";
 import type { BackupSubject } from "./subjects/provider.ts";
@@ -7,6 +8,28 @@ import type { ListedSubject } from "./subjects.ts";
 type Candidate = Pick<ListedSubject, "id" | "name" | "exclusion"> & {
   readonly subject: Pick<BackupSubject, "createdMs" | "isUnfinished" | "shared">;
 };
+
+export interface ScheduleFacts {
+  /** The run was started by `kelp backup run`, and not by the scheduler. */
+  readonly isManualRun: boolean;
+  readonly hasBackupFromThisRun: boolean;
+  /** The result of the subject's last attempt, if any. */
+  readonly last: Pick<Result, "newestMs" | "retriedMs" | "error"> | undefined;
+  /** Whether a backup of this time is old enough to be followed by the next. */
+  isDue(backupMs: number): boolean;
+}
+
+/** Whether the schedule calls for a backup of a subject, or of the cluster state. */
+export function needsBackup(facts: ScheduleFacts): boolean {
+  const { isManualRun, hasBackupFromThisRun, last, isDue } = facts;
+  if (isManualRun && !hasBackupFromThisRun) return true;
+  if (last?.error === undefined) return last?.newestMs === undefined || isDue(last.newestMs);
+  // The last attempt has failed, so it is retried at once.
+  if (last.retriedMs === undefined) return true;
+  // The retry has stored a backup and still failed, as it does if the subject has damaged data.
+  // Further retries would each store another backup, so they keep to the interval.
+  return isDue(last.retriedMs);
+}
 
 export interface RoundFacts extends Round {
   /** The time of the newest backup of the cluster state, or 0. */
@@ -26,7 +49,8 @@ export type Verdict =
   | "postponed"
   | "upToDate";
 
-export function judgeSubject(round: RoundFacts, listed: Candidate, needsBackup: boolean): Verdict {
+/** `isNeeded` is the result of `needsBackup`. */
+export function judgeSubject(round: RoundFacts, listed: Candidate, isNeeded: boolean): Verdict {
   const { id, name, exclusion, subject } = listed;
   if (exclusion) return "excluded";
   if (subject.isUnfinished) return "unfinished";
@@ -36,7 +60,7 @@ export function judgeSubject(round: RoundFacts, listed: Candidate, needsBackup: 
   // A new subject may have the name, and so the series, of a queued one (invariant P29).
   if (round.queuedNames.has(name)) return "seriesInUse";
   if (round.postponedIds.has(id)) return "postponed";
-  return needsBackup ? "due" : "upToDate";
+  return isNeeded ? "due" : "upToDate";
 }
 
 export interface InventoryFacts {

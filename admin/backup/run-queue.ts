@@ -3,8 +3,9 @@
  * (invariant P30). Performs no I/O.
  *
  * A task is *waiting* until its first turn, then *open* until its backup ends, and then leaves the queue.
+ * A *first backup* is that of a subject which has none yet. All others are *incremental*.
  */
-import { chooseNext, type QueuedTask, type Step } from "./run-order.ts";
+import { chooseNext, type QueuedTask, type RunState, type Step } from "./run-order.ts";
 
 export interface RoundTask extends QueuedTask {
   /** The ID of the subject. */
@@ -25,14 +26,17 @@ export interface Round {
   readonly postponedIds: ReadonlySet<string>;
 }
 
+/** The part of run-order.ts's `RunState` that the queue updates after each step. */
+type Counters = { -readonly [Name in CounterName]: RunState<QueuedTask>[Name] };
+type CounterName = "turnsMs" | "leadMs" | "hasOverdue" | "needsReport";
+
 export class RunQueue<Task extends RoundTask> {
   readonly #intervalMs: number;
   /** The task that has waited longest is first. */
   readonly #tasks = new Set<Task>();
   /** The IDs of the subjects whose backups have lasted into another round. */
   readonly #lateIds = new Set<string>();
-  /** `RunState` describes these fields. */
-  readonly #state = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
+  readonly #counters: Counters = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
   #round = 0;
 
   constructor(intervalMs: number) {
@@ -63,14 +67,14 @@ export class RunQueue<Task extends RoundTask> {
   }
 
   chooseNext(): Step<Task> {
-    return chooseNext({ queue: this.list(), intervalMs: this.#intervalMs, ...this.#state });
+    return chooseNext({ queue: this.list(), intervalMs: this.#intervalMs, ...this.#counters });
   }
 
   beginRound(): Round {
     this.#round += 1;
-    this.#state.turnsMs = 0;
+    this.#counters.turnsMs = 0;
     // A run that needs only one round reports when it ends.
-    this.#state.needsReport = this.#round > 1;
+    this.#counters.needsReport = this.#round > 1;
 
     const tasks = this.list();
     for (const { id } of tasks) this.#lateIds.add(id);
@@ -87,15 +91,17 @@ export class RunQueue<Task extends RoundTask> {
 
   /** Call this after the task has been moved to the back or removed. */
   recordTurn(task: Task, durationMs: number, hasOverdue: boolean): void {
-    const state = this.#state;
-    state.turnsMs += durationMs;
-    state.hasOverdue = hasOverdue;
-    const gainMs = task.isFirst ? -durationMs : durationMs;
+    const counters = this.#counters;
+    counters.turnsMs += durationMs;
+    counters.hasOverdue = hasOverdue;
+    // `leadMs` is how much longer incremental backups have run than the first backups in the queue.
     const hasFirstBackups = this.list().some(({ isFirst }) => isFirst);
-    state.leadMs = hasFirstBackups ? Math.max(0, state.leadMs + gainMs) : 0;
+    if (!hasFirstBackups) counters.leadMs = 0;
+    else if (task.isFirst) counters.leadMs = Math.max(0, counters.leadMs - durationMs);
+    else counters.leadMs += durationMs;
   }
 
   recordReport(): void {
-    this.#state.needsReport = false;
+    this.#counters.needsReport = false;
   }
 }

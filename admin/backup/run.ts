@@ -4,6 +4,10 @@
  * This file performs the steps. run-order.ts chooses the next step, run-queue.ts keeps the state for
  * that choice, and run-plan.ts decides which subjects are backed up and which series are retired.
  * Steps never overlap: an open backup is a coroutine that runs only during its turn.
+ *
+ * A *subject* is a bucket, volume or file system, and its *series* is its backups on the remote. The
+ * *state* is the cluster's configuration, which has a series too. A *hold* keeps a bucket's history
+ * from expiring, so that its backup can read one instant.
  */
 import { unreachable } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
@@ -30,7 +34,7 @@ import { notEnabledError } from "./access.ts";
 import { Coroutine } from "./coroutine.ts";
 import { createRunEnvironment, type OpenRemote, type RunEnvironment } from "./run-environment.ts";
 import { RunLedger, type RunOptions } from "./run-ledger.ts";
-import { type Cleanup, judgeSubject, planInventory } from "./run-plan.ts";
+import { type Cleanup, judgeSubject, needsBackup, planInventory } from "./run-plan.ts";
 import { type Round, type RoundTask, RunQueue } from "./run-queue.ts";
 import { type Job, SeriesUpdater } from "./series-updater.ts";
 import { describeSeries, type ListedSubject, listKinds, NOUNS } from "./subjects.ts";
@@ -98,6 +102,8 @@ export async function listRetiredSeries(
 interface Task extends ListedSubject, RoundTask {
   isOpen: boolean;
   readonly coroutine: Coroutine;
+  /** The latest renewal of the subject's hold, which may be in flight. It never rejects. */
+  renewal: Promise<void> | undefined;
 }
 
 function forEach<T>(items: Iterable<T>, task: (item: T) => Promise<void>): Promise<void> {
@@ -178,12 +184,13 @@ class BackupRun {
   async #beginRound(): Promise<void> {
     const ledger = this.#ledger;
     const round = this.#queue.beginRound();
-    await ledger.issueId(0);
+    await ledger.issueRoundId();
     if (this.#isStateDue()) await ledger.attempt("pinned backups", () => this.#lockPinned());
     const tasks = await this.#queueDue(round);
     this.#updater.expireTimeline();
     const hasNewSubject = tasks.some(({ subject }) => subject.createdMs > ledger.timeOf(STATE));
-    await this.#backUpState({ isDue: this.#isStateDue() || hasNewSubject });
+    if (this.#isStateDue() || hasNewSubject) await this.#backUpState(await this.#readKeyDigest());
+    else await this.#backUpStateIfKeysChanged();
   }
 
   async #runSmall(tasks: readonly Task[]): Promise<void> {
@@ -213,6 +220,8 @@ class BackupRun {
       return;
     }
     this.#queue.remove(task);
+    // Wait for a renewal in flight: if it ended after the release, it would hold the subject again.
+    await task.renewal;
     await this.#release(task);
   }
 
@@ -225,7 +234,7 @@ class BackupRun {
   }
 
   async #finishRound(): Promise<void> {
-    await this.#backUpState({ isDue: false });
+    await this.#backUpStateIfKeysChanged();
     await this.#takeInventory();
   }
 
@@ -284,21 +293,31 @@ class BackupRun {
       isOpen: false,
       round: round.number,
       coroutine: new Coroutine((pause) => this.#updater.backUp({ ...job, pause })),
+      renewal: undefined,
     };
   }
 
-  /** The state is also due if the master keys have changed, because objects stay encrypted. */
-  async #backUpState({ isDue }: { readonly isDue: boolean }): Promise<void> {
-    const ledger = this.#ledger;
+  /** Objects stay encrypted in their backups, so a restore needs a state with their master keys. */
+  async #backUpStateIfKeysChanged(): Promise<void> {
+    const keyDigest = await this.#readKeyDigest();
+    const last = this.#ledger.results.get(STATE);
+    // After a failure, changed keys wait until the state is due again.
+    if (last?.error) return;
+    if (keyDigest !== last?.keyDigest) await this.#backUpState(keyDigest);
+  }
+
+  /** Returns a digest of the master keys, or undefined if the plan does not cover buckets. */
+  async #readKeyDigest(): Promise<string | undefined> {
+    const { context, plan } = this.#ledger;
     // Unreadable keys count as changed, so that the export saves them or reports the error.
     const keys = await this.#environment
       .describeMasterKeys()
-      .catch(() => toHex(ledger.context.session.machine.randomBytes(16)));
-    const keyDigest = ledger.plan.coversAll ? this.#remote.repository.digest(keys) : undefined;
-    const last = ledger.results.get(STATE);
-    // After a failure, changed keys wait until the state is due again.
-    const needsNewKeys = keyDigest !== last?.keyDigest && !last?.error;
-    if (!isDue && !needsNewKeys) return;
+      .catch(() => toHex(context.session.machine.randomBytes(16)));
+    return plan.coversAll ? this.#remote.repository.digest(keys) : undefined;
+  }
+
+  async #backUpState(keyDigest: string | undefined): Promise<void> {
+    const ledger = this.#ledger;
     const withSource: Job["subject"]["withSource"] = async (_, body) => {
       const createdMs = ledger.wallMs();
       const { data, omissions } = await this.#environment.exportState();
@@ -365,7 +384,9 @@ class BackupRun {
     while (!signal.aborted) {
       for (const task of this.#queue.list()) {
         // The task may have ended, and released its hold, during an earlier renewal.
-        if (this.#queue.has(task)) await task.subject.hold?.().catch(warn);
+        if (!this.#queue.has(task)) continue;
+        task.renewal = task.subject.hold?.().catch(warn);
+        await task.renewal;
       }
       await pause(client.clock, HOLD_RENEWAL_MS, signal);
     }
@@ -377,11 +398,12 @@ class BackupRun {
 
   #needsBackup(id: string, name: string): boolean {
     const ledger = this.#ledger;
-    // A manual run makes one backup of every subject, whether or not it is due.
-    if (!ledger.options.onlyIfDue && !ledger.backups.has(name)) return true;
-    const { newestMs, retriedMs, error } = ledger.results.get(id) ?? {};
-    // A failed backup is retried at once, unless a retry has already stored a backup and failed.
-    return ledger.isDue(error === undefined ? newestMs : retriedMs);
+    return needsBackup({
+      isManualRun: !ledger.options.onlyIfDue,
+      hasBackupFromThisRun: ledger.backups.has(name),
+      last: ledger.results.get(id),
+      isDue: (backupMs) => ledger.isDue(backupMs),
+    });
   }
 
   /** Whether a subject that has not failed and is not queued is a whole interval behind. */

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Coroutine } from "../../../admin/backup/coroutine.ts";
 import {
   chooseNext,
@@ -8,6 +8,7 @@ import {
 } from "../../../admin/backup/run-order.ts";
 import { ProgressEstimate } from "../../../admin/core/progress-estimate.ts";
 import { kindOfSeries } from "../../../admin/repository/series.ts";
+import { AssertionError } from "../../../cluster/base/assert.ts";
 
 const [GIB, MINUTE_MS, INTERVAL_MS] = [2 ** 30, 60_000, 1_000];
 const IDLE = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
@@ -90,6 +91,24 @@ test("a coroutine runs only while it is resumed, and cleans up if it is cancelle
   expect([await coroutine.resume(), await coroutine.resume()]).toEqual(["paused", "paused"]);
   await coroutine.cancel("reason");
   expect(events).toEqual([1, 2, "reason"]);
+});
+
+test("a coroutine refuses calls that would let its body overlap other work", async () => {
+  const body = vi.fn((pause: () => Promise<void>) => pause().catch(pause));
+  const cancelled = new Coroutine(body);
+  await cancelled.cancel("reason");
+  expect(() => cancelled.resume()).toThrow(AssertionError);
+  expect(body).not.toHaveBeenCalled();
+
+  const running = new Coroutine(() => new Promise(() => {}));
+  void running.resume();
+  expect(() => running.resume()).toThrow(AssertionError);
+  await expect(running.cancel("reason")).rejects.toThrow(AssertionError);
+
+  // This body pauses again after the cancellation, which must not make `cancel` hang.
+  const paused = new Coroutine(body);
+  await paused.resume();
+  await paused.cancel("reason");
 });
 
 test("the time remaining ignores the part that a resumed backup skips", () => {

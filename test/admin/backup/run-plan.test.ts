@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 import {
   judgeSubject,
+  needsBackup,
   planInventory,
   type RoundFacts,
+  type ScheduleFacts,
   type Verdict,
 } from "../../../admin/backup/run-plan.ts";
 import { type RoundTask, RunQueue } from "../../../admin/backup/run-queue.ts";
@@ -24,6 +26,20 @@ test.each<[Verdict, Partial<RoundFacts>]>([
   ["postponed", { postponedIds: new Set(["a-id"]) }],
 ])("a subject that needs a backup is %s in round %#", (verdict, facts) => {
   expect(judgeSubject({ ...ROUND, ...facts }, createSubject("a"), true)).toBe(verdict);
+});
+
+test.each<[string, Partial<ScheduleFacts>, boolean]>([
+  ["no backup", { last: undefined }, true],
+  ["an old backup", { last: { newestMs: 1 } }, true],
+  ["a recent backup", {}, false],
+  ["a recent backup, in a manual run", { isManualRun: true }, true],
+  ["a backup from this manual run", { isManualRun: true, hasBackupFromThisRun: true }, false],
+  ["a failure", { last: { newestMs: 9, error: "failed" } }, true],
+  ["a recent retry that stored a backup", { last: { retriedMs: 9, error: "failed" } }, false],
+  ["an old retry that stored a backup", { last: { retriedMs: 1, error: "failed" } }, true],
+])("whether a subject with %s needs a backup", (_, facts, expected) => {
+  const defaults = { isManualRun: false, hasBackupFromThisRun: false, last: { newestMs: 9 } };
+  expect(needsBackup({ ...defaults, isDue: (backupMs) => backupMs < 5, ...facts })).toBe(expected);
 });
 
 test("P30: a late subject is postponed once the tasks of the first round have ended", () => {

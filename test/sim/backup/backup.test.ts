@@ -1,5 +1,8 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { HOUR_MS } from "../../../cluster/base/units.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import { MemoryStore } from "../../admin/backup/memory-store.ts";
 import type { SimEnv } from "../engine/process.ts";
 import { runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
@@ -24,11 +27,12 @@ async function runOnce(
   plans: readonly Plan[],
   periodMs: number,
   act: (world: BackupWorld, count: number) => void,
+  { convergeMs = 240_000, prepare = (_: BackupWorld) => {} } = {},
 ) {
   const timesMs = new Map<string, number[]>();
   const { outcome, reason } = await runSimulation(1, {
     ...{ name: "one backup run", description: "", tolerates: [] },
-    ...{ faultPhaseMs: { min: 0, max: 0 }, convergeMs: 240_000 },
+    ...{ faultPhaseMs: { min: 0, max: 0 }, convergeMs },
     build(simulation) {
       const world = new BackupWorld(simulation, { intervalMs: INTERVAL_MS, keepMs: INTERVAL_MS });
       for (const plan of plans) {
@@ -36,6 +40,7 @@ async function runOnce(
         world.subjects.create(details, plan.itemCount);
         if (plan.isClone) world.subjects.clone(plan.name, details);
       }
+      prepare(world);
       const schedule = (count: number) =>
         simulation.scheduler.after(periodMs, () => {
           act(world, count);
@@ -47,6 +52,7 @@ async function runOnce(
         expect((await world.run(env, true)).problems).toEqual([]);
         for (const { id, name } of world.subjects.image.subjects)
           timesMs.set(name, world.protectedMs.get(id) ?? []);
+        expect(world.subjects.heldIds).toEqual(new Set());
         isDone = true;
       };
       simulation.process<never>({ name: peerName("client.runner"), streams: world.streams, boot });
@@ -125,4 +131,30 @@ test("P29: the series of a removed subject is retired only after its open backup
 test("P33: the shared series of a removed clone is retired only after its open backup", async () => {
   const plan = { kind: "volume", name: "a", isLarge: true, itemCount: 60, isClone: true } as const;
   await runOnce([plan], 4_000, ({ subjects }) => subjects.remove("a"));
+}, 60_000);
+
+test("a backup that ends during the renewal of its hold leaves no hold", async () => {
+  const renewing = new Latch();
+  const prepare = ({ subjects }: BackupWorld) => {
+    const open = subjects.open.bind(subjects);
+    vi.spyOn(subjects, "open").mockImplementation((env, ...rest) => {
+      const subject = open(env, ...rest);
+      let holdCount = 0;
+      return {
+        ...subject,
+        async hold() {
+          holdCount += 1;
+          if (holdCount > 1) {
+            renewing.release();
+            await sleep(env.clock, 60_000);
+          }
+          await subject.hold?.();
+        },
+        withSource: (id, body) => renewing.released.then(() => subject.withSource(id, body)),
+      };
+    });
+  };
+  const plan = { kind: "bucket", name: "a", isLarge: false, itemCount: 1 } as const;
+  const timesMs = await runOnce([plan], HOUR_MS, () => {}, { convergeMs: HOUR_MS, prepare });
+  expect(timesMs.get("a")).toHaveLength(1);
 }, 60_000);
