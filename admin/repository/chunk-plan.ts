@@ -3,6 +3,14 @@
  *
  * `planChunk` decides whether a chunk must be read from the source. If so, `planObject` decides from
  * the hash of its data which object stores it, and whether that object must be uploaded.
+ *
+ * A *series* holds the backups of one image, and the *base* is its newest backup. A *shared series*
+ * holds only chunks that clones have in common, and is *retired* as a whole once no backup needs it.
+ * An object's name starts with the ID of the backup that uploaded it.
+ *
+ * A chunk's *origin* names the immutable data that it was read from. A rollback of the cluster can
+ * reuse such a name, so an origin includes a *timeline* ID that a rollback changes (invariant P10).
+ * A *legacy* entry was written by a version of Kelp whose origins had no timeline.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { StoredObject } from "./repository.ts";
@@ -18,7 +26,7 @@ export interface ChunkIdentity {
   readonly position: number;
   /** Identifies immutable data. A chunk whose origin is unchanged is not read again. */
   readonly origin?: string;
-  /** The origin that builds without timelines recorded. It only serves to detect their errors. */
+  /** The origin without its timeline. It is only used to detect wrong legacy entries. */
   readonly legacyOrigin?: string;
   /** The shared series in which other volumes would look for this chunk. */
   readonly shared?: string | undefined;
@@ -26,8 +34,11 @@ export interface ChunkIdentity {
 
 /** The objects that a new backup may reuse in one page of one series. */
 export interface Survey {
-  /** The ID of the series' newest manifest, or 0. */
-  readonly baseId: number;
+  /**
+   * Pruning may delete the objects up to this ID that the series' newest manifest does not refer to
+   * (invariant P12). It is the ID of that manifest, or 0. In a shared series, that is a retirement.
+   */
+  readonly maxPrunableId: number;
   /** The ETags of the reusable objects that the remote has, by name. */
   readonly listed: ReadonlyMap<string, string>;
   /** The entries of the base's index, followed by those of an interrupted backup. */
@@ -123,7 +134,7 @@ export function planObject(
   return { ...target, type: isTrusted ? "reuse" : "compare", etag, isRecorded };
 }
 
-/** Whether a build without timelines has recorded other data under the chunk's origin (invariant P10). */
+/** Whether a legacy entry has the chunk's origin but other data, so that a rollback has reused it. */
 export function contradictsLegacyEntry(
   facts: PageFacts,
   chunk: ChunkIdentity,
@@ -150,10 +161,13 @@ function listHolders(facts: PageFacts, chunk: ChunkIdentity): Holder[] {
   return [...holders].filter((holder) => facts.surveys.has(holder));
 }
 
-/** The predecessor's name comes first, unless it is from before the retirement of a shared series. */
+/**
+ * Prefers the name that the image's base already uses for this data. The object of that name is not
+ * reused from a shared series that has been retired since its upload, because it may be deleted.
+ */
 function findReusableName(own: Survey, holder: Survey, suffix: string): string | undefined {
   const name = own.reusable.get(suffix);
-  if (name !== undefined && numberOf(name) > holder.baseId) return name;
+  if (name !== undefined && numberOf(name) > holder.maxPrunableId) return name;
   return holder.reusable.get(suffix);
 }
 

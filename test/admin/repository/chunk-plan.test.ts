@@ -11,12 +11,12 @@ import {
 
 const ID = 9;
 const CHUNK = { position: 0, origin: "origin", legacyOrigin: "legacy", shared: "snapshot" };
-const EMPTY: Survey = { baseId: 0, listed: new Map(), known: [], reusable: new Map() };
+const EMPTY: Survey = { maxPrunableId: 0, listed: new Map(), known: [], reusable: new Map() };
 
 /** The survey of a series whose index has the chunk, with the ETag "a". */
 function surveyWith(name: string, listedEtag: string | undefined, origin = CHUNK.origin): Survey {
   return {
-    baseId: 0,
+    maxPrunableId: 0,
     listed: new Map(listedEtag === undefined ? [] : [[name, listedEtag]]),
     known: [{ position: 0, origin, object: { name, etag: "a" } }],
     reusable: new Map([[suffixOf(name), name]]),
@@ -57,7 +57,7 @@ test.each<[string, Case, string]>([
   ["a legacy chunk", { own: surveyWith("1-old", "a", "legacy"), shared: EMPTY }, "upload 9-own"],
   [
     "a name from before a retirement",
-    { own: surveyWith("2-snapshot", undefined), shared: { ...EMPTY, baseId: 3 } },
+    { own: surveyWith("2-snapshot", undefined), shared: { ...EMPTY, maxPrunableId: 3 } },
     "upload 9-snapshot",
   ],
 ])("plans %s", (_, facts, expected) => {

@@ -129,7 +129,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
     invariant:
       "P33: A backup does not upload to a name from before the retirement of a shared series.",
     file: "admin/repository/chunk-plan.ts",
-    find: "numberOf(name) > holder.baseId",
+    find: "numberOf(name) > holder.maxPrunableId",
     replace: "numberOf(name) > 0",
     killedBy: {
       test: "test/admin/repository/chunk-plan.test.ts",
