@@ -3,6 +3,9 @@
  *
  * Every request has a ticket, so a request that is admitted at once must cost no further object,
  * promise or timer. The state is therefore a string, and the reservation is created on demand.
+ *
+ * The request's first reservation is its *floor*. Its account is charged at least that much until the
+ * request ends, even while it holds less.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -24,7 +27,7 @@ import { chooseClaim, FLOOD_START } from "./work-slots.ts";
  * - "admitted": the request counts as in progress, even while it waits to start. Form uploads and
  *   STS calls are admitted a second time, once their signer is known.
  * - "ended": the response is with the socket. Transfers that are still stopping may reserve and
- *   release memory, but are not charged for it.
+ *   release memory, but that no longer changes the charge.
  */
 type TicketState = "received" | "admitted" | "ended";
 
@@ -86,6 +89,8 @@ export class RequestTicket implements Ticket {
     this.#admittedAs = this.principal;
     work.addRequest(this.principal);
 
+    // A delayed request takes neither a flood slot nor a turn: the rate limit already spaces out
+    // the starts of its user's requests.
     if (rateDelay !== undefined) return rateDelay;
     if (work.mustYield(this.principal)) return this.#takeFloodSlot();
     return work.turns.take(this.#connection.principal);
@@ -162,25 +167,28 @@ export class RequestTicket implements Ticket {
     return this.#reservation?.floorBytes ?? 0;
   }
 
+  /** The first call sets the floor and may wait for it. Later calls ignore `laterBytes`. */
   async reserve(bytes: number, laterBytes = 0): Promise<void> {
     const { memory, throttle } = this.#admission;
     this.#reserving ??= this.#reserveFloor(Math.max(bytes + laterBytes, MIN_TRANSFER_BYTES));
     await this.#reserving;
-    const bytesAboveFloor = Math.min(bytes, this.heldBytes + bytes - this.#floorBytes);
+    // The floor is already charged, so only the part of `bytes` that does not fit in it needs room.
+    const unusedFloorBytes = Math.max(0, this.#floorBytes - this.heldBytes);
+    const bytesAboveFloor = bytes - unusedFloorBytes;
     if (bytesAboveFloor > 0 && !memory.mayGrow(this.principal, bytesAboveFloor)) {
       throw throttle.refuse("memory");
     }
-    this.#hold(this.heldBytes + bytes);
+    this.#setHeldBytes(this.heldBytes + bytes);
   }
 
   borrow(maxBytes: number): number {
     const bytes = Math.max(0, Math.min(maxBytes, this.spareBytes));
-    this.#hold(this.heldBytes + bytes);
+    this.#setHeldBytes(this.heldBytes + bytes);
     return bytes;
   }
 
   release(bytes: number): void {
-    this.#hold(this.heldBytes - bytes);
+    this.#setHeldBytes(this.heldBytes - bytes);
   }
 
   async #reserveFloor(floorBytes: number): Promise<void> {
@@ -191,35 +199,39 @@ export class RequestTicket implements Ticket {
     const account = new ClientAccount(this.#socket, this.principal, options.clock, this.#raw);
     await throttle.acquire(this.#connection.socket, memory.budget, account, floorBytes);
     this.#reservation = { account, floorBytes };
-    // The request may have borrowed memory, or ended, before the reservation was granted.
-    this.#hold(this.heldBytes);
+    // The request may have ended, or borrowed memory, before the reservation was granted.
+    if (this.#state === "ended") this.#dropCharge();
+    else this.#setHeldBytes(this.heldBytes);
   }
 
-  /** Sets `heldBytes`, and updates the charge to the request's account. */
-  #hold(bytes: number): void {
+  /** Also updates the charge to the request's account, from its reservation until its end. */
+  #setHeldBytes(bytes: number): void {
     this.heldBytes = bytes;
-    if (this.#reservation === undefined) return;
-    const { memory } = this.#admission;
+    if (this.#reservation === undefined || this.#state === "ended") return;
     const { account, floorBytes } = this.#reservation;
-    if (this.#state === "ended") {
-      memory.setCharge(account, 0);
-      return;
-    }
     // A download releases its last chunk before the client has read it.
-    memory.setCharge(account, Math.max(bytes, floorBytes, this.#socket.writableLength));
+    const chargedBytes = Math.max(bytes, floorBytes, this.#socket.writableLength);
+    this.#admission.memory.setCharge(account, chargedBytes);
+  }
+
+  /** Releases all memory of a request that has ended, including its floor. */
+  #dropCharge(): void {
+    this.heldBytes = 0;
+    if (this.#reservation === undefined) return;
+    this.#admission.memory.setCharge(this.#reservation.account, 0);
   }
 
   #releaseMemory(response: ServerResponse): void {
     const unsentBytes = this.#socket.writableLength;
     switch (chooseUnsentCharge(unsentBytes, this.#floorBytes, this.#socket.destroyed)) {
       case "none":
-        this.#hold(0);
+        this.#dropCharge();
         return;
       case "reservation":
-        response.once("close", () => this.#hold(0));
+        response.once("close", () => this.#dropCharge());
         return;
       case "connection":
-        this.#hold(0);
+        this.#dropCharge();
         this.#admission.retain(this.#socket, unsentBytes, response, "close");
         return;
     }

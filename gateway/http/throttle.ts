@@ -41,7 +41,10 @@ export class Throttle {
     });
   }
 
-  /** Rejects if the client disconnects, which must not be a way to skip the delay. */
+  /**
+   * Returns a promise only if there is a delay. It rejects if the client disconnects, so that
+   * disconnecting is not a way to have a request run early.
+   */
   sleep(socket: Socket, delayMs: number): Promise<void> | undefined {
     if (delayMs === 0) return undefined;
     return new Promise((resolve, reject) => {
@@ -58,7 +61,7 @@ export class Throttle {
     return throttledError(resource);
   }
 
-  /** Returns a function that cancels the callback. */
+  /** Calls `callback` once, after the delay or when the socket closes. Returns a function that cancels it. */
   #afterDelayOrClose(socket: Socket, delayMs: number, callback: () => void): () => void {
     const cancel = (): void => {
       timer.cancel();
