@@ -1,6 +1,7 @@
 /**
  * Decides what a host's agent does about the monitors. These functions perform no I/O:
- * monitor-reconciler.ts reads the facts and performs the actions.
+ * monitor-reconciler.ts reads the facts and performs the actions of `planReconciliation`. For the
+ * action "adoptEnsemble" it calls host-agent.ts, which performs the steps of `planAdoption`.
  *
  * Every agent saves the monitors' addresses for its next boot. An agent with the cluster key also
  * proposes changes to the ensemble. All such agents may propose the same change, and the version of

@@ -1,4 +1,7 @@
-/** Reads the facts for monitor-plan.ts, and performs the actions that it returns. */
+/**
+ * Reads the facts for `planReconciliation` in monitor-plan.ts, and performs the actions that it
+ * returns. Changes to this host's layout and daemons are left to the `adopt` callback.
+ */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Hosts } from "../../cluster/coordination/host-store.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
@@ -26,7 +29,10 @@ export interface MonitorReconcilerOptions {
   readonly hosts: () => Hosts | undefined;
   /** Returns the hosts whose agent is up, or undefined in the same cases as `hosts`. */
   readonly running: () => ReadonlySet<string> | undefined;
-  /** Saves the ensemble in the layout, and starts or stops this host's monitor. */
+  /**
+   * Saves the ensemble in the layout, and starts or stops this host's monitor. If the layout has no
+   * monitor, a changed ensemble also deletes the Paxos store of an earlier one (see `planAdoption`).
+   */
   readonly adopt: (ensemble: Ensemble) => Promise<void>;
 }
 
@@ -50,7 +56,9 @@ export class MonitorReconciler {
   /** Returns undefined while an agent with the cluster key is still reading the hosts. */
   async #readView(): Promise<ClusterView | undefined> {
     const { client, keyring } = this.#options;
-    // Reads within a session never go back in time, so only the first could predate the layout.
+    // Sync first, because a lagging monitor could return a configuration from before this host joined.
+    // `adopt` would stop the host's monitor, and a later round would delete that voter's Paxos store.
+    // Reads within a session never go back in time, so one sync per session is enough.
     if (this.#syncedSession !== client.sessionId) await client.sync();
     this.#syncedSession = client.sessionId;
     const config = await client.getConfig();
