@@ -38,7 +38,7 @@ import { describeAccountKeys } from "../security/compromised-key.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { describeExposure } from "../view/exposure.ts";
 import { formatInstant, PATH_HINT } from "../view/history.ts";
-import { describeHandover } from "./handover.ts";
+import { describeHandover, EXPOSURE_WARNING } from "./access-warnings.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./provider.ts";
 import { beginRestore } from "./unfinished-restores.ts";
 import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
@@ -50,7 +50,6 @@ import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
 const UNDO_GAP_MS = 500;
 /** For the progress, restoring a key counts like copying this much data. */
 const KEY_COST_BYTES = 32 << 10;
-const EXPOSURE_WARNING = "these settings will apply to the restored objects; review them first:";
 const REVIVAL_NOTE =
   "The bucket comes back private, and without lifecycle, website, notification or replication rules.";
 

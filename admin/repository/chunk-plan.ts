@@ -18,6 +18,7 @@ import { type IndexEntry, numberOf } from "./series.ts";
 
 /** The name of a shared series, or undefined for the image's own series, as in `IndexEntry.shared`. */
 export type Holder = string | undefined;
+const OWN_SERIES: Holder = undefined;
 
 /** "source" ignores the origins of chunks. "all" also downloads each object that is reused. */
 export type Verification = "source" | "all";
@@ -155,9 +156,9 @@ function listHolders(facts: PageFacts, chunk: ChunkIdentity): Holder[] {
   // `contradictsLegacyEntry` compares hashes, which requires the series that the legacy entry used.
   const isLegacy = findLegacyEntry(facts, chunk) !== undefined;
   const mayShare = facts.surveys.has(chunk.shared) && !isLegacy;
-  const preferred = mayShare ? chunk.shared : undefined;
+  const preferred = mayShare ? chunk.shared : OWN_SERIES;
   const previous = facts.byPosition.get(chunk.position)?.shared;
-  const holders = new Set([preferred, previous, undefined]);
+  const holders = new Set([preferred, previous, OWN_SERIES]);
   return [...holders].filter((holder) => facts.surveys.has(holder));
 }
 

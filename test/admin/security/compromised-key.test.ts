@@ -281,6 +281,8 @@ test("a restore asks before it exposes objects to newer settings", async () => {
 
   expect((await run({ isDryRun: true })).warnings).toEqual(mentioning("policy", "lifecycle"));
   await expect(run()).rejects.toMatchObject({ code: "UNCONFIRMED" });
+  const otherAnswer = { confirm: true, shownWarnings: "the backup may lack data" };
+  await expect(run(otherAnswer)).rejects.toMatchObject({ code: "UNCONFIRMED" });
   expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(0);
   expect((await run({ isDryRun: true, atMs: laterMs })).warnings).toEqual([]);
   expect(await run({ to: "s3://dave-private" })).toMatchObject({ restored: 1, warnings: [] });

@@ -72,7 +72,7 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
   {
     name: "history-access/answer-covers-next-owner",
     invariant: "H22: a confirmation covers only the owner that was shown.",
-    file: "admin/history/handover.ts",
+    file: "admin/history/access-warnings.ts",
     find: "!shownWarnings.includes(warning)",
     replace: 'shownWarnings === ""',
     killedBy: { test, title: "names both" },

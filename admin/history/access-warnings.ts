@@ -1,7 +1,11 @@
-/** Warns before a "handover": a restore that gives data to another owner (invariant H22). */
+/**
+ * The warnings that a restore may give others access to data. A *handover* gives it to another owner
+ * (invariant H22). An *exposure* puts it under newer settings, such as a policy (invariant H18).
+ */
 
-/** `isUnseenHandover` recognizes the warning by this text. */
+/** `isUnseenAccessWarning` recognizes the warnings by these texts. */
 const PREFIX = "this gives data of ";
+export const EXPOSURE_WARNING = "these settings will apply to the restored objects; review them first:";
 
 export interface OwnedTarget {
   /** The bucket, volume or file system, for example `s3://photos` or `fs:home`. */
@@ -20,12 +24,13 @@ export function describeHandover(source: OwnedTarget, destination: OwnedTarget):
 }
 
 /**
- * Whether `warning` is a handover that was not among the warnings that the user has confirmed.
- * Another user can create or replace the destination between the question and the answer.
+ * Whether `warning` is about access, and was not among the warnings that the user has confirmed.
+ * The question may have been about something else, or another user may have replaced the destination
+ * before the answer.
  */
-export function isUnseenHandover(warning: string, shownWarnings: string | undefined): boolean {
+export function isUnseenAccessWarning(warning: string, shownWarnings: string | undefined): boolean {
   // A script that confirms in advance has seen no warnings, and accepts all of them.
   if (shownWarnings === undefined) return false;
-  const isHandover = warning.startsWith(PREFIX);
-  return isHandover && !shownWarnings.includes(warning);
+  const isAboutAccess = warning.startsWith(PREFIX) || warning === EXPOSURE_WARNING;
+  return isAboutAccess && !shownWarnings.includes(warning);
 }
