@@ -327,7 +327,10 @@ function registerKeyRemoval(key: Command): void {
       ];
       await print(flags, report, () => lines.map(wrapLine));
       if (!report.isComplete)
-        throw new OperationError("FAILED", "the list is incomplete; check kelp health and repeat");
+        throw new OperationError(
+          "FAILED",
+          "the list is incomplete; see its items that were not checked",
+        );
     });
 }
 

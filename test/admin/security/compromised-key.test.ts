@@ -6,6 +6,7 @@ import { restoreState } from "../../../admin/backup/state/restore.ts";
 import { removeEndpoint, setEndpoint } from "../../../admin/cluster/endpoint.ts";
 import { OperationContext, type Session } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
+import { updatePlan } from "../../../admin/repository/plan.ts";
 import { restore, setHistory } from "../../../admin/restore/operations.ts";
 import { createOwnKey } from "../../../admin/s3/account.ts";
 import { getBucket } from "../../../admin/s3/bucket-settings.ts";
@@ -16,7 +17,7 @@ import {
   openTempUrlSeal,
   updateMasterKey,
 } from "../../../admin/s3/gateway.ts";
-import { createRemote } from "../../../admin/s3/remotes.ts";
+import { createRemote, removeRemote } from "../../../admin/s3/remotes.ts";
 import { failOver, startReplication } from "../../../admin/s3/replication.ts";
 import * as users from "../../../admin/s3/users.ts";
 import { countAccountKeys, revokeCompromisedKey } from "../../../admin/security/compromised-key.ts";
@@ -28,7 +29,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
-import { PATHS } from "../../../cluster/coordination/paths.ts";
+import { BACKUP_PLAN_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
@@ -216,6 +217,43 @@ test("the review finds an object that the thief has published, and disabling ACL
   const Rules = [{ ObjectOwnership: "BucketOwnerEnforced" } as const];
   await s3.putBucketOwnershipControls({ Bucket, OwnershipControls: { Rules } });
   expect((await fetch(`${site.endpoint}/${Bucket}/${Key}`)).status).toBe(403);
+});
+
+test("a review that runs out of time is incomplete, but still covers every user", async () => {
+  for (const name of ["ken", "lee"]) await (await createVictim(name)).publish();
+  const { accessKey } = await users.createApiKey.run(site.context, { user: "default" });
+  const context = new OperationContext(site.context.session, site.context.caller);
+  let nowMs = 0;
+  Object.defineProperty(context, "clock", {
+    value: { ...context.clock, nowMs: () => (nowMs += DAY_MS) },
+  });
+  const report = await revokeCompromisedKey.run(context, { user: "default", accessKey });
+  expect(report).toEqual({ isComplete: false, review: mentioning("s3://ken", "s3://lee") });
+});
+
+test("A19: a new remote cannot have a grant on the backups of a disabled schedule", async () => {
+  await createVictim("mia");
+  const { session } = site.context;
+  await updatePlan(session.client, () => ({
+    isEnabled: false,
+    changedMs: 0,
+    target: "vault/backups",
+    repositoryId: "one",
+    intervalMs: DAY_MS,
+    keepMs: DAY_MS,
+    excluded: [],
+    sealedKey: new Uint8Array(1),
+    isKeySaved: true,
+  }));
+  onTestFinished(() => session.client.delete(BACKUP_PLAN_PATH));
+  const remote = { name: "vault", url: site.endpoint, accessKey: "mia", secretKey: SECRET };
+  const create = (buckets: string, context = site.context) =>
+    createRemote.run(context, { ...remote, grants: [{ type: "user", name: "mia", buckets }] });
+  await expect(create("back*")).rejects.toMatchObject({ code: "REJECTED" });
+  const gateway = new OperationContext(session, { role: "gateway", author: "gateway.a" });
+  await expect(create("mia-*", gateway)).rejects.toMatchObject({ code: "DENIED" });
+  expect((await create("mia-*")).grants).toHaveLength(1);
+  await removeRemote.run(site.context, { name: "vault" });
 });
 
 test("A15: announces the changes that divert sign-ins, copy data or make it unreadable", async () => {
