@@ -125,8 +125,9 @@ class DeliveryJob {
     const state = await this.#loadState();
     const observation = await observe();
     if (kind === "heartbeat") {
-      // A heartbeat is sent at every interval, and carries no incidents or announcements.
-      if (this.#maySend()) await this.#deliver(state, signal);
+      // A heartbeat carries no incidents or announcements. It stops while no incident could be
+      // reported, as on a controller that is cut off from the quorum.
+      if (observation.isComplete && this.#maySend()) await this.#deliver(state, signal);
     } else {
       state.observe(observation, clock.nowMs());
       // Only a delivery clears `lastError`, so send a message even if there is nothing to report.

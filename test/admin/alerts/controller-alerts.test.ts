@@ -75,6 +75,7 @@ async function setUp(url = "https://example.com") {
     publish,
     announced,
     session,
+    network: fixture.networkOf(session.client),
     view,
     receivers,
     failOver,
@@ -249,6 +250,15 @@ test("reports damaged records, and keeps sending", async () => {
 test("sends a heartbeat every minute, without incidents", async () => {
   const { pass } = await setUp("heartbeat+https://example.com");
   expect(await pass(170, DISK)).toEqual(["", "", ""]);
+});
+
+test("sends no heartbeat while the controller is cut off from the quorum", async () => {
+  const { pass, network } = await setUp("heartbeat+https://example.com");
+  await pass(10);
+  network.close();
+  expect(await pass(170)).toEqual([]);
+  network.open();
+  expect(await pass(50)).toEqual([""]);
 });
 
 test("sends an announcement once, across an outage of the receiver and failovers", async () => {
