@@ -180,7 +180,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
   }
 
   async #corruptReplica(osd: OsdId): Promise<AgentResponse | PendingStart> {
-    const { supervisor, directory, keyring } = this.options;
+    const { directory, keyring } = this.options;
     const { chooseReplica, corruptStoredObject, describeReplica } = await loadCorruption();
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
@@ -198,7 +198,8 @@ export class LocalAgent extends DaemonAgent<Layout> {
     const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
     let start: PendingStart;
     try {
-      await supervisor.stop(`osd.${osd}`);
+      const hasExited = await this.stopDaemon(`osd.${osd}`);
+      if (!hasExited) return stillRunning(osd);
       await corruptStoredObject(osdDirectory(directory, osd), key);
     } finally {
       start = this.launch(`osd.${osd}`, text, osd);

@@ -52,10 +52,10 @@ import {
 import type { Supervisor } from "./supervisor.ts";
 
 /**
- * How long to wait for an OSD to exit. A process that waits for a hung disk survives SIGKILL, and
+ * How long to wait for a daemon to exit. A process that waits for a hung disk survives SIGKILL, and
  * must not block the queue.
  */
-export const OSD_EXIT_TIMEOUT_MS = 20_000;
+export const EXIT_TIMEOUT_MS = 20_000;
 
 /** A Supervisor in this process or in its parent. */
 export interface DaemonControl
@@ -181,7 +181,7 @@ export abstract class DaemonAgent<L extends Layout> {
       case "removeOsd":
         return await this.enqueue(() => this.#removeOsd(message.osd));
       case "restartDaemon":
-        return await this.enqueue(() => this.#restartDaemon(message.name));
+        return await this.enqueue(() => this.restartDaemon(message.name));
       case "queryKeys":
         return await this.enqueue(() => this.#publishKeyStatus());
       case "installKeys":
@@ -207,6 +207,12 @@ export abstract class DaemonAgent<L extends Layout> {
   protected launch(name: string, text: string, osd?: OsdId): PendingStart {
     this.options.supervisor.run(assertDefined(this.#findDaemon(name), `the daemon ${name}`));
     return { type: "starting", name, osd, text };
+  }
+
+  /** Stops or kills a daemon. Returns false if it has not exited within EXIT_TIMEOUT_MS. */
+  protected async stopDaemon(name: string, method: "stop" | "kill" = "stop"): Promise<boolean> {
+    const exit = this.options.supervisor[method](name).then(() => true);
+    return (await withDeadline(exit, EXIT_TIMEOUT_MS, realClock)) ?? false;
   }
 
   /** Restarts the agent itself. The daemons keep running. */
@@ -250,11 +256,15 @@ export abstract class DaemonAgent<L extends Layout> {
     );
   }
 
-  /** The daemon is started again even if the client has disconnected in the meantime. */
-  async #restartDaemon(name: string): Promise<AgentResponse | PendingStart> {
+  /**
+   * Must run in the queue. The daemon is started again even if the client has disconnected in the
+   * meantime, or if the old process exits only after the timeout.
+   */
+  protected async restartDaemon(name: string): Promise<AgentResponse | PendingStart> {
     if (this.#findDaemon(name) === undefined) return refuse(`this agent does not run ${name}`);
-    await this.options.supervisor.stop(name);
+    const hasExited = await this.stopDaemon(name);
     const started = this.launch(name, `${name} restarted`);
+    if (!hasExited) return notExited(name);
     const { outdated } = this.layout;
     if (outdated?.includes(name))
       await this.saveLayout({ ...this.layout, outdated: outdated.filter((each) => each !== name) });
@@ -303,9 +313,7 @@ export abstract class DaemonAgent<L extends Layout> {
     if (entry === undefined) return unknownOsd(osd);
     if (entry.isStopped) return done(`osd.${osd} is already stopped`, osd);
     await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: true }));
-    // Map the exit to true, because `withDeadline` yields undefined on a timeout.
-    const exit = this.options.supervisor[method](`osd.${osd}`).then(() => true);
-    const hasExited = await withDeadline(exit, OSD_EXIT_TIMEOUT_MS, realClock);
+    const hasExited = await this.stopDaemon(`osd.${osd}`, method);
     if (!hasExited) return stillRunning(osd);
     const outcome = method === "stop" ? "stopped" : "killed";
     const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
@@ -318,7 +326,7 @@ export abstract class DaemonAgent<L extends Layout> {
     const { supervisor } = this.options;
     const name = `osd.${osd}`;
     if (this.findOsd(osd)?.isStopped && (await supervisor.isRunning(name))) {
-      await withDeadline(supervisor.kill(name), OSD_EXIT_TIMEOUT_MS, realClock);
+      await this.stopDaemon(name, "kill");
     }
   }
 
@@ -326,6 +334,8 @@ export abstract class DaemonAgent<L extends Layout> {
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
     if (!entry.isStopped) return done(`osd.${osd} is already running`, osd);
+    // After a stop has timed out, the supervisor would report the old process as ready.
+    if (await this.options.supervisor.isRunning(entry.name)) return stillRunning(osd);
     await this.updateCredentials?.(this.layout);
     await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: false }));
     return this.launch(`osd.${osd}`, `osd.${osd} started`, osd);
@@ -399,7 +409,11 @@ export function refuse(message: string): AgentResponse {
 }
 
 export function stillRunning(osd: OsdId): AgentResponse {
-  return refuse(`osd.${osd} has not exited; if its disk hangs, unplug the disk or reboot the host`);
+  return notExited(`osd.${osd}`);
+}
+
+function notExited(name: string): AgentResponse {
+  return refuse(`${name} has not exited; if its disk hangs, unplug the disk or reboot the host`);
 }
 
 export function unknownOsd(osd: OsdId): AgentResponse {

@@ -1,6 +1,6 @@
 /** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
-import { readdirSync } from "node:fs";
-import { cp, mkdir, rename, rm, symlink } from "node:fs/promises";
+import { existsSync, readdirSync } from "node:fs";
+import { cp, mkdir, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -8,12 +8,13 @@ import { addOsd } from "../../../admin/cluster/osds.ts";
 import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
 import { DiskChecks } from "../../../admin/incidents/disk-checks.ts";
+import { AddressCandidate } from "../../../agent/address/candidate.ts";
 import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
 import * as replacement from "../../../agent/host/disk-replacement.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
-import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
+import { httpsPortPath, type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -680,6 +681,25 @@ describe("disk replace", () => {
     });
     expect(await waitForCheck(forcing, "DISK_FAILED")).toMatchObject({ count: 1 });
   });
+});
+
+test("N8: the file for port 443 changes only once the gateway is about to restart", async () => {
+  await addHost("h3", ["osd"]);
+  const path = httpsPortPath(root);
+  await writeFile(path, "");
+  const existed: boolean[] = [];
+  const withdraw = vi.spyOn(AddressCandidate.prototype, "withdrawDuring");
+  onTestFinished(() => withdraw.mockRestore());
+  withdraw.mockImplementation((work) => {
+    existed.push(existsSync(path));
+    return work();
+  });
+  const agent = await startAgent([]);
+  vi.spyOn(agent, "listen").mockResolvedValue();
+  await agent.start();
+  await expect
+    .poll(() => [existed, existsSync(path)], { timeout: 10_000 })
+    .toEqual([[true], false]);
 });
 
 test("the controller reports the failing job of an agent without the cluster key", async () => {

@@ -19,7 +19,7 @@ import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { startStubAgent } from "./stub-agent.ts";
+import { shortenExitTimeout, startStubAgent } from "./stub-agent.ts";
 
 const keyring = new Keyring(new Uint8Array(32).fill(7));
 const DEADLINE_MS = 10_000;
@@ -97,6 +97,26 @@ test("kill interrupts a hung stop", async () => {
   expect(killed.text).toBe("osd.1 is already stopped");
   expect((await stopping).text).toMatch(/^osd.1 stopped/);
   expect(calls).toEqual(["stop osd.1", "kill osd.1"]);
+});
+
+test("an OSD that has not exited is not reported as started", async () => {
+  shortenExitTimeout();
+  hanging.set("osd.1", { promise: new Promise(() => {}), resolve: () => {} });
+  for (const type of ["stopOsd", "startOsd"] as const)
+    await expect(send({ type, osd })).rejects.toMatchObject({ code: "REJECTED" });
+  expect([calls, killedOsds()]).toEqual([["stop osd.1"], [1]]);
+  hanging.clear();
+  await send({ type: "startOsd", osd });
+  expect(killedOsds()).toEqual([]);
+});
+
+test("a restart gives up on a daemon that does not exit, and keeps it supervised", async () => {
+  shortenExitTimeout();
+  hanging.set("osd.1", { promise: new Promise(() => {}), resolve: () => {} });
+  const restart = send({ type: "restartDaemon", name: "osd.1" });
+  await expect(restart).rejects.toMatchObject({ code: "REJECTED" });
+  await send({ type: "restartDaemon", name: "osd.0" });
+  expect(calls).toEqual(["stop osd.1", "run osd.1", "stop osd.0", "run osd.0"]);
 });
 
 test("concurrent OSD additions get distinct IDs, on the given host or the one with the fewest OSDs", async () => {

@@ -9,11 +9,11 @@ import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
-import { startStubAgent } from "./stub-agent.ts";
+import { shortenExitTimeout, startStubAgent } from "./stub-agent.ts";
 
 const kelp = KelpCluster.use(beforeAll, { osds: 3 });
 
-async function startAgent() {
+async function startAgent(exit: Promise<void> = Promise.resolve()) {
   const [port = 0] = await freePorts(1);
   const directory = temporaryDirectory();
   const layout = { ...newLayout("one", { osds: 3 }), ports: { agent: port } };
@@ -22,7 +22,10 @@ async function startAgent() {
     { directory, layout, keyring: kelp.keyring },
     {
       run: ({ name }) => void calls.push(`run ${name}`),
-      stop: async (name) => void calls.push(`stop ${name}`),
+      stop: (name) => {
+        calls.push(`stop ${name}`);
+        return exit;
+      },
     },
   );
   agent.register(kelp.client);
@@ -47,7 +50,7 @@ test("refuses to corrupt a replica in an unclean cluster or on a stopped OSD", a
   expect(calls).toEqual([]);
 });
 
-test("restarts the OSD and scrubs the PG even if its store cannot be opened", async () => {
+function stubReplica() {
   const pool = poolId(1);
   const replica = { osd: 1, pg: { pool, seed: 0 }, object: "a" };
   const key = { pool, hash: 0, name: "a" };
@@ -56,9 +59,26 @@ test("restarts the OSD and scrubs the PG even if its store cannot be opened", as
   onTestFinished(() => {
     for (const spy of [choose, repair]) spy.mockRestore();
   });
+  return repair;
+}
+
+test("restarts the OSD and scrubs the PG even if its store cannot be opened", async () => {
+  const repair = stubReplica();
   const { directory, calls, send } = await startAgent();
   await expect(send("corruptReplica")).rejects.toThrow("is not an OSD data directory");
   expect(calls).toEqual(["stop osd.1", "run osd.1"]);
   await expect.poll(() => readLayout(directory)?.corruptReplica).toBeUndefined();
   expect(repair).toHaveBeenCalledOnce();
+});
+
+test("leaves the store of an OSD that does not exit untouched", async () => {
+  stubReplica();
+  shortenExitTimeout();
+  const corrupt = vi.spyOn(corruption, "corruptStoredObject");
+  onTestFinished(() => corrupt.mockRestore());
+  const { directory, calls, send } = await startAgent(new Promise(() => {}));
+  await expect(send("corruptReplica")).rejects.toMatchObject({ code: "REJECTED" });
+  expect(corrupt).not.toHaveBeenCalled();
+  expect(calls).toEqual(["stop osd.1", "run osd.1"]);
+  await expect.poll(() => readLayout(directory)?.corruptReplica).toBeUndefined();
 });

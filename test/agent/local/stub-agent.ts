@@ -1,6 +1,10 @@
-import { expect } from "vitest";
+import { expect, onTestFinished, vi } from "vitest";
 import { LocalAgent } from "../../../agent/local/agent.ts";
-import type { DaemonAgentOptions } from "../../../agent/supervisor/daemon-agent.ts";
+import {
+  type DaemonAgentOptions,
+  EXIT_TIMEOUT_MS,
+} from "../../../agent/supervisor/daemon-agent.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 
 /** Starts an agent whose supervisor runs no processes. The caller must close it. */
 export async function startStubAgent(
@@ -25,4 +29,14 @@ export async function startStubAgent(
   });
   await agent.listen();
   return agent;
+}
+
+/** Makes the agent give up at once on a daemon that does not exit, until the test ends. */
+export function shortenExitTimeout(): void {
+  const { after } = realClock;
+  const spy = vi.spyOn(realClock, "after");
+  spy.mockImplementation((delayMs, callback, slackMs) =>
+    after(delayMs === EXIT_TIMEOUT_MS ? 1 : delayMs, callback, slackMs),
+  );
+  onTestFinished(() => spy.mockRestore());
 }
