@@ -16,6 +16,7 @@ import {
   listCentralConfig,
   removeCentral,
   setCentralConfig,
+  updateCentralConfig,
 } from "../../cluster/coordination/central-config.ts";
 import {
   API_SETTINGS,
@@ -131,7 +132,7 @@ export const setStorageClass = defineOperation({
       application: GATEWAY_APPLICATION,
       confirm: false,
     });
-    await writeClasses(client, classes);
+    await updateClasses(client, (current) => current.set(name, pool));
     return { name, pool };
   },
   // Announce this, because every bucket owner can now move data to a pool that may be less
@@ -152,8 +153,7 @@ export const removeStorageClass = defineOperation({
     const noun = { kind: "class", plural: "classes" };
     if (!classes.has(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
     await checkNotDefault(context, name);
-    classes.delete(name);
-    await writeClasses(client, classes);
+    await updateClasses(client, (current) => current.delete(name));
     return { name };
   },
   audit: ({ name }) => `removed storage class ${name}`,
@@ -183,13 +183,13 @@ export async function readClasses(client: ZooKeeperClient): Promise<Map<string, 
   return new Map(entry && CLASSES.parse(entry.text));
 }
 
-async function writeClasses(client: ZooKeeperClient, classes: ReadonlyMap<string, string>) {
-  if (classes.size === 0) await removeCentral(client, CLASSES_KEY);
-  else
-    await setCentralConfig(client, CONFIG_TABLES, {
-      ...CLASSES_KEY,
-      text: CLASSES.format(classes),
-    });
+/** `edit` changes the table in place. It runs again after a concurrent change. */
+function updateClasses(client: ZooKeeperClient, edit: (classes: Map<string, string>) => void) {
+  return updateCentralConfig(client, CONFIG_TABLES, CLASSES_KEY, (stored) => {
+    const classes = new Map<string, string>(stored === undefined ? [] : CLASSES.parse(stored));
+    edit(classes);
+    return classes.size === 0 ? undefined : CLASSES.format(classes);
+  });
 }
 
 function findTable(who: string): ConfigTable | undefined {

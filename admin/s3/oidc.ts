@@ -5,13 +5,16 @@
  * the user (invariant A6).
  */
 import { createPublicKey, X509Certificate } from "node:crypto";
+import { equalBytes } from "../../cluster/base/bytes.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { encode } from "../../cluster/wire/codec.ts";
 import { fetchDiscovery } from "../../gateway/oidc/issuers.ts";
 import {
   type Provider,
+  providerRecord,
   readProviders,
   sealClientSecret,
   updateProviders,
@@ -53,10 +56,8 @@ export const putProvider = defineOperation({
     const { session } = context;
     const { client, keyring } = session;
     const { name, issuer } = input;
-    if (!replace && (await readProviders(client)).some((each) => each.name === name)) {
-      const hint = "To replace all of its settings, add --replace (admin API: replace).";
-      throw errorWithHint("EXISTS", `OIDC provider ${name} already exists`, hint);
-    }
+    if (!replace && (await readProviders(client)).some((each) => each.name === name))
+      throw existsError(name);
     const provider: Provider = {
       ...input,
       sealedSecret:
@@ -73,6 +74,10 @@ export const putProvider = defineOperation({
     };
     await checkProvider(provider);
     await updateProviders(client, (all) => {
+      // Check again, because of concurrent additions. An identical record is not a conflict: it
+      // may be this call's own write, whose response was lost.
+      const existing = all.find((each) => each.name === name);
+      if (!replace && existing && !isSameProvider(existing, provider)) throw existsError(name);
       const others = all.filter((each) => each.name !== name);
       const rival = others.find((each) => each.issuer === issuer);
       if (rival === undefined) return [...others, provider];
@@ -132,6 +137,15 @@ export const unbindIdentity = defineOperation({
   run: (context, { user }) => editUser(context, user, (old) => ({ ...old, oidc: undefined })),
   audit: (_, { name }) => `removed the OIDC identity of user ${name}`,
 });
+
+function existsError(name: string): OperationError {
+  const hint = "To replace all of its settings, add --replace (admin API: replace).";
+  return errorWithHint("EXISTS", `OIDC provider ${name} already exists`, hint);
+}
+
+function isSameProvider(left: Provider, right: Provider): boolean {
+  return equalBytes(encode(providerRecord, left), encode(providerRecord, right));
+}
 
 async function readProvider({ session }: OperationContext, name: string): Promise<Provider> {
   const providers = await readProviders(session.client);

@@ -20,6 +20,7 @@ import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { MemberList } from "../zookeeper/recipe/service-registry.ts";
+import { updateNode } from "../zookeeper/recipe/update-node.ts";
 import { type CentralEntry, daemonTypeOf, GLOBAL, scopesFor } from "./config-scopes.ts";
 import { configPath, PATHS } from "./paths.ts";
 import { readExistingNodes } from "./read-many.ts";
@@ -88,6 +89,26 @@ export async function setCentralConfig(
     await ensurePath(client, configPath(entry.who));
     if ((await ignoreError("NODEEXISTS", client.create(path, data))) !== undefined) return;
     await client.setData(path, data);
+  });
+}
+
+/**
+ * Replaces an entry's text atomically. Undefined stands for a missing entry, in both the argument
+ * and the result of `change`, which may run more than once. Throws CONFIG_INVALID, without writing,
+ * if the new text is invalid.
+ */
+export async function updateCentralConfig(
+  client: ZooKeeperClient,
+  tables: ConfigTables,
+  { who, name }: Pick<CentralEntry, "who" | "name">,
+  change: (text: string | undefined) => string | undefined,
+): Promise<void> {
+  await updateNode(client, childPath(configPath(who), name), async (data) => {
+    const text = change(data && decodeUtf8Lossy(data));
+    if (text === undefined) return null;
+    checkEntry(tables, { who, name, text });
+    await ensurePath(client, configPath(who));
+    return utf8(text);
   });
 }
 

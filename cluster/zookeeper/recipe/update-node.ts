@@ -12,15 +12,15 @@ export function readNode(client: ZooKeeperClient, path: string) {
 }
 
 /**
- * Stores the result of `change`, unless that is undefined. `change` runs again after a concurrent
- * or unconfirmed write.
+ * Stores the result of `change`. Undefined leaves the znode as it is, and null deletes it. `change`
+ * runs again after a concurrent or unconfirmed write.
  */
 export function updateNode(
   client: ZooKeeperClient,
   path: string,
   change: (
     data: Uint8Array | undefined,
-  ) => Uint8Array | undefined | Promise<Uint8Array | undefined>,
+  ) => Uint8Array | null | undefined | Promise<Uint8Array | null | undefined>,
 ): Promise<void> {
   return withRetries(client, async () => {
     for (;;) {
@@ -28,6 +28,10 @@ export function updateNode(
       const data = await change(node?.data);
       if (data === undefined) return;
       try {
+        if (data === null) {
+          if (node !== undefined) await client.delete(path, node.stat.version);
+          return;
+        }
         if (node === undefined) await client.create(path, data);
         else await client.setData(path, data, node.stat.version);
         return;

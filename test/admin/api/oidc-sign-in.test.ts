@@ -8,6 +8,7 @@ import { SignIns } from "../../../admin/s3/sign-ins.ts";
 import { SECRET_REGISTRY } from "../../../admin/security/secret-registry.ts";
 import { deriveRoleSecrets } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OIDC_PATH } from "../../../cluster/coordination/paths.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
@@ -127,6 +128,29 @@ test("a provider without a role mapping admits only bound users", async () => {
   await cluster.out("user", "create", "bob", "--role", "read-only");
   await cluster.out("user", "oidc", "bind", "bob", "corp", "1");
   expect(await userOf()).toMatchObject({ name: "bob", role: "read-only", groups: [] });
+});
+
+test("only one of two concurrent additions of a provider succeeds", async () => {
+  const { put } = await start();
+  await cluster.out("user", "oidc", "rm", "corp", "--yes");
+  const results = await Promise.allSettled(["a", "b"].map((clientId) => put({ clientId })));
+  const [stored] = await readProviders(cluster.client);
+  expect(stored?.clientId === "a" ? results : results.toReversed()).toMatchObject([
+    { status: "fulfilled" },
+    { status: "rejected", reason: { code: "EXISTS" } },
+  ]);
+});
+
+test("the addition of a provider succeeds although the response to its write is lost", async () => {
+  const { put } = await start();
+  await cluster.out("user", "oidc", "rm", "corp", "--yes");
+  const setData = cluster.client.setData.bind(cluster.client);
+  const spy = vi.spyOn(cluster.client, "setData").mockImplementationOnce(async (...args) => {
+    await setData(...args);
+    throw new ClusterError("CONNECTION_LOST", "the response was lost");
+  });
+  onTestFinished(() => spy.mockRestore());
+  await expect(put({ clientSecret: "hidden" })).resolves.toMatchObject({ name: "corp" });
 });
 
 test("removing a provider ends its sessions", async () => {
