@@ -7,7 +7,15 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
 import type { Topic } from "../../cluster/coordination/announcements.ts";
-import { type Fields, findProblem, json, noExtraProperties, type Schema, type Shape, type View } from "../view/json-schema.ts";
+import {
+  type Fields,
+  findProblem,
+  json,
+  noExtraProperties,
+  type Schema,
+  type Shape,
+  type View,
+} from "../view/json-schema.ts";
 import { type CallerRole, OperationContext } from "./context.ts";
 
 /** `Io` holds the arguments that are not data, such as a stream or a callback. */

@@ -5,7 +5,8 @@
 
 /** `isUnseenAccessWarning` recognizes the warnings by these texts. */
 const PREFIX = "this gives data of ";
-export const EXPOSURE_WARNING = "these settings will apply to the restored objects; review them first:";
+export const EXPOSURE_WARNING =
+  "these settings will apply to the restored objects; review them first:";
 
 export interface OwnedTarget {
   /** The bucket, volume or file system, for example `s3://photos` or `fs:home`. */

@@ -93,7 +93,7 @@ import { bootstrapCluster } from "../local/bootstrap.ts";
 import { SNAPSHOTS } from "../local/local-cluster.ts";
 import { admitHost } from "./admission.ts";
 import type { OsdDisks } from "./disk-replacement.ts";
-import { installOsd } from "./host-agent.ts";
+import { installOsd } from "./install-osd.ts";
 import { findOwnAddress, requestJoin } from "./join-client.ts";
 import {
   type Applicant,

@@ -247,7 +247,7 @@ test("A19: a new remote cannot have a grant on the backups of a disabled schedul
   }));
   onTestFinished(() => session.client.delete(BACKUP_PLAN_PATH));
   const remote = { name: "vault", url: site.endpoint, accessKey: "mia", secretKey: SECRET };
-  const create = (buckets: string, context = site.context) =>
+  const create = (buckets: string, context: OperationContext = site.context) =>
     createRemote.run(context, { ...remote, grants: [{ type: "user", name: "mia", buckets }] });
   await expect(create("back*")).rejects.toMatchObject({ code: "REJECTED" });
   const gateway = new OperationContext(session, { role: "gateway", author: "gateway.a" });
