@@ -1,6 +1,7 @@
 /** The production environment. Only the shells around daemons and commands import it. */
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
+import { performance } from "node:perf_hooks";
 import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
 import { tcpNetwork } from "../net/tcp.ts";
 import type { Machine, System } from "./machine.ts";

@@ -24,6 +24,8 @@ interface Link {
   isClosed: boolean;
 }
 
+const isUsed = ({ delivered }: Link) => delivered.length > 2;
+
 interface Relay {
   readonly links: Link[];
   /** Replaces the next chunk that a client sends on an established connection. */
@@ -142,7 +144,10 @@ describe.each([
       heartbeat: ["osd.0", "osd.1"],
     };
     await waitFor("every kind of port is in use", () =>
-      PORTS.every((port) => linksOf(port).some(({ delivered }) => delivered.length > 2)),
+      PORTS.every((port) => linksOf(port).some(isUsed)),
+    );
+    await waitFor("each OSD has received heartbeats", () =>
+      addresses.heartbeat.every((address) => relayAt(address).links.some(isUsed)),
     );
   });
   afterAll(() => cluster.close(), 60_000);
@@ -158,7 +163,6 @@ describe.each([
   });
 
   test.each(PORTS)("a connection replayed to the %s port", async (port) => {
-    const isUsed = ({ delivered }: Link) => delivered.length > 2;
     const address = addresses[port].find((each) => relayAt(each).links.some(isUsed)) ?? "";
     const { links } = relayAt(address);
     const recorded = Buffer.concat(links.find(isUsed)?.fromClient ?? []);
