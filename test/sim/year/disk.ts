@@ -10,6 +10,11 @@ import { check } from "./violation.ts";
 
 /** A full OSD stays so until it is one point below the limit. */
 const FULL_RATIO = 0.94;
+/**
+ * Room beyond the reported capacity. On a full OSD, the expiry of a snapshot can rewrite all objects of
+ * the volume at once (invariant O19). The reserve of a real disk absorbs that, but 5 % of these do not.
+ */
+const RESERVE_BYTES = 5 << 20;
 
 export class MeasuredStore {
   bytes = 0;
@@ -90,6 +95,7 @@ export class SmallDisk {
 
   /** An OSD must stop writing in time, because a failed write ends it (invariant R5). */
   #requireRoom(): void {
-    check(this.ownBytes + this.foreignBytes <= this.totalBytes, `a disk of ${this.host} overflows`);
+    const usedBytes = this.ownBytes + this.foreignBytes;
+    check(usedBytes <= this.totalBytes + RESERVE_BYTES, `a disk of ${this.host} overflows`);
   }
 }

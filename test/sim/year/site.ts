@@ -34,6 +34,7 @@ import type { SkippingTime } from "./time.ts";
 const POOLS = { "gateway.index": "s3", "gateway.data": "s3", volumes: "", filesystems: "" };
 /** Each PG is scrubbed daily, so more would only make the run longer. The autoscaler adds some. */
 const PGS_PER_POOL = 2;
+export const HISTORY_DAYS = 7;
 const MONITOR = "monitor";
 const SESSION_TIMEOUT_MS = 10_000;
 /** Long enough for the sessions of stopped daemons to expire. */
@@ -114,7 +115,7 @@ export class Site {
     });
     await controller.start();
     await this.addDisks();
-    await this.run(setSetting, { who: "global", name: "default-history", text: "7d" });
+    await this.run(setSetting, { who: "global", name: "default-history", text: `${HISTORY_DAYS}d` });
     for (const [name, application] of Object.entries(POOLS)) {
       const pool = { name, application, pgNum: PGS_PER_POOL, size: hostCount, confirm: true };
       await this.run(changeMap, { command: { type: "poolCreate", ...pool } });

@@ -22,6 +22,7 @@ import { listOversizedTables } from "./census.ts";
 import { type Client, withClient } from "./clients.ts";
 import { Drills, TOLERANCE_MS } from "./drills.ts";
 import { deleteBulk, Owner, SILENT_CHECK } from "./owner.ts";
+import { HISTORY_DAYS } from "./site.ts";
 import { check, checkNone, Violation } from "./violation.ts";
 import { BACKUP_TARGET, BULK, type Subject, type World } from "./world.ts";
 
@@ -227,7 +228,10 @@ export class Year {
     world.trace(`${osd.name} stops`);
     await osd.stop();
     await deleteBulk(world);
-    const hasExpired = async () => others.every(({ usedRatio }) => usedRatio < FREED_RATIO);
+    // If the disks are uneven, the others can be below the ratio while the history has the data.
+    const expiryDay = world.day + HISTORY_DAYS;
+    const hasExpired = async () =>
+      world.day >= expiryDay && others.every(({ usedRatio }) => usedRatio < FREED_RATIO);
     await this.#liveUntil("the deleted data expires", hasExpired);
     if (needsBackfill) await site.withContext(overrunLogs);
 
