@@ -100,7 +100,7 @@ install_openstack_release() {
     glance==33.0.0 'glance-store[swift,s3]==5.7.0' gunicorn==27.0.1
 }
 
-# Node 24 for arm64 with its libraries. Debian 12 and 13 have older versions.
+# A recent Node for arm64 with its libraries. Debian 12 and 13 have older versions.
 unpack_arm64_node() {
   local mirror
   export KELP_ARM64_ROOT=$SCRATCH/arm64

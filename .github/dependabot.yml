@@ -6,10 +6,8 @@ updates:
     groups:
       compatible:
         update-types: [minor, patch]
-    # Both must match the oldest supported Node.
+    # This must match the oldest supported Node.
     ignore:
-      - dependency-name: light-my-request
-        update-types: ["version-update:semver-major", "version-update:semver-minor"]
       - dependency-name: "@types/node"
         update-types: ["version-update:semver-major"]
   - package-ecosystem: github-actions

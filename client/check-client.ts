@@ -153,7 +153,7 @@ export class CheckClient implements Methods {
   async #waitUntilActive(pg: PgId): Promise<Defects> {
     const { clock } = this.#options;
     const timeoutMs = this.#unavailable.size === 0 ? ACTIVE_TIMEOUT_MS : OUTAGE_TIMEOUT_MS;
-    for (const deadlineMs = clock.nowMs() + timeoutMs; clock.nowMs() < deadlineMs; ) {
+    for (const deadlineMs = clock.nowMs() + timeoutMs; clock.nowMs() < deadlineMs;) {
       const status = await this.queryPg(pg, timeoutMs);
       if (status.state.split("+").includes("active")) return this.#listDefects(pg, status);
       await sleep(clock, POLL_INTERVAL_MS);

@@ -47,7 +47,6 @@ export async function readForks(
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
     const message = `invalid fork index in ${address.object}: ${error.message}`;
-    // biome-ignore lint/style/useErrorCause: the rule only looks for the cause in the second argument.
     throw new OperationError("IO", message, { cause: error });
   }
 }

@@ -81,7 +81,7 @@ export async function listPage(options: ListPageOptions): Promise<ListedPage<Lis
 
 function listNextPgs(start: number, pgNum: number, maxCount: number) {
   const pgs: { readonly seed: number; readonly end: number }[] = [];
-  for (let next = start; next < HASH_COUNT && pgs.length < maxCount; ) {
+  for (let next = start; next < HASH_COUNT && pgs.length < maxCount;) {
     const seed = stableMod(reverseBits(next), pgNum);
     next = hashRangeOf(seed, pgNum).end;
     pgs.push({ seed, end: next });

@@ -232,7 +232,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     { from, until }: { readonly from: Uint8Array; readonly until: Uint8Array },
     query = (step: ObjectStep) => this.#query(step),
   ): AsyncGenerator<OmapEntry> {
-    for (let next = from; ; ) {
+    for (let next = from; ;) {
       const page = await query({ type: "getRange", from: next, until, limit: LIST_PAGE_SIZE });
       for (const entry of page.entries) {
         yield entry;

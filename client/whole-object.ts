@@ -67,7 +67,7 @@ export async function readObject(
   if (stat?.type !== "stat") throw invalidResponse("missing stat result");
   const { size, version } = stat;
   let { data } = first;
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     await onChunk({ data, offset, size });
     offset += data.byteLength;
     if (offset >= size) return first;

@@ -8,13 +8,7 @@ permissions:
   contents: read
 jobs:
   ci:
-    strategy:
-      fail-fast: false
-      matrix:
-        node: ["20", "22", pinned]
     uses: ./.github/workflows/run.yml
-    with:
-      node: ${{ matrix.node }}
   arm64:
     uses: ./.github/workflows/run.yml
     with: { runner: ubuntu-24.04-arm }

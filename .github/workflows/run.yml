@@ -4,7 +4,6 @@ on:
   workflow_call:
     inputs:
       arguments: { type: string, default: "" }
-      node: { type: string, default: pinned }
       runner: { type: string, default: ubuntu-24.04 }
 permissions:
   contents: read
@@ -21,9 +20,7 @@ jobs:
       - uses: actions/checkout@v6
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: actions/setup-node@v6
-        with:
-          node-version: ${{ inputs.node != 'pinned' && inputs.node || '' }}
-          node-version-file: deploy/package/node-version
+        with: { node-version-file: deploy/package/node-version }
       - uses: mamba-org/setup-micromamba@v2
         if: inputs.arguments != ''
         with: { init-shell: none }

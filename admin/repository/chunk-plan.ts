@@ -63,8 +63,7 @@ export interface PageFacts {
 }
 
 export type ChunkPlan =
-  | { readonly type: "keep"; readonly entry: IndexEntry }
-  | { readonly type: "read" };
+  { readonly type: "keep"; readonly entry: IndexEntry } | { readonly type: "read" };
 
 export type ObjectPlan = {
   readonly holder: Holder;

@@ -312,7 +312,7 @@ function createBacklogProgress({ caller: { progress } }: OperationContext) {
 
 async function* iteratePending(context: OperationContext, name: string) {
   const { bucket } = await openManagedBucket(context, name);
-  for (let from: IndexPosition | undefined = positionOfPrefix(""); from !== undefined; ) {
+  for (let from: IndexPosition | undefined = positionOfPrefix(""); from !== undefined;) {
     const { items, end, to } = await listPending(bucket, { from, limit: MAX_PAGE_ITEMS });
     yield* items;
     // `end` resumes within the current index shard, and `to` is the start of the next shard.

@@ -89,7 +89,7 @@ export interface ExportFile extends ExportHeader {
 /** Reads the whole file. Throws OperationError if it is truncated, corrupt or not an export. */
 export async function verifyExport(source: ExportSource): Promise<ExportFile> {
   const batches = decodeExport(source);
-  for (let znodeCount = 0; ; ) {
+  for (let znodeCount = 0; ;) {
     const next = await batches.next();
     if (next.done) return { ...next.value, znodeCount, batches: () => decodeExport(source) };
     znodeCount += next.value.length;

@@ -134,7 +134,7 @@ async function listTarget({ client, to, isSystemPath }: SubtreeOptions): Promise
     return (listing?.children ?? []).map((name) => childPath(path, name));
   };
   const paths = [to];
-  for (let done = 0; done < paths.length; ) {
+  for (let done = 0; done < paths.length;) {
     const batch = paths.slice(done, done + MAX_BATCH_ZNODES);
     const children = await retry(client, () => settleAll(batch.map(listChildren)));
     for (const child of children.flat()) if (!isSystemPath(child)) paths.push(child);

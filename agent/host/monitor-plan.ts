@@ -49,10 +49,7 @@ export type MonitorAction =
     };
 
 export type AdoptionStep =
-  | "removeController"
-  | "deleteMonitorStore"
-  | "stopMonitor"
-  | "saveEnsemble";
+  "removeController" | "deleteMonitorStore" | "stopMonitor" | "saveEnsemble";
 
 /** Racks only rank the candidates, so the cluster map is needed only if a monitor must join. */
 export function needsRacks(view: ClusterView): boolean {

@@ -231,7 +231,7 @@ export class Supervisor {
  */
 const V8_THREADS = Math.min(4, Math.ceil(availableParallelism() / 4));
 /**
- * Limits a monitor's young generation to 32 MiB, as in Node 20. Under sustained load, Node 24 grows
+ * Limits a monitor's young generation to 32 MiB. Under sustained load, V8 would grow
  * it towards 128 MiB, which is more than the rest of the monitor's memory.
  */
 const MONITOR_V8_FLAGS = "--max-semi-space-size=16";

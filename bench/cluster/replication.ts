@@ -291,7 +291,7 @@ async function cloneObject({ source, progress }: Setup, name: string, key: strin
     ...assertDefined(stored, key),
     ...shardSettingsOf(bucket),
   };
-  for (let done = 0, last = key; done < count; ) {
+  for (let done = 0, last = key; done < count;) {
     progress(`queuing ${done} of ${count} versions`);
     const { object } = await index.locate(positionOfKey(`${key}/~`));
     const steps = Array.from({ length: Math.min(MAX_OPERATION_STEPS, count - done) }, () => {

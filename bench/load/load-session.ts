@@ -89,7 +89,7 @@ export class LoadSession {
         reason = error;
       });
       socket.on("connect", () => socket.write(this.#handshake()));
-      socket.on("data", (chunk) => {
+      socket.on("data", (chunk: Buffer) => {
         const wasUp = this.#isUp;
         this.#read(chunk);
         if (!wasUp && this.#isUp) {

@@ -9,8 +9,7 @@ import { type SteadyOptions, steadyLoad } from "./steady-load.ts";
 import { type WatchOptions, watchLoad } from "./watch-load.ts";
 
 export type LoadRequest =
-  | ({ readonly load: "steady" } & SteadyOptions)
-  | ({ readonly load: "watch" } & WatchOptions);
+  ({ readonly load: "steady" } & SteadyOptions) | ({ readonly load: "watch" } & WatchOptions);
 
 const request: LoadRequest = JSON.parse(process.argv[2] ?? "null");
 const result = await (request.load === "steady" ? steadyLoad(request) : watchLoad(request));

@@ -110,7 +110,7 @@ export class LoadGenerator {
   /** Deletes the generator's objects and its bucket, even if the signal has been aborted. */
   async deleteBucket(): Promise<void> {
     // A listing also finds the objects of requests that failed after they took effect.
-    for (let deletedCount = 0; deletedCount < this.#putCount; ) {
+    for (let deletedCount = 0; deletedCount < this.#putCount;) {
       const listing = await this.#sendToBucket("GET", "?list-type=2");
       const { text = "" } = expectStatus(listing, 200, "ListObjectsV2");
       const keys = text.match(/(?<=<Key>)\d+\/[0-9a-f]{8}(?=<)/g) ?? [];

@@ -149,7 +149,7 @@ function setResidual(header: Buffer, expected: number, actual: number): void {
 /** Removes the first `length` bytes from `chunks`, and returns them. */
 function takeBytes(chunks: Uint8Array[], length: number): Uint8Array[] {
   const taken: Uint8Array[] = [];
-  for (let rest = length; rest > 0; ) {
+  for (let rest = length; rest > 0;) {
     const chunk = chunks.shift() as Uint8Array;
     if (chunk.length > rest) chunks.unshift(chunk.subarray(rest));
     taken.push(chunk.length > rest ? chunk.subarray(0, rest) : chunk);

@@ -85,7 +85,7 @@ export class Exports {
 
   /** Yields the names of the client's volumes and snapshots, in pages. */
   async *list(client: Client, signal: AbortSignal): AsyncGenerator<readonly string[]> {
-    for (let after: string | undefined = ""; after !== undefined; ) {
+    for (let after: string | undefined = ""; after !== undefined;) {
       await this.#listing.acquire();
       const page: { names: string[]; last?: string } = await this.#listPage(client, after, signal);
       after = page.last;
@@ -241,7 +241,6 @@ function parseExportName(name: string): VolumeSpec {
   } catch (cause) {
     if (!isOperationError(cause)) throw cause;
     const message = "the export name must be VOLUME or VOLUME@SNAPSHOT";
-    // biome-ignore lint/style/useErrorCause: the rule only looks for the cause in the second argument.
     throw new OperationError("NOT_FOUND", message, { cause });
   }
 }

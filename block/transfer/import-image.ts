@@ -64,7 +64,7 @@ async function* readSteps(
   head: Uint8Array,
   { position, objectSize }: ImportRun,
 ): AsyncGenerator<ImportStep> {
-  for (let start = position; ; ) {
+  for (let start = position; ;) {
     const chunk =
       start === 0
         ? Buffer.concat([head, await input.read(head.byteLength, objectSize - head.byteLength)])

@@ -46,7 +46,7 @@ export class Catalog extends RecordCatalog<VolumeRecord> {
   /** Returns the volume followed by its ancestors, up to the first that is missing. */
   async readChain(volume: VolumeRecord): Promise<VolumeRecord[]> {
     const chain: VolumeRecord[] = [];
-    for (let next: VolumeRecord | undefined = volume; next && chain.length < MAX_LINEAGE; ) {
+    for (let next: VolumeRecord | undefined = volume; next && chain.length < MAX_LINEAGE;) {
       chain.push(next);
       next = next.parent && (await this.find(next.parent));
     }

@@ -88,7 +88,7 @@ export async function expireAttachments(
     ids.has(id) && renewals === probes.get(id);
   if (isUrgent) wakeups.send(ref.name);
   // Only the sleeps between successful polls count, as in the eviction of a lock holder (invariant R6).
-  for (let silentMs = 0; silentMs < EXPIRY_MS; ) {
+  for (let silentMs = 0; silentMs < EXPIRY_MS;) {
     const silent = volume.attachments.find(isSilent);
     if (silent === undefined) return;
     const delayMs = isUrgent ? Math.min(silentMs + MIN_POLL_MS, MAX_POLL_MS) : MAX_POLL_MS;

@@ -180,7 +180,7 @@ async function* flatten(
     forEachConcurrently(indexes, new Semaphore(COPY_CONCURRENCY), (index) =>
       writer.reader.locks.run(index, () => copy(index)),
     );
-  for (let start = from; start < objectSpan; ) {
+  for (let start = from; start < objectSpan;) {
     const end = Math.min(objectSpan, (pageOf(start) + 1) * PAGE_OBJECTS);
     const page = await source.resolver.page(pageOf(start));
     const batch: number[] = [];

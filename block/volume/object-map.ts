@@ -137,7 +137,7 @@ export class ObjectMap {
   async readPage(number: number): Promise<MapPage> {
     const versions = new Map<number, Version[]>();
     const intents: ObjectId[] = [];
-    for (let from = EMPTY_BYTES; ; ) {
+    for (let from = EMPTY_BYTES; ;) {
       const range = { from, until: WRITER_RECORD_KEY, limit: MAX_OMAP_ENTRIES };
       const { entries, isComplete } = await this.query(number, { type: "getRange", ...range });
       for (const entry of entries) {

@@ -109,7 +109,7 @@ export class VolumeReader {
    * stored. A missing object is an error only if the map still refers to it after a reload.
    */
   async readLocked(range: ObjectRange): Promise<Uint8Array> {
-    for (let missing: string | undefined; ; ) {
+    for (let missing: string | undefined; ;) {
       const page = await this.resolver.page(pageOf(range.index));
       const address = page.addressOf(range.index);
       if (address !== undefined && formatFork(address) === missing)

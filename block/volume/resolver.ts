@@ -201,7 +201,7 @@ export async function readLineage(
   const { client, catalog } = context;
   const lineage: Lineage[number][] = [];
   let child: ViewRef | undefined;
-  for (let ref: ViewRef | undefined = top; ref !== undefined; ) {
+  for (let ref: ViewRef | undefined = top; ref !== undefined;) {
     const volume: VolumeRecord | undefined = await catalog.find(ref);
     const view = volume && findView(volume, ref);
     if (volume === undefined || view === undefined) {

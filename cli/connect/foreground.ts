@@ -7,7 +7,6 @@ import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/address.ts";
 import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
-import { deferIdleOptimization } from "../../cluster/runtime/gc-tuning.ts";
 import type { Machine } from "../../cluster/runtime/machine.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -59,7 +58,6 @@ export async function runInForeground(
   { name, label, level }: { name: string; label: string; level: LogLevel },
   start: (foreground: Foreground, announce: (readyLine: string) => void) => Promise<void>,
 ): Promise<void> {
-  deferIdleOptimization();
   const log = createLog({ name, level });
   protectTlsClients();
   const shutdown = new Shutdown(log);

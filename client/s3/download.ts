@@ -154,7 +154,7 @@ function multipartVerifier(etag: string, partSizes: readonly number[]): Verifier
 /** Returns too few sizes if the server does not disclose them or the object has been replaced. */
 async function readPartSizes(client: S3Client, object: S3Url, etag: string): Promise<number[]> {
   const sizes: number[] = [];
-  for (let marker = 0; ; ) {
+  for (let marker = 0; ;) {
     const headers = {
       "x-amz-object-attributes": "ETag,ObjectParts",
       "x-amz-part-number-marker": String(marker),

@@ -7,7 +7,7 @@
  * The X.509 library is slow to load, so other modules import this one on demand.
  */
 import "reflect-metadata";
-import { generateKeyPairSync, type KeyObject, webcrypto, X509Certificate } from "node:crypto";
+import { generateKeyPairSync, type KeyObject, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
 import * as x509 from "@peculiar/x509";
@@ -45,7 +45,7 @@ export function generateKeyPair(): { publicKey: KeyObject; privateKey: KeyObject
 export async function openAuthority(clusterKey: Uint8Array): Promise<Authority> {
   const { publicKey: authorityKey, privateKey } = deriveAuthorityKeys(clusterKey);
   const encoded = privateKey.export({ type: "pkcs8", format: "der" });
-  const signingKey = await webcrypto.subtle.importKey("pkcs8", encoded, ALGORITHM, false, ["sign"]);
+  const signingKey = await crypto.subtle.importKey("pkcs8", encoded, ALGORITHM, false, ["sign"]);
   const issuer = `O=Kelp, CN=Kelp cluster CA ${keyIdOf(authorityKey)}`;
   const sign = async (
     publicKey: KeyObject,

@@ -18,7 +18,7 @@ export function childrenOf(element: Element | undefined): Element[] {
 
 export function splitElements(bytes: Buffer): Element[] {
   const elements: Element[] = [];
-  for (let rest = bytes; rest.length > 0; ) {
+  for (let rest = bytes; rest.length > 0;) {
     const [tag = 0, first = 0] = rest;
     const lengthBytes = first < 0x80 ? 0 : first - 0x80;
     const start = 2 + lengthBytes;

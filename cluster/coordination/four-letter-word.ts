@@ -7,8 +7,7 @@ import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 const MAX_RESPONSE_SIZE = 64 << 10;
 
 export type FourLetterResponse =
-  | { readonly text: string; readonly closeReason?: string }
-  | { readonly problem: string };
+  { readonly text: string; readonly closeReason?: string } | { readonly problem: string };
 
 export interface FourLetterOptions {
   readonly network: StreamNetwork;

@@ -133,7 +133,7 @@ export class GuardedStore implements KvStore {
       this.#guards.getRange({ limit: limit + pending.countDeletes(range), ...range }),
     ]);
     const found: KeyValue[] = [];
-    for (let [recordAt, guardAt] = [0, 0]; found.length < limit; ) {
+    for (let [recordAt, guardAt] = [0, 0]; found.length < limit;) {
       const pair = takeFirst(records[recordAt], guards[guardAt], options);
       if (pair === undefined) break;
       if (pair.value !== undefined) recordAt += 1;
@@ -196,7 +196,7 @@ async function rewriteGuards(
   guards: KvStore,
   toWrites: (entry: KeyValue) => Write[],
 ): Promise<void> {
-  for (let gt: Value = REDO_KEY; gt !== undefined; ) {
+  for (let gt: Value = REDO_KEY; gt !== undefined;) {
     const page: KeyValue[] = await source.getRange({ gt, limit: RECORDS_PER_BUILD_BATCH });
     const writes = page.flatMap(toWrites);
     if (writes.length > 0) await guards.batch(writes, DURABLE);
@@ -214,7 +214,7 @@ async function* mergeScans(
   try {
     let [nextRecord, nextGuard] = await Promise.all([records.next(), guards.next()]);
     let previous: Value;
-    for (let count = 0; count < limit; ) {
+    for (let count = 0; count < limit;) {
       const pair = takeFirst(nextRecord.value, nextGuard.value, options);
       if (pair === undefined) return;
       if (pair.value !== undefined) nextRecord = await records.next();

@@ -67,7 +67,7 @@ export function correctBlock(table: Buffer, { offset, size }: BlockHandle): Uint
 
 /** Finds the data blocks without an index, by parsing them up to the first bad one. */
 function* findDataBlocks(table: Uint8Array): Generator<BlockHandle> {
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     let [count, entryBytes] = [0, 0];
     for (const { end } of readEntries(table.subarray(offset)))
       [count, entryBytes] = [count + 1, end];

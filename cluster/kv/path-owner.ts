@@ -35,7 +35,7 @@ export function findOwner(target: string, linksLeft = MAX_LINKS): PathOwner | un
   if (linksLeft < 0) throw configError(`${target} has too many levels of symbolic links`);
   const path = resolve(target);
   const names = path.split("/").slice(1);
-  for (let prefix = "/"; names.length > 0; ) {
+  for (let prefix = "/"; names.length > 0;) {
     prefix = join(prefix, names.shift() ?? "");
     const stats = lstatSync(prefix, { throwIfNoEntry: false });
     if (stats === undefined) break;

@@ -103,7 +103,7 @@ export class Channel {
       this.#socket.allowHalfOpen = false;
       acceptTls(this.#socket, identity, (secure) => {
         this.#socket = secure;
-        this.#watch(secure.on("data", (chunk) => this.#consume(chunk)));
+        this.#watch(secure.on("data", (chunk: Buffer) => this.#consume(chunk)));
         onSecure(secure);
       });
     });

@@ -1,5 +1,5 @@
 /** Reads from sockets without allocating a buffer for each read. */
-import { type OnReadOpts, Socket } from "node:net";
+import { type OnReadOpts, Socket, type SocketConstructorOpts } from "node:net";
 import { uninitializedBytes } from "../wire/writer.ts";
 import type { StreamHandler } from "./stream.ts";
 
@@ -43,8 +43,8 @@ function copyOf(bytes: Uint8Array): Uint8Array {
  * this moves the connection's handle to a new socket, as Node's child_process module does.
  */
 export function attachReader(accepted: Socket, reader: OnReadOpts): Socket {
-  const internals = accepted as Socket & { _handle: unknown };
-  const options = { handle: internals._handle, onread: reader, allowHalfOpen: false };
+  const internals = accepted as Socket & { _handle: SocketConstructorOpts["handle"] | null };
+  const options = { handle: internals._handle ?? undefined, onread: reader, allowHalfOpen: false };
   internals._handle = null;
   accepted.destroy();
   return new Socket(options).pause();

@@ -13,8 +13,6 @@ const MAX_GROWING_PERCENT = 400;
 const MAX_OVERSHOOT = 1.25;
 /** The most that live buffers may add to the heap limit, as a multiple of the heap target. */
 const MAX_BUFFER_GROWTH = 1.5;
-const LOAD_SAMPLE_MS = 2_000;
-const BUSY_UTILIZATION = 0.05;
 
 export interface HeapTarget {
   /** Heap size at which to collect. */
@@ -50,18 +48,6 @@ export function tuneGarbageCollector(target = DEFAULT_HEAP_TARGET): void {
   collect();
 }
 
-/**
- * Node 20 has no mid-tier compiler, and would spend a quarter of an idle daemon's CPU time on
- * optimizing its heartbeats. This raises V8's threshold from 3 to 30 unless the daemon is busy.
- */
-export function deferIdleOptimization(since = performance.eventLoopUtilization()): void {
-  if (!process.version.startsWith("v20.")) return;
-  const { active } = performance.eventLoopUtilization(since);
-  const isBusy = active > BUSY_UTILIZATION * LOAD_SAMPLE_MS;
-  setFlagsFromString(`--ticks-before-optimization=${isBusy ? 3 : 30}`);
-  setTimeout(deferIdleOptimization, LOAD_SAMPLE_MS, performance.eventLoopUtilization()).unref();
-}
-
 class GcTuner {
   readonly #target: HeapTarget;
   #percent = MAX_GROWING_PERCENT;
@@ -77,8 +63,7 @@ class GcTuner {
    */
   adapt(): void {
     const { used_heap_size: usedBytes, external_memory: bufferBytes } = getHeapStatistics();
-    const flag = chooseBufferFlag((bufferBytes * this.#percent) / 100, this.#target);
-    if (flag !== undefined) setFlagsFromString(flag);
+    setFlagsFromString(chooseBufferFlag((bufferBytes * this.#percent) / 100, this.#target));
     const percent = growingPercent(usedBytes, this.#target);
     const isExcessive = overshootsTarget(this.#percent, percent);
     this.#setPercent(percent);
@@ -93,11 +78,10 @@ class GcTuner {
 
 /**
  * V8 starts a full collection whenever buffers have grown by 64 MiB, which takes a third of an OSD's
- * CPU time during large writes. Node 24 can count them towards the heap limit instead. The percentage
+ * CPU time during large writes. It can count them towards the heap limit instead. The percentage
  * then also applies to live buffers, so a daemon that holds many of them returns to V8's rule.
  */
-export function chooseBufferFlag(growthBytes: number, target: HeapTarget, node = process.version) {
-  if (!node.startsWith("v24.")) return undefined;
+export function chooseBufferFlag(growthBytes: number, target: HeapTarget): string {
   const prefix = growthBytes <= MAX_BUFFER_GROWTH * target.heapBytes ? "" : "no-";
   return `--${prefix}external-memory-accounted-in-global-limit`;
 }

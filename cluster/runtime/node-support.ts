@@ -1,4 +1,7 @@
-/** The last day of security updates for each major version, from Node's release schedule. */
+/**
+ * The last day of security updates for each major version, from Node's release schedule. Hosts with
+ * an earlier release of Kelp can still report the older versions.
+ */
 const END_OF_LIFE: Readonly<Record<number, string>> = {
   20: "2026-04-30",
   21: "2024-06-01",

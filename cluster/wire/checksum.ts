@@ -126,7 +126,7 @@ function splitIntoBlocks(chunks: readonly Uint8Array[]): Uint8Array[][] {
   const blocks: Uint8Array[][] = [];
   let remaining = 0;
   for (const chunk of chunks) {
-    for (let from = 0; from < chunk.byteLength; ) {
+    for (let from = 0; from < chunk.byteLength;) {
       if (remaining === 0) {
         blocks.push([]);
         remaining = CHECKSUM_BLOCK_SIZE;

@@ -63,11 +63,6 @@ export interface CommandContext {
 }
 
 export type Json =
-  | string
-  | number
-  | boolean
-  | null
-  | readonly Json[]
-  | { readonly [key: string]: Json };
+  string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
 
 export type CommandResult = (Edit & { readonly reply?: Json }) | Rejection;

@@ -119,7 +119,7 @@ function* unpack<T>(
   numbers: Float64Array,
   valueFrom: (numbers: number[]) => T,
 ): Generator<readonly [PgId, T]> {
-  for (let at = 0; at < numbers.length; ) {
+  for (let at = 0; at < numbers.length;) {
     const [pool = 0, seed = 0, count = 0] = numbers.subarray(at, at + 3);
     yield [{ pool: poolId(pool), seed }, valueFrom([...numbers.subarray(at + 3, at + 3 + count)])];
     at += 3 + count;

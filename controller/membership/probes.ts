@@ -67,9 +67,7 @@ export function recordProbeResult(probes: Probes, osd: OsdId, result: ProbeResul
 }
 
 export type ProbeStatus =
-  | { readonly type: "refused" }
-  | { readonly type: "timeout"; readonly forMs: number }
-  | undefined;
+  { readonly type: "refused" } | { readonly type: "timeout"; readonly forMs: number } | undefined;
 
 export function probeStatusOf(probes: Probes, osd: OsdId, nowMs: number): ProbeStatus {
   const probe = probes.get(osd);

@@ -18,8 +18,7 @@ export type CrushErrorCode = keyof typeof CRUSH_ERRORS;
 
 /** Lines and columns count from 1, offsets from 0. */
 export type CrushErrorLocation =
-  | { readonly line: number; readonly column: number }
-  | { readonly offset: number };
+  { readonly line: number; readonly column: number } | { readonly offset: number };
 
 export class CrushError extends Error {
   override readonly name = "CrushError";

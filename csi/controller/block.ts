@@ -151,7 +151,7 @@ async function* scanSnapshots(api: AdminClient, request: Request<"ListSnapshots"
     if (volume !== undefined) yield toSnapshot(volume);
     return;
   }
-  for (let after: string | undefined = request.startingToken; after !== undefined; ) {
+  for (let after: string | undefined = request.startingToken; after !== undefined;) {
     const page: VolumePage = await api.request("GET /volumes", { prefix: SNAPSHOT_PREFIX, after });
     for (const volume of page.volumes)
       if (isSnapshotId(volume.name) && volume.state !== "removing") yield toSnapshot(volume);

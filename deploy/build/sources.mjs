@@ -1,4 +1,4 @@
-/** The checkout's source files. The build is plain JavaScript, because Node 20 runs no TypeScript. */
+/** The checkout's source files. */
 import { mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 

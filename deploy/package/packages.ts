@@ -128,7 +128,7 @@ Maintainer: Kelp maintainers
 Section: admin
 Priority: optional
 Installed-Size: ${Number.parseInt(run("du", "-sk", release), 10)}
-Depends: libc6 (>= 2.28), libstdc++6, passwd
+Depends: libatomic1, libc6 (>= 2.28), libstdc++6, passwd
 Recommends: cryptsetup-bin (>= 2:2.4), e2fsprogs, iproute2, keepalived, smartmontools, udev
 Suggests: multipath-tools, open-iscsi
 Description: distributed object, block and file storage

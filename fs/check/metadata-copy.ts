@@ -209,7 +209,7 @@ export class MetadataCopy {
     shard: number,
     onPage: (itemCount: number) => unknown,
   ): Promise<Fault | undefined> {
-    for (let from: Uint8Array = EMPTY_BYTES; ; ) {
+    for (let from: Uint8Array = EMPTY_BYTES; ;) {
       const page = await this.#load(shard, { from });
       if (typeof page === "string") return page;
       for (const kind of new Set(page.items.map(({ table }) => kindOf(table)))) {

@@ -84,7 +84,7 @@ export abstract class FileReader {
     target: SeekTarget,
   ): Promise<SeekResult | undefined> {
     return this.track(async () => {
-      for (let from = start; ; ) {
+      for (let from = start; ;) {
         const { size, offset, isFinal } = await this.#store.transact((transaction) => {
           const inode = requireInode(transaction, ino);
           const { size } = inode;

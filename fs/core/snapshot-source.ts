@@ -55,7 +55,7 @@ export async function* scanTable<Item extends object>(
   from = 0,
   until = END_KEY,
 ): AsyncGenerator<[key: number, item: Item]> {
-  for (let next = from; next < until; ) {
+  for (let next = from; next < until;) {
     const page = await source.readPage(table, next, until);
     for (const [position, key] of page.keys.entries()) yield [key, page.items[position] as Item];
     next = page.until;

@@ -12,7 +12,7 @@
  * A block cipher is a secure MAC for messages of one block, and needs no new context for each call.
  * The fields of version 3 exceed a block, so its MAC is an HMAC under another key.
  */
-import { type Cipher, createCipheriv, createHmac, hash } from "node:crypto";
+import { type Cipheriv, createCipheriv, createHmac, hash } from "node:crypto";
 import { assert } from "../../cluster/base/assert.ts";
 import { readU53BE, transientBytes, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { Export } from "./exports.ts";
@@ -50,7 +50,7 @@ export class HandleSigner {
   readonly fsid: number;
   readonly minHandleSize: number;
   readonly #id: Uint8Array;
-  readonly #cipher: Cipher;
+  readonly #cipher: Cipheriv;
   readonly #hmacKey: Uint8Array;
   readonly #block = Buffer.alloc(16);
   /** The signed parts of recent handles, by the low bits of the inode number. */

@@ -70,8 +70,7 @@ const status = enumeration({
 export type ErrorStatus = Exclude<TypeOf<typeof status>, "OK">;
 export type Failure = { readonly status: ErrorStatus };
 type Result<S extends Fields, F extends Fields> =
-  | ({ readonly status: "OK" } & RecordOf<S>)
-  | (Failure & RecordOf<F>);
+  ({ readonly status: "OK" } & RecordOf<S>) | (Failure & RecordOf<F>);
 
 /** A status, followed by one set of fields if it is OK and by another if it is not. */
 function result<S extends Fields, F extends Fields>(success: S, failure: F): Codec<Result<S, F>> {

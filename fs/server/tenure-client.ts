@@ -67,7 +67,6 @@ export class TenureClient implements ObjectClient {
       throw new ClusterError("FENCED", result.failure.detail);
     } catch (error) {
       if (this.#sessions.has(session)) return this.#rethrow(error);
-      // biome-ignore lint/style/useErrorCause: ClusterError takes the cause as its third argument.
       throw new ClusterError("TIMEOUT", "the request's client was replaced", { cause: error });
     } finally {
       session.pendingCount -= 1;
@@ -89,7 +88,7 @@ export class TenureClient implements ObjectClient {
     this.#nextReplacementAtMs = clock.nowMs() + MIN_REPLACEMENT_INTERVAL_MS;
     const [old, next] = [this.#current, this.#openSession()];
     await this.#retry(() => recordClients([old.name, next.name], this.#epoch));
-    for (let reached: Epoch | undefined; reached !== this.#epoch; ) {
+    for (let reached: Epoch | undefined; reached !== this.#epoch;) {
       reached = this.#epoch;
       await this.#retry(() => next.client.waitForEpoch(this.#epoch).catch(this.#rethrow));
     }

@@ -109,7 +109,7 @@ async function resolveChange({ path, oldPath, ...rest }: InodeChange, find: Path
 
 async function followHints(view: SnapshotView, start: number): Promise<ByteString | undefined> {
   let path = "";
-  for (let ino = start; ino !== ROOT_INO; ) {
+  for (let ino = start; ino !== ROOT_INO;) {
     const hint = (await readInode(view, ino))?.lastEntry;
     if (hint === undefined) return undefined;
     const table = entryTable(hint.directory);

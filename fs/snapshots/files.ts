@@ -54,7 +54,7 @@ export async function walkPath(files: FileReader, path: ByteString) {
 }
 
 export async function* listDirectory(files: FileReader, ino: number, withInodes = false) {
-  for (let cookie = FIRST_COOKIE - 1, isEnd = false; !isEnd; ) {
+  for (let cookie = FIRST_COOKIE - 1, isEnd = false; !isEnd;) {
     const page = await files.list(SUPERUSER, ino, { cookie, limit: PAGE_SIZE, withInodes });
     yield* page.entries;
     cookie = page.entries.at(-1)?.cookie ?? cookie;

@@ -196,7 +196,7 @@ async function* readEntries(
   keys = { from: 0, until: END_KEY },
 ) {
   const until = encodeKey(prefix, keys.until);
-  for (let next = keys.from; ; ) {
+  for (let next = keys.from; ;) {
     const range = { from: encodeKey(prefix, next), until, limit: READ_PAGE_SIZE };
     const page = await readRange(client, journalAddress(layout), range);
     if (page === undefined && layout.isInitialized) throw journalDamage("is missing");

@@ -18,7 +18,7 @@ export class PageLoader {
 
   async loadAndPin({ table, key, pageStart }: CacheMiss): Promise<Page> {
     // The start only advances, in case the pages before the key are evicted as they arrive.
-    for (let from = pageStart; ; ) {
+    for (let from = pageStart; ;) {
       const page = this.#pages.find(table, key);
       if (page !== undefined) {
         page.pinCount += 1;

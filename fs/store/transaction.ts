@@ -64,7 +64,7 @@ export class MetadataTransaction {
     { from = 0, until = END_KEY, limit, alignment = 1 }: ScanOptions,
   ): { key: number; item: Item }[] {
     const found: { key: number; item: Item }[] = [];
-    for (let next = from; next < until && found.length < limit; ) {
+    for (let next = from; next < until && found.length < limit;) {
       const { keys, items, until: pageEnd } = this.#readPage(table, next, alignment);
       for (let position = findKeyPosition(keys, next); position < keys.length; position++) {
         const key = keys[position] as number;

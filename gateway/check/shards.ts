@@ -178,7 +178,7 @@ export async function mergeUnlinkedShards(
     for (const isCurrent of [true, false])
       await mergeVersions(scan, index, { object, header }, isCurrent);
     // Two undo logs of one key cannot be combined (invariant H12).
-    for (let from = header.history && header.from; from !== undefined; ) {
+    for (let from = header.history && header.from; from !== undefined;) {
       const range = { bucket, from, until: header.to };
       ({ end: from } = await index.callAt(indexClass.restartHistory, from, range));
     }

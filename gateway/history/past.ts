@@ -58,7 +58,7 @@ export function rangeOfPath(path: string): KeyRange {
 /** Yields the retained changes by key, oldest first. A page ends at the end of its shard. */
 export async function* listChangePages({ id, index }: Bucket, range: KeyRange) {
   let limit = range.pageSize ?? MAX_PAGE_ITEMS;
-  for (let from: IndexPosition | undefined = range.from; from !== undefined; ) {
+  for (let from: IndexPosition | undefined = range.from; from !== undefined;) {
     const input = { bucket: id, from, until: range.until, limit };
     const page: TypeOf<typeof indexClass.listChanges.output> = await index.callAt(
       indexClass.listChanges,
@@ -154,7 +154,7 @@ export async function* listCurrent(bucket: Bucket, range: KeyRange) {
   const isInRange = (at: IndexPosition) =>
     range.until === undefined || compareBytes(at, range.until) < 0;
   let limit = range.pageSize ?? MAX_PAGE_ITEMS;
-  for (let from: IndexPosition | undefined = range.from; from && isInRange(from); ) {
+  for (let from: IndexPosition | undefined = range.from; from && isInRange(from);) {
     const start: IndexPosition = from;
     const page = await readPage(bucket, start, limit);
     const lastKey = page.end && keyContaining(page.end);
@@ -187,7 +187,7 @@ export async function readPast(
   { key, version, from }: Pick<PastKey, "key" | "from"> & { readonly version: IndexedVersion },
 ) {
   let details: VersionDetails | undefined;
-  for (let ref: PastRef | undefined = { id: formatVersionId(version), from }; ref !== undefined; ) {
+  for (let ref: PastRef | undefined = { id: formatVersionId(version), from }; ref !== undefined;) {
     const step: TypeOf<typeof indexClass.readPast.output> = await index.callByKey(
       indexClass.readPast,
       key,

@@ -174,7 +174,7 @@ class LifecycleRun {
     const startedAtMs = gateway.clock.nowMs();
     let savedAtMs = startedAtMs;
     const seek = (from?: IndexPosition) => from && clipRanges(ranges, { from })[0]?.from;
-    for (let from = seek(saved ?? EMPTY_BYTES); from !== undefined; ) {
+    for (let from = seek(saved ?? EMPTY_BYTES); from !== undefined;) {
       const nowMs = gateway.clock.nowMs();
       if (nowMs - savedAtMs >= SAVE_INTERVAL_MS) {
         [saved, savedAtMs] = [from, nowMs];

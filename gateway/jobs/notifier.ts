@@ -145,7 +145,7 @@ class WebhookQueue {
 
   async #run(name: string, task: Task, startsAsRetry: boolean): Promise<void> {
     this.#tasks.set(name, task);
-    for (let isRetry = startsAsRetry; task.hasWork && !this.#signal.aborted; ) {
+    for (let isRetry = startsAsRetry; task.hasWork && !this.#signal.aborted;) {
       const slots = isRetry ? this.#retrySlots : this.#firstSlots;
       await slots.acquire();
       try {

@@ -46,7 +46,7 @@ export async function* scanRanges<Item>(
   method: ClassMethod<PageQuery, ShardPage<Item>>,
 ): AsyncGenerator<Item> {
   for (const { prefix, from: start, to } of ranges) {
-    for (let from: IndexPosition | undefined = start; from && isBefore(from, to); ) {
+    for (let from: IndexPosition | undefined = start; from && isBefore(from, to);) {
       const query: PageQuery = { bucket, from, prefix, delimiter: "", limit: PAGE_SIZE };
       const page: ShardPage<Item> = await index.listPage(method, query);
       yield* page.items;

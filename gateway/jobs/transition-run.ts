@@ -197,7 +197,7 @@ class BucketScan {
     const ranges = progress.isConverted ? listRuleRanges(getTransitionRules(bucket)) : undefined;
     const prefixes = ranges?.map(({ prefix }) => prefix) ?? [""];
     for await (const group of groupVersions(listVersions(bucket, prefixes, progress.cursor))) {
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         await this.#pace();
         isDone = await this.#moveGroup(group);
         const nowMs = clock.nowMs();
@@ -330,7 +330,7 @@ async function* listVersions(
   prefixes: readonly string[],
   after: ScanCursor | undefined,
 ): AsyncGenerator<ScannedVersion> {
-  for (let cursor = after, index = 0; index < prefixes.length; ) {
+  for (let cursor = after, index = 0; index < prefixes.length;) {
     const page = await collectPages(bucket, {
       from: cursor ? positionAfterVersion(cursor.key, cursor.sequence) : EMPTY_BYTES,
       prefix: prefixes[index] ?? "",

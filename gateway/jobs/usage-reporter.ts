@@ -59,7 +59,7 @@ export class UsageReporter {
   async report(objects: readonly string[], alerts: JobAlerts): Promise<void> {
     await this.#lock.acquire();
     try {
-      for (let [pending, conflicts] = [objects, 0]; pending.length > 0; ) {
+      for (let [pending, conflicts] = [objects, 0]; pending.length > 0;) {
         const remaining = await this.#tryReport(pending, alerts);
         if (remaining === undefined && ++conflicts > MAX_CONFLICTS)
           throw new ServiceError("CONFLICT", "Other gateways keep changing the usage ledger.");

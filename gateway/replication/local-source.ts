@@ -131,7 +131,7 @@ export async function* listLocalVersions(
 ): AsyncGenerator<LocalEntry[]> {
   const fetchPage = (from: IndexPosition) =>
     index.listPage(indexClass.listVersions, { bucket, from, limit, prefix: "", delimiter: "" });
-  for (let from: IndexPosition | undefined = start; from !== undefined; ) {
+  for (let from: IndexPosition | undefined = start; from !== undefined;) {
     const { items, end, to } = await fetchPage(from);
     yield items.flatMap((item) => (item.type === "version" ? toEntry(item.key, item.version) : []));
     from = end ?? to;

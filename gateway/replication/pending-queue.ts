@@ -79,10 +79,7 @@ export class PendingQueue {
     range: Pick<ShardHeader, "from" | "to">,
     signal: AbortSignal,
   ) {
-    for (
-      let from: IndexPosition | undefined = range.from;
-      from !== undefined && !signal.aborted;
-    ) {
+    for (let from: IndexPosition | undefined = range.from; from !== undefined && !signal.aborted;) {
       const query: PendingQuery = { from, until: range.to, limit: PAGE_ITEMS };
       const page = await listPending(bucket, query).catch(ignoreTimeout);
       yield* groupByKey(page?.items ?? []);

@@ -148,7 +148,7 @@ function splitIntoBlocks(chunks: readonly Uint8Array[], blockBytes: number): Uin
   const blocks = [block];
   let space = blockBytes;
   for (const chunk of chunks) {
-    for (let at = 0; at < chunk.byteLength; ) {
+    for (let at = 0; at < chunk.byteLength;) {
       if (space === 0) {
         block = [];
         blocks.push(block);

@@ -257,7 +257,7 @@ async function writeStripes(
   let storedBytes = 0;
   const writes: Promise<void>[] = [];
   intents.push({ id, writes });
-  for (let prefetched = first; ; ) {
+  for (let prefetched = first; ;) {
     const { loan, chunkSize } = await borrowChunk(ticket, layout, writes, { storedBytes, size });
     const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
     // Encryption marks the last block, so it must know whether more data follows.

@@ -311,7 +311,7 @@ export class OwnedBuckets {
     { name, id }: Pick<BucketName & BucketRecord, "name" | "id">,
     find: () => Promise<BucketRecord | undefined>,
   ): Promise<boolean> {
-    for (let pendingId = id; ; ) {
+    for (let pendingId = id; ;) {
       const entry = await this.#readEntry(owner, name);
       const bucket = await find();
       const isOwned = bucket?.owner === owner;

@@ -356,7 +356,7 @@ async function removeShard(options: CollectorOptions, { object, bucket }: ShardR
   const { client, pool } = options;
   const isSealed = (await readHeader(options, object)).state === "sealed";
   const address = { pool, object };
-  for (let isDone = isSealed; !isDone; ) {
+  for (let isDone = isSealed; !isDone;) {
     ({ isDone } = await callIndex(client, address, indexClass.abandonUploads, {
       bucket,
       limit: 10,

@@ -210,7 +210,7 @@ export class KeyStore {
   async merge({ key, value }: OmapEntry): Promise<void> {
     const backup = decode(masterKeyRecord, value);
     const ids = new Set(backup.versions.map(({ id }) => id));
-    for (let isWritten = false; !isWritten; ) {
+    for (let isWritten = false; !isWritten;) {
       const [stored] = await this.#root.getOmapValues(key);
       const old = (stored && tryDecode(masterKeyRecord, stored.value)) ?? backup;
       const restored = backup.versions.map(

@@ -167,7 +167,7 @@ export async function* listOmapEntries(
   address: ObjectAddress,
   range: OmapRange = {},
 ): AsyncGenerator<OmapEntry> {
-  for (let from = range.from ?? EMPTY_BYTES; ; ) {
+  for (let from = range.from ?? EMPTY_BYTES; ;) {
     const step = { type: "getRange", from, until: range.until, limit: PAGE_SIZE } as const;
     const [page] = (await operateIfExists(client, address, [step])) ?? [];
     if (page?.type !== "entries") return;

@@ -51,7 +51,7 @@ export async function fanOut(
     }
   };
   const visitRange = async (from: IndexPosition, until: IndexPosition): Promise<void> => {
-    for (let at = from; compareBytes(at, until) < 0; )
+    for (let at = from; compareBytes(at, until) < 0;)
       at = await visitShard(await locator.locate(at));
   };
 
@@ -60,7 +60,7 @@ export async function fanOut(
   await visitRange(await visitShard(last), LAST_POSITION);
   if (last.header.from.byteLength === 0) return;
   const slots = new Semaphore(MAX_CONCURRENT_VISITS);
-  for (let until = (await loadProgress?.()) ?? last.header.from; ; ) {
+  for (let until = (await loadProgress?.()) ?? last.header.from; ;) {
     const starts = (await locator.loadHints(positionBeforeShard(until))).map(({ from }) => from);
     if (starts.length === 0) return await visitRange(EMPTY_BYTES, until);
     await forEachConcurrently(starts.entries(), slots, ([at, from]) =>

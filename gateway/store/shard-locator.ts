@@ -132,7 +132,7 @@ export class ShardLocator {
    * exists throughout the call, and may omit a range that is merged, and so is empty, meanwhile.
    */
   async *list(): AsyncGenerator<Shard> {
-    for (let link: ShardRange | undefined = this.#first; link !== undefined; ) {
+    for (let link: ShardRange | undefined = this.#first; link !== undefined;) {
       const shard = await this.follow(link);
       if (equalBytes(shard.header.from, link.from)) yield shard;
       link = successorOfShard(shard.header);
@@ -212,7 +212,7 @@ export class ShardLocator {
 
   /** Yields the hints at or before `position` in descending order, without the first shard. */
   async *#listHints(position: IndexPosition): AsyncGenerator<ShardRange> {
-    for (let at = position; ; ) {
+    for (let at = position; ;) {
       const hints = this.directory === undefined ? [this.guess(at)] : await this.loadHints(at);
       const last = hints.at(-1);
       if (last === undefined || last === this.#first) return;
@@ -229,7 +229,7 @@ export class ShardLocator {
   ): Promise<Shard | ShardRange> {
     const unlisted: ShardRange[] = [];
     try {
-      for (let shard = start; ; ) {
+      for (let shard = start; ;) {
         const link = linkTowards(shard.header, position);
         if (link === undefined) return shard;
         // A concurrent search may be further along.

@@ -44,7 +44,7 @@ async function seal(context: MergeContext, { object, header }: Shard) {
 export async function completeMerge(context: MergeContext, sealed: Shard): Promise<void> {
   const { client, pool, bucket, locator } = context;
   const { object, header } = sealed;
-  for (let isUnlinked = false; !isUnlinked; ) {
+  for (let isUnlinked = false; !isUnlinked;) {
     const previous = await locator.locate(positionBeforeShard(header.from));
     if (previous.header.state === "sealed") await completeMerge(context, previous);
     else isUnlinked = previous.header.next !== object || (await absorb(context, previous, sealed));

@@ -124,7 +124,7 @@ async function copyChanges(
   { object, target, token }: Split,
   { from, backlog }: { readonly from: number; readonly backlog: number },
 ): Promise<number> {
-  for (let after = from, previousBacklog = Number.POSITIVE_INFINITY; ; ) {
+  for (let after = from, previousBacklog = Number.POSITIVE_INFINITY; ;) {
     const page: TypeOf<typeof indexClass.readChanged.output> = await callShard(
       object,
       indexClass.readChanged,
@@ -166,7 +166,7 @@ async function commitSplit(context: SplitContext, split: Split, lastChange: numb
 /** Deletes the entries that splits have moved to other shards. */
 export async function trimShard(context: SplitContext, object: string): Promise<void> {
   const callShard = createShardCaller(context);
-  for (let isDone = false; !isDone; ) ({ isDone } = await callShard(object, indexClass.trim, {}));
+  for (let isDone = false; !isDone;) ({ isDone } = await callShard(object, indexClass.trim, {}));
 }
 
 /**

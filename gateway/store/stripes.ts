@@ -237,7 +237,7 @@ export async function* readStripes(
   await ticket.reserve(MIN_TRANSFER_BYTES);
   try {
     for (const stripe of mapToStripes(segments, range)) {
-      for (let skipped = 0; skipped < stripe.length; ) {
+      for (let skipped = 0; skipped < stripe.length;) {
         skipped += startRead(stripe, skipped);
         yield* drainTo(reads.at(-1)?.loan === 0 ? 0 : 1);
       }
@@ -271,7 +271,7 @@ export function* mapToStripes(
   for (const segment of segments) {
     const { stripes, size } = segment;
     const until = Math.min(end, start + size) - start;
-    for (let from = Math.max(offset, start) - start; from < until; ) {
+    for (let from = Math.max(offset, start) - start; from < until;) {
       const stripe = findStripe(segment, from);
       const next = Math.min(stripe.start + stripe.bytes, until);
       yield {

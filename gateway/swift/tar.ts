@@ -92,7 +92,7 @@ function readText(bytes: Buffer): string {
 /** Each record is `<length> <name>=<value>\n`, where the length counts the whole record. */
 function parseAttributes(data: Buffer): Map<string, string> {
   const attributes = new Map<string, string>();
-  for (let start = 0; start < data.length; ) {
+  for (let start = 0; start < data.length;) {
     const [space, equals] = [data.indexOf(" ", start), data.indexOf("=", start)];
     const end = start + Number(data.toString("latin1", start, Math.max(start, space)));
     if (!(Number.isInteger(end) && space < equals && equals < end && end <= data.length)) {

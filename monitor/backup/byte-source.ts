@@ -15,7 +15,7 @@ export class ByteReader {
   /** Returns fewer than `size` bytes only at the end of the stream. */
   async read(size: number): Promise<Uint8Array> {
     const parts: Uint8Array[] = [];
-    for (let missing = size; missing > 0; ) {
+    for (let missing = size; missing > 0;) {
       if (this.#rest.byteLength === 0) {
         const next = await this.#chunks.next();
         if (next.done === true) break;

@@ -17,8 +17,7 @@ export interface SaslOptions {
 }
 
 export type SaslExchange =
-  | { readonly phase: "new" | "finished" }
-  | { readonly phase: "challenged"; readonly nonce: string };
+  { readonly phase: "new" | "finished" } | { readonly phase: "challenged"; readonly nonce: string };
 
 export const NEW_EXCHANGE: SaslExchange = { phase: "new" };
 

@@ -247,7 +247,7 @@ export class WatchIndex {
       }
     }
     if (this.#recursiveCount === 0 || isChildrenChanged) return;
-    for (let at = path; at.length > 1; ) {
+    for (let at = path; at.length > 1;) {
       const end = at.lastIndexOf("/");
       if (end < 0) return;
       at = at.slice(0, Math.max(1, end));

@@ -259,7 +259,7 @@ export class OmapDraft {
 
   async #measureRange({ from: start, until }: OmapRange): Promise<number> {
     let bytes = 0;
-    for (let from = start; ; ) {
+    for (let from = start; ;) {
       const query = { from, until, limit: PAGE_ENTRIES, maxBytes: MAX_RANGE_SIZE };
       const page = await this.#store.getRange(this.#object, query);
       const last = page.at(-1);

@@ -54,7 +54,7 @@ export class ExtentWindow {
       const base = groupOf(this.rest.first);
       this.rest.first = Math.min(base + GROUP_NUMBERS, this.rest.end);
       const rows = this.#take(base);
-      for (const input = rows && new Reader(rows.finish()); input?.remaining; ) {
+      for (const input = rows && new Reader(rows.finish()); input?.remaining;) {
         const { slot, reference } = windowRow.decode(input);
         if (!reference || !this.current.has(base + slot)) this.current.set(base + slot, reference);
       }

@@ -200,7 +200,7 @@ function createFile(path: string, { vfs, journalBytes }: JournalOptions): Promis
 }
 
 async function readFully(handle: VfsFile, into: Uint8Array, from: number): Promise<void> {
-  for (let done = 0; done < into.byteLength; ) {
+  for (let done = 0; done < into.byteLength;) {
     const remainingBytes = into.byteLength - done;
     const { bytesRead } = await handle.read(into, done, remainingBytes, from + done);
     if (bytesRead === 0) throw new ClusterError("STORE_CORRUPT", SIZE_MISMATCH);

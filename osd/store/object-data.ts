@@ -223,7 +223,7 @@ function splitWrites({ writes }: DataChange): Map<number, ChunkWrite[]> {
   const byChunk = new Map<number, ChunkWrite[]>();
   let payloadOffset = 0;
   for (const write of writes) {
-    for (let { offset } = write; offset < endOf(write); ) {
+    for (let { offset } = write; offset < endOf(write);) {
       const index = chunkIndexOf(offset);
       const length = Math.min(endOf(write), (index + 1) * EXTENT_BYTES) - offset;
       const chunkWrites = byChunk.get(index) ?? [];
@@ -261,7 +261,7 @@ function flattenStack<T extends ByteRange>(
   until: number,
 ): Region<T>[] {
   const regions: Region<T>[] = [];
-  for (let offset = from; offset < until; ) {
+  for (let offset = from; offset < until;) {
     let source: T | undefined;
     let end = until;
     for (let level = stack.length - 1; level >= 0 && source === undefined; level--) {

@@ -4,7 +4,7 @@
  * did not load or run, an empty or unreadable report, and a step that failed although no test did.
  */
 import { relative } from "node:path";
-import type { JsonTestResult, JsonTestResults } from "vitest/reporters";
+import type { JsonTestResult, JsonTestResults } from "vitest/node";
 import type { Step } from "./plan.ts";
 
 export interface Result {

@@ -1,6 +1,6 @@
 /** Reads from the replica on the client's host, with real PGs (invariant O20). */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { MAX_HEDGE_BURST } from "../../client/fragment-requests.ts";
 import { LocalReader } from "../../client/local-reader.ts";
@@ -165,7 +165,7 @@ test("a replica answers arbitrary requests with the right bytes or none, and rep
     size: mostly(DATA.length, number),
   });
   let servedBytes = 0;
-  const property = fc.asyncProperty(bodies, async (body) => {
+  const property = fc.property(bodies, async (body) => {
     const outbound = { message: { type: "readReplica", ...body } } as const;
     const sending = request(peerName(`osd.${LOCAL}`), outbound, { timeoutMs: 1_000 });
     const { message, payload } = await cluster.waitFor(sending);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { measureOperation, validateOperation } from "../../client/operation-size.ts";
@@ -139,8 +139,8 @@ describe("operation limits", () => {
     }),
   );
 
-  test("the estimated size of a step is an upper bound on its encoded size", () => {
-    fc.assert(
+  test("the estimated size of a step is an upper bound on its encoded size", async () => {
+    await fc.assert(
       fc.property(anyStep, (step) => {
         expect(measureOperation([step], undefined).stepsSize).toBeGreaterThanOrEqual(
           encode(objectStep, step).byteLength,

@@ -2,7 +2,7 @@
  * Runs the objecter against OSDs that receive maps at different times, over connections that break.
  * Every operation must complete once and take effect once, in call order for each object.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { OBJECTER_TICK_MS, Objecter } from "../../client/objecter.ts";
 import type { Operation } from "../../client/pg-queue.ts";
@@ -212,8 +212,8 @@ const anyEvent = fc.oneof(
 
 const { KELP_LONG } = process.env;
 
-test("under random faults, each operation executes and completes once, in order", () => {
-  fc.assert(
+test("under random faults, each operation executes and completes once, in order", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEvent, { maxLength: 120, size: "max" }), (events) => {
       const sim = new Simulation();
       for (const { run } of events) run(sim);

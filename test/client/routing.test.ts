@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 import { type ListCursor, type ListPageOptions, listPage } from "../../client/list-page.ts";
 import { PgRequester } from "../../client/pg-requester.ts";
@@ -165,7 +165,7 @@ describe("listPage", () => {
     const anyGrowth = fc.array(fc.constantFrom(0, 0, 0, 1, 2, 7), { size: "medium" });
     const anyLimit = fc.integer({ min: 1, max: 5 });
     await fc.assert(
-      fc.asyncProperty(anyPositions, anyGrowth, anyLimit, async (positions, growth, limit) => {
+      fc.property(anyPositions, anyGrowth, anyLimit, async (positions, growth, limit) => {
         let [pgNum, calls] = [1, 0];
         const pool = fakePool(positions, () => (pgNum += growth[calls++] ?? 0));
         const listed: number[] = [];

@@ -2,7 +2,7 @@
  * Corrupt and malicious maps, in text and binary form. Each must be rejected with a location,
  * quickly (enforced by the test timeout) and without using much memory.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng, randomBytes, randomInt } from "../../cluster/base/prng.ts";
 import { decodeBinary, encodeBinary } from "../../crush/format/binary.ts";
@@ -188,7 +188,7 @@ describe("binary maps", () => {
   });
 });
 
-test("a golden map with a few random bytes changed is rejected or usable", () => {
+test("a golden map with a few random bytes changed is rejected or usable", async () => {
   const golden = goldenBinaries().filter(({ length }) => length < 4000);
   const changes = fc.array(fc.tuple(fc.nat(4000), fc.nat(255)), { minLength: 1, maxLength: 4 });
   const property = fc.property(fc.constantFrom(...golden), changes, (original, bytes) => {
@@ -202,5 +202,5 @@ test("a golden map with a few random bytes changed is rejected or usable", () =>
       expect(error).toMatchObject({ name: "CrushError", location: { offset: expect.any(Number) } });
     }
   });
-  fc.assert(property, { numRuns: 2000 });
+  await fc.assert(property, { numRuns: 2000 });
 });

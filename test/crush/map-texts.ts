@@ -1,6 +1,6 @@
 /** Maps for tests: a small text sample, a fast-check generator and the golden files. */
 import { readdirSync, readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { CrushError, type CrushErrorCode, type CrushErrorLocation } from "../../crush/map/error.ts";
 import { sourcePath } from "../harness/kelp-script.ts";
 

@@ -136,7 +136,7 @@ function digestOf(bytes: Uint8Array): string {
 /** Returns everything that a client can see of each version, in the order of the listing. */
 async function readVersions(s3: S3, Prefix = "", statuses?: Map<unknown, unknown>) {
   const all = [];
-  for (let markers = {}; ; ) {
+  for (let markers = {}; ;) {
     const page = await s3.listObjectVersions({ Bucket, Prefix, ...markers });
     for (const { Owner: _, ...marker } of page.DeleteMarkers ?? [])
       all.push({ ...marker, digest: undefined });

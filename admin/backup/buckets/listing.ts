@@ -41,7 +41,7 @@ export async function* listVersionsAt(
 ) {
   let from = positionOfKey(firstKey);
   let live: Entry[] = [];
-  for (let next: IndexPosition | undefined = from; next !== undefined; ) {
+  for (let next: IndexPosition | undefined = from; next !== undefined;) {
     await stamps?.beforeListing(next);
     const hasAllVersions = true;
     const page = await readPage(bucket, next, MAX_PAGE_ITEMS, hasAllVersions);

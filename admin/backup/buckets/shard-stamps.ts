@@ -43,7 +43,7 @@ export class ShardStamps {
   /** Reads the stamps that are still missing. Returns undefined if the range has no version. */
   async readVersion({ from = "", until = END_KEY }: KeyRange): Promise<string | undefined> {
     const versions: string[] = [];
-    for (let at = from; at < until; ) {
+    for (let at = from; at < until;) {
       const range = await this.#readUpTo(at);
       if (range?.version === undefined || versions.length === MAX_RANGE_SHARDS) return undefined;
       versions.push(range.version);

@@ -141,7 +141,7 @@ export class SnapshotItems {
     const inodes: schema.Inode[] = [];
     const until = Math.min(from + INODES_PER_TABLE, this.#view.snapshot.nextIno);
     const table = schema.inodeTable(from);
-    for (let next = from; next < until; ) {
+    for (let next = from; next < until;) {
       const page = await ignoring(["IO"], this.#view.tables.readPage(table, next, until));
       if (page === undefined) return { inodes, isDamaged: true };
       inodes.push(...(page.items as schema.Inode[]));

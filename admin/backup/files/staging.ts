@@ -17,8 +17,7 @@ export const STAGING_SUFFIX = " (staging)";
 export const isStaging = ({ origin }: FileSystemRecord) => origin?.name.endsWith(STAGING_SUFFIX);
 
 export type LockAttempt<T> =
-  | { readonly type: "busy" }
-  | { readonly type: "done"; readonly result: T };
+  { readonly type: "busy" } | { readonly type: "done"; readonly result: T };
 
 /** The locks that each client holds or is taking. A znode names only the session, not the caller. */
 const claimedPaths = new WeakMap<ZooKeeperClient, Set<string>>();

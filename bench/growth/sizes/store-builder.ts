@@ -148,7 +148,7 @@ class StoreBuilder {
     const prefix = objectKey(series.pool, EMPTY_BYTES);
     const order = sortByPosition(series, pool);
     loader.key.set(prefix);
-    for (let start = 0; start < order.length; ) {
+    for (let start = 0; start < order.length;) {
       const seed = pgOfHash(pool, reverseBits(reversedHashOf(order[start])));
       const range = hashRangeOf(seed, pool.pgNum);
       const end = partitionPoint(order, (each) => reversedHashOf(each) < range.end);

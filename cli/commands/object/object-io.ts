@@ -67,7 +67,7 @@ async function* readChunks(
 ): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < size; at += MAX_OPERATION_BYTES) {
     const chunk = new Uint8Array(Math.min(MAX_OPERATION_BYTES, size - at));
-    for (let filled = 0; filled < chunk.byteLength; ) {
+    for (let filled = 0; filled < chunk.byteLength;) {
       const position = at + filled;
       const { bytesRead } = await withFileErrors(path, () =>
         file.read(chunk, { offset: filled, position }),

@@ -172,7 +172,7 @@ export async function writeImageFile(
     await file.truncate(image.size);
     let savedAtMs = performance.now();
     for await (const { offset, length, data = ZEROS } of image.readImage(end)) {
-      for (let done = 0; done < length; )
+      for (let done = 0; done < length;)
         done += (await file.write(data, done, length - done, offset + done)).bytesWritten;
       end = offset + length;
       if (performance.now() - savedAtMs < CHECKPOINT_MS) continue;

@@ -121,7 +121,7 @@ async function spool(chunks: AsyncIterable<Uint8Array>): Promise<FileHandle> {
 }
 
 async function* readChunks(handle: FileHandle): AsyncGenerator<Uint8Array> {
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const buffer = Buffer.allocUnsafe(READ_BYTES);
     const { bytesRead } = await handle.read({ buffer, position });
     if (bytesRead === 0) return;

@@ -17,7 +17,7 @@ const MAX_DELETE_ROUNDS = 5;
 export async function listSubtree(client: ZooKeeperClient, path: string): Promise<string[]> {
   const { children } = await client.getChildren(path);
   const paths = [path, ...children.map((name) => childPath(path, name))];
-  for (let from = 1; from < paths.length; ) {
+  for (let from = 1; from < paths.length;) {
     const window = paths.slice(from, from + MAX_REQUESTS_IN_FLIGHT);
     from += window.length;
     const listings = await Promise.all(

@@ -57,7 +57,7 @@ export async function parseXmlInSlices(
 }
 
 function parseAtOnce(text: string | Uint8Array): XmlElement {
-  for (const slices = parseSlices(text); ; ) {
+  for (const slices = parseSlices(text); ;) {
     const { done, value } = slices.next();
     if (done) return value;
   }

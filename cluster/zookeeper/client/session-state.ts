@@ -21,12 +21,7 @@ import { type Watcher, WatchTable } from "./watch-table.ts";
  *   closed         closed by the client; final
  */
 export type SessionStatus =
-  | "connecting"
-  | "connected"
-  | "disconnected"
-  | "expired"
-  | "authFailed"
-  | "closed";
+  "connecting" | "connected" | "disconnected" | "expired" | "authFailed" | "closed";
 
 export interface SessionConfig {
   /** Requested timeout. The server clamps it to between 2 and 20 of its ticks. */

@@ -108,7 +108,7 @@ async function readEpochs(
   const read = (last: string) => request("GET /epochs", { to: last || undefined });
   const epochs: EpochSummary[] = [];
   let shownCount = 0;
-  for (let batch = await read(to); batch.length > 0; ) {
+  for (let batch = await read(to); batch.length > 0;) {
     for (const epoch of batch) {
       epochs.push(epoch);
       if (isShown(epoch)) shownCount += 1;

@@ -129,10 +129,7 @@ const OBJECT = {
 type Entries<Table> = { [Name in keyof Table]: Table[Name][keyof Table[Name]] }[keyof Table];
 
 export type StsAction =
-  | "AssumeRole"
-  | "AssumeRoleWithWebIdentity"
-  | "GetSessionToken"
-  | "GetCallerIdentity";
+  "AssumeRole" | "AssumeRoleWithWebIdentity" | "GetSessionToken" | "GetCallerIdentity";
 
 export type Operation =
   | Entries<typeof SERVICE>

@@ -63,7 +63,7 @@ export async function* scanKeys(
   let readEntries =
     delimiter === "" ? Math.min(remainingItems, MAX_READ_ENTRIES) : INITIAL_READ_ENTRIES;
   let uploadBytes = 0;
-  for (let scanned = 0; scanned < MAX_SCANNED_ENTRIES && uploadBytes < MAX_UPLOAD_PAGE_BYTES; ) {
+  for (let scanned = 0; scanned < MAX_SCANNED_ENTRIES && uploadBytes < MAX_UPLOAD_PAGE_BYTES;) {
     if (kind === "m") readEntries = Math.min(readEntries, MAX_UPLOAD_READ_ENTRIES);
     const page = await context.getRange({ from, until: bounds.until, limit: readEntries });
     const items: ScanItem[] = [];

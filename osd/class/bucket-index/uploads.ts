@@ -194,7 +194,7 @@ async function removeUpload(omap: KeyOmap, upload: string): Promise<readonly Par
   const { shard } = omap;
   const stored = await requireUpload(omap, upload);
   const parts: PartEntry[] = [];
-  for (let isComplete = false; !isComplete; ) {
+  for (let isComplete = false; !isComplete;) {
     const last = parts.at(-1);
     const from = last === undefined ? omap.omapKey("p", utf8(upload)) : afterEntry(last.key);
     const page = await readParts(omap, upload, { from, limit: MAX_PARTS });

@@ -1,6 +1,6 @@
 /** `kelp alert` against real receivers (invariant A13). */
 import { writeFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import {
   describeTarget,
@@ -126,7 +126,7 @@ test("refuses a destination beyond the limit", () => {
   expect(() => withDestination(all, parse("https://a"))).toThrow(OperationError);
 });
 
-test("any URL is either usable or refused without being quoted", () => {
+test("any URL is either usable or refused without being quoted", async () => {
   const schemes = fc.constantFrom("", "smtp://", "https://", "ntfy+http://", "slack+smtp://");
   const parts = fc.constantFrom(..."a@:/?&%#[\n", "[::1]", ":99999", "?to=a@b", `a/${TOKEN}`);
   const check = (scheme: string, rest: string[]) => {
@@ -139,7 +139,7 @@ test("any URL is either usable or refused without being quoted", () => {
     }
     return !shown.includes(TOKEN);
   };
-  fc.assert(fc.property(schemes, fc.array(parts, { maxLength: 5 }), check), {
+  await fc.assert(fc.property(schemes, fc.array(parts, { maxLength: 5 }), check), {
     numRuns: 2_000,
     seed: 1,
   });

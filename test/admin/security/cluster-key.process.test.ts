@@ -1,7 +1,7 @@
 /** Key rotation with daemons in this process, and a thief of the old key (invariants S9 and S10). */
 import { randomBytes, randomInt } from "node:crypto";
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { BackupDraft, loadBackup, storeBackup } from "../../../admin/recovery/catalog-backup.ts";
@@ -198,7 +198,7 @@ test("an agent writes no key file that is malformed", async () => {
     send({ type: "installKeys", stageId: stageIdOf(accept), sealed });
   const seal = (file: string) => sealKeyFiles(request, new Map([[CLUSTER_KEY_FILE, file]]));
   await fc.assert(
-    fc.asyncProperty(fc.uint8Array(), fc.nat(text.length - 2), async (junk, length) => {
+    fc.property(fc.uint8Array(), fc.nat(text.length - 2), async (junk, length) => {
       for (const sealed of [junk, await seal(text.slice(0, length))])
         expect(await install(sealed)).toMatchObject({ type: "agentError" });
     }),

@@ -1,7 +1,7 @@
 /** Sends arbitrary requests to the root helper (invariant N11). */
 import { mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { Readable } from "node:stream";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runDiskHelper } from "../../../agent/disks/helper.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -28,13 +28,10 @@ test("no request changes a directory's owner, or passes smartctl anything but a 
     fc.record({ smart: fc.oneof(smart, fc.array(smart), fc.jsonValue()) }),
   );
   const texts = objects.map((request) => JSON.stringify(request));
-  const property = fc.asyncProperty(
-    fc.oneof(texts, fc.json(), fc.uint8Array()),
-    async (request) => {
-      await send([request.slice(0, 5), request.slice(5)]);
-      expect(statSync(`${root}/empty`).uid).toBe(process.getuid?.());
-    },
-  );
+  const property = fc.property(fc.oneof(texts, fc.json(), fc.uint8Array()), async (request) => {
+    await send([request.slice(0, 5), request.slice(5)]);
+    expect(statSync(`${root}/empty`).uid).toBe(process.getuid?.());
+  });
   await fc.assert(property, { numRuns: 600, examples: [['{"smart": "/dev/sdzz"}']] });
   const calls = readFileSync(`${root}/calls`, "utf8").trim().split("\n");
   expect([...new Set(calls)]).toEqual(["--json --health --attributes /dev/sdzz"]);

@@ -75,7 +75,7 @@ test("the retry example exposes its bug, and passes with its fix", {
 
 test("the vitest examples type-check", { timeout: TEST_TIMEOUT_MS }, async () => {
   const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext"];
-  const types = ["--types", "node", "--target", "es2023"];
+  const types = ["--types", "node", "--target", "esnext"];
   const misuse = `import type { FaultOptions } from "kelp/testing";
     // @ts-expect-error
     export const fault: FaultOptions = { type: "slowdown" };`;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   analyzeRule,
@@ -180,9 +180,9 @@ describe("fair shares", () => {
     for (const [id, share] of shares.entries()) expect(found[id]).toBeCloseTo(share, 12);
   });
 
-  test("sum to the placeable replicas, with at most one per failure domain", () => {
+  test("sum to the placeable replicas, with at most one per failure domain", async () => {
     const device = fc.record({ weight: fc.nat(9), domain: fc.integer({ min: -6, max: -1 }) });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(device, { maxLength: 20 }),
         fc.integer({ min: 1, max: 5 }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Cluster, Device } from "../../../bench/placement/cluster.ts";
 import {
@@ -48,8 +48,8 @@ const weightedArbitrary = devicesArbitrary.filter((list) => list.some(({ weight 
 const replicasArbitrary = fc.integer({ min: 1, max: 4 });
 
 /** Checks a property for random device lists and replica counts. */
-function forAllClusters(check: (devices: Device[], replicas: number) => void): void {
-  fc.assert(fc.property(weightedArbitrary, replicasArbitrary, check));
+async function forAllClusters(check: (devices: Device[], replicas: number) => void): Promise<void> {
+  await fc.assert(fc.property(weightedArbitrary, replicasArbitrary, check));
 }
 
 function mapInputs(placement: Placement, replicas: number, count = X_COUNT): number[][] {
@@ -60,8 +60,8 @@ function mapInputs(placement: Placement, replicas: number, count = X_COUNT): num
 }
 
 function schemeSuite(scheme: Scheme): void {
-  test("places replicas on weighted devices in distinct failure domains", () => {
-    forAllClusters((devices, replicas) => {
+  test("places replicas on weighted devices in distinct failure domains", async () => {
+    await forAllClusters((devices, replicas) => {
       const byId = new Map(devices.map((device) => [device.id, device]));
       const placement = scheme.createPlacement(flatCluster(devices, replicas), POOL);
       for (const row of mapInputs(placement, replicas)) {
@@ -71,8 +71,8 @@ function schemeSuite(scheme: Scheme): void {
     });
   });
 
-  test("is deterministic", () => {
-    forAllClusters((devices, replicas) => {
+  test("is deterministic", async () => {
+    await forAllClusters((devices, replicas) => {
       const cluster = flatCluster(devices, replicas);
       const placement = scheme.createPlacement(cluster, POOL);
       expect(mapInputs(placement, replicas)).toEqual(mapInputs(placement, replicas));
@@ -84,8 +84,8 @@ function schemeSuite(scheme: Scheme): void {
 }
 
 function minimalMovementSuite(scheme: Scheme): void {
-  test("places as many replicas as the failure domains allow", () => {
-    forAllClusters((devices, replicas) => {
+  test("places as many replicas as the failure domains allow", async () => {
+    await forAllClusters((devices, replicas) => {
       const weighted = devices.filter(({ weight }) => weight > 0);
       const domainCount = new Set(weighted.map(({ domain }) => domain)).size;
       const placement = scheme.createPlacement(flatCluster(devices, replicas), POOL);
@@ -95,8 +95,8 @@ function minimalMovementSuite(scheme: Scheme): void {
     });
   });
 
-  test("adding or removing devices moves no data between the other devices", () => {
-    fc.assert(
+  test("adding or removing devices moves no data between the other devices", async () => {
+    await fc.assert(
       fc.property(weightedArbitrary, fc.nat(), replicasArbitrary, (all, pick, replicas) => {
         const staying = all.filter((_, index) => ((pick >> index) & 1) === 0);
         fc.pre(staying.some(({ weight }) => weight > 0));
@@ -114,8 +114,8 @@ function minimalMovementSuite(scheme: Scheme): void {
     );
   });
 
-  test("a device that gains weight only gains data", () => {
-    forAllClusters((devices, replicas) => {
+  test("a device that gains weight only gains data", async () => {
+    await forAllClusters((devices, replicas) => {
       const [first, ...rest] = devices as [Device, ...Device[]];
       const light = scheme.createPlacement(flatCluster(devices, replicas), POOL);
       const heavier = { ...first, weight: first.weight + 0x20000 };
@@ -171,8 +171,8 @@ function bitCount(word: number): number {
 }
 
 describe("jump", () => {
-  test("returns a valid slot, and adding a slot moves keys only to the new slot", () => {
-    fc.assert(
+  test("returns a valid slot, and adding a slot moves keys only to the new slot", async () => {
+    await fc.assert(
       fc.property(fc.nat(0xffffffff), fc.integer({ min: 1, max: 1000 }), (key, slotCount) => {
         const before = jump(key, slotCount);
         expect(before).toBeGreaterThanOrEqual(0);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Measurement } from "../../../bench/support/bench.ts";
 import {
@@ -35,9 +35,9 @@ describe("figures", () => {
     expect(formatFigure(value)).toBe(text);
   });
 
-  test("are accurate to three significant digits", () => {
+  test("are accurate to three significant digits", async () => {
     const factors = { k: 1e3, M: 1e6, G: 1e9, "": 1 };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.double({ min: 1e-3, max: 1e12, noNaN: true }), (value) => {
         const [, digits = "", suffix = ""] = /^([\d.]+)([kMG]?)$/.exec(formatFigure(value)) ?? [];
         const shown = Number(digits) * factors[suffix as keyof typeof factors];
@@ -86,7 +86,7 @@ echo, Kelp / raw node:net        0.700  x
     expect(table([])).toBe("what  measured    spread  target  verdict");
   });
 
-  test("keeps to 80 columns and shows every measurement once", () => {
+  test("keeps to 80 columns and shows every measurement once", async () => {
     const word = fc.stringMatching(/^[a-z]{1,12}$/);
     const measurement = fc.record<Measurement>(
       {
@@ -98,7 +98,7 @@ echo, Kelp / raw node:net        0.700  x
       },
       { requiredKeys: ["what", "value", "unit"] },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(measurement, { maxLength: 6 }), (measurements) => {
         const lines = table(measurements).split("\n");
         expect(lines.filter((line) => line.length > 80)).toEqual([]);

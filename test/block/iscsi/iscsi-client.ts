@@ -103,7 +103,7 @@ export class IscsiClient {
   private constructor(socket: Socket) {
     this.socket = socket;
     socket.on("error", () => {});
-    socket.on("data", (chunk) => this.#receive(chunk));
+    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("close", () => {
       this.closed.release();
       for (const handler of this.#handlers.values()) handler(undefined);

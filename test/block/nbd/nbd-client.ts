@@ -159,7 +159,7 @@ export class NbdClient {
   async receive(length: number): Promise<Buffer> {
     const { socket } = this;
     const pieces: Buffer[] = [];
-    for (let missing = length; missing > 0; ) {
+    for (let missing = length; missing > 0;) {
       const piece: Buffer | null = socket.read(Math.min(missing, socket.readableLength || 1));
       if (piece !== null) {
         pieces.push(piece);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   createPrng,
@@ -236,18 +236,21 @@ function generateHistory(prng: Prng, bug?: StoreBug): readonly OperationRecord[]
   return log.records;
 }
 
-test("a correct store produces no anomalies", () => {
-  fc.assert(
+test("a correct store produces no anomalies", async () => {
+  await fc.assert(
     fc.property(fc.nat(), (seed) => {
       expect(findAnomalies(generateHistory(createPrng(seed)))).toEqual([]);
     }),
   );
 });
 
-test.each(Object.keys(STORE_BUGS) as StoreBug[])("a store that %s is always detected", (bug) => {
-  fc.assert(
-    fc.property(fc.nat(), (seed) => {
-      expect(findAnomalies(generateHistory(createPrng(seed), bug))).toHaveLength(1);
-    }),
-  );
-});
+test.each(Object.keys(STORE_BUGS) as StoreBug[])(
+  "a store that %s is always detected",
+  async (bug) => {
+    await fc.assert(
+      fc.property(fc.nat(), (seed) => {
+        expect(findAnomalies(generateHistory(createPrng(seed), bug))).toHaveLength(1);
+      }),
+    );
+  },
+);

@@ -8,7 +8,6 @@
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
   checkLinearizable,
-  groupBy,
   History,
   type RegisterOperation,
   type RegisterOutcome,
@@ -55,7 +54,7 @@ export interface Anomaly {
 export function findAnomalies(records: readonly OperationRecord[]): Anomaly[] {
   const sentRecords = records.filter(({ wasSent }) => wasSent);
   // Swift and S3 clients share their objects.
-  const groups = groupBy(
+  const groups = Map.groupBy(
     sentRecords,
     ({ protocol, key }) => `${protocol === "Swift" ? "S3" : protocol} ${key}`,
   );

@@ -119,7 +119,7 @@ export class FileClient implements RegisterClient {
   }
 
   async read(name: string): Promise<Uint8Array | undefined> {
-    for (let stale: Handle | undefined; ; ) {
+    for (let stale: Handle | undefined; ;) {
       const found = await this.#connection.call("lookup", { handle: this.#mount.root, name });
       if (found.status === "NOENT") return undefined;
       const { handle } = requireOk(found);
@@ -136,7 +136,7 @@ export class FileClient implements RegisterClient {
     const size = randomChance(prng, LARGE_SHARE) ? LARGE_SIZE : randomPick(prng, SIZES);
     const body = createBody(writeId, size);
     const handle = await this.#connection.create(staging, writeId);
-    for (let offset = 0; offset < size; ) {
+    for (let offset = 0; offset < size;) {
       const args = writeArgs(handle, offset, body.subarray(offset, offset + MAX_TRANSFER_SIZE));
       offset += requireOk(await this.#connection.call("write", args)).count;
     }
@@ -155,7 +155,7 @@ export class FileClient implements RegisterClient {
 
   /** Returns undefined if the file has been replaced or removed since its lookup. */
   async #readFile(handle: Handle): Promise<Buffer | undefined> {
-    for (let body = Buffer.alloc(0); ; ) {
+    for (let body = Buffer.alloc(0); ;) {
       const args = { handle, offset: body.length, count: MAX_TRANSFER_SIZE };
       const result = await this.#connection.call("read", args);
       if (result.status === "STALE") return undefined;

@@ -144,7 +144,7 @@ function listBlocks(table: Buffer): Span[] {
 /** Lists the blocks of a bulk-loaded table that has no index. */
 function listAppendedBlocks(table: Buffer): Span[] {
   const blocks: Span[] = [];
-  for (let at = 0; at < table.length; ) {
+  for (let at = 0; at < table.length;) {
     const [sharedSize, keySize, valueSize = 0] = readNumbers(table, at, 3).numbers;
     const end = at + valueSize + BLOCK_OVERHEAD;
     const isBlock = sharedSize === 0 && keySize === BULK_KEY_SIZE;
@@ -162,7 +162,7 @@ function listRecords(table: Buffer) {
 function listEntries(table: Buffer, [start, end]: Span): { key: Span; value: Span }[] {
   const restartCount = end - start >= 4 && end <= table.length ? table.readUInt32LE(end - 4) : 0;
   const entries: { key: Span; value: Span }[] = [];
-  for (let at = start; restartCount > 0 && at < end - 4 * (restartCount + 1); ) {
+  for (let at = start; restartCount > 0 && at < end - 4 * (restartCount + 1);) {
     const header = readNumbers(table, at, 3);
     const [, keySize = 0, valueSize = 0] = header.numbers;
     const valueAt = header.end + keySize;

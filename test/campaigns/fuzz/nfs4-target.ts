@@ -70,7 +70,7 @@ export async function startNfs4Target(onFailure: (reason: string) => void): Prom
 
 /** Sends requests in random order until each operation has been reached. */
 function* fuzzEachOperation(prng: Prng, fuzzer: Promise<CompoundFuzzer>, isIntact: boolean) {
-  for (const remaining = new Set(NAMES); remaining.size > 0; ) {
+  for (const remaining = new Set(NAMES); remaining.size > 0;) {
     const name = randomPick(prng, [...remaining]);
     const trial: Trial = { prng: forkPrng(prng), isIntact, bytes: EMPTY_BYTES };
     const send = async (): Promise<Outcome> => {

@@ -138,7 +138,7 @@ class Connection {
   }
 
   async #connect(): Promise<RawSession> {
-    for (const deadlineMs = performance.now() + CONNECT_TIMEOUT_MS; ; ) {
+    for (const deadlineMs = performance.now() + CONNECT_TIMEOUT_MS; ;) {
       const session = await connectRaw({ port: this.#port });
       if (!session.isClosed) return session;
       if (performance.now() > deadlineMs) throw new Error("the monitor has stopped serving");

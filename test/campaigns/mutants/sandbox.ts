@@ -3,7 +3,7 @@ import { type ChildProcess, execFile, execFileSync, fork } from "node:child_proc
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import type { JsonTestResults } from "vitest/reporters";
+import type { JsonTestResults } from "vitest/node";
 import { compiledPath } from "../../harness/kelp-script.ts";
 import { type Mutant, mutateSource } from "./mutant.ts";
 import type { TestRequest } from "./vitest-server.ts";

@@ -2,7 +2,7 @@
  * Runs a mutant's killer. A mutant counts as killed only if a test or seed fails with the mutant
  * and passes without it. A timeout or a file that fails to load is not a kill.
  */
-import type { JsonAssertionResult } from "vitest/reporters";
+import type { JsonAssertionResult } from "vitest/node";
 import type { Mutant, SeedKiller, TestKiller } from "./mutant.ts";
 import type { Overlay, Sandbox } from "./sandbox.ts";
 

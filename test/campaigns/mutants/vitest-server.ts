@@ -3,6 +3,7 @@
  * imports takes longer than most tests, so one instance serves all requests. Each request still
  * gets a new worker process, so no module state carries over from one mutant to the next.
  */
+import { readFileSync, rmSync } from "node:fs";
 import { resolve } from "node:path";
 import { createVitest, JsonReporter } from "vitest/node";
 
@@ -15,27 +16,21 @@ export interface TestRequest {
   readonly changedFiles: readonly string[];
 }
 
-class ReportCollector extends JsonReporter {
-  report = "";
+/** The server runs in a temporary copy of the checkout. */
+const REPORT = resolve(".ci/out/mutant.json");
 
-  override writeReport(report: string): Promise<void> {
-    this.report = report;
-    return Promise.resolve();
-  }
-}
-
-const collector = new ReportCollector({});
-const options = { watch: false, bail: 1, maxWorkers: 1, reporters: [collector] };
-const vitest = await createVitest("test", options);
+const reporter = new JsonReporter({ outputFile: REPORT });
+const vitest = await createVitest({ watch: false, bail: 1, maxWorkers: 1, reporters: [reporter] });
 await vitest.standalone();
 
 process.on("message", async ({ path, namePattern, changedFiles }: TestRequest) => {
   for (const file of changedFiles) vitest.invalidateFile(resolve(file));
   // If the worker crashes, the results of an earlier run must not be reported again.
+  rmSync(REPORT, { force: true });
   vitest.state.filesMap.clear();
   vitest.state.idMap.clear();
   vitest.setGlobalTestNamePattern(namePattern);
   await vitest.runTestSpecifications(await vitest.globTestSpecifications([path]));
-  process.send?.(JSON.parse(collector.report));
+  process.send?.(JSON.parse(readFileSync(REPORT, "utf8")));
 });
 process.once("disconnect", () => vitest.exit(true));

@@ -43,7 +43,7 @@ beforeEach(async () => {
   [firstBytes, received] = [[], ""];
   const server = createServer((socket) => {
     socket.on("error", () => {});
-    socket.once("data", (first) => {
+    socket.once("data", (first: Buffer) => {
       firstBytes.push(first[0]);
       if (first[0] === HANDSHAKE_RECORD) return void socket.destroy();
       socket.write(SESSION);

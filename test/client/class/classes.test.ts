@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   keyContaining,
@@ -69,9 +69,9 @@ test("boundedString limits the size in UTF-8 bytes", () => {
 });
 
 describe("bucket index keys", () => {
-  test("omap keys sort like their S3 keys, and those of different S3 keys never interleave", () => {
+  test("omap keys sort like their S3 keys, and those of different S3 keys never interleave", async () => {
     const key = fc.string({ unit: fc.constantFrom("\0", "\u0001", "a", "\u{1f33f}", "\uffee") });
-    fc.assert(
+    await fc.assert(
       fc.property(key, key, (left, right) => {
         const order = compareBytes(utf8(left), utf8(right));
         const suffix = Uint8Array.of(255, 255);
@@ -119,8 +119,8 @@ describe("bucket index listing pages", () => {
   );
   const versionPart = record({ summary: versionSummary, sequence: u53, modifiedAtMs: u53 });
 
-  test("the fast encoder and decoder match the reference codec", () => {
-    fc.assert(
+  test("the fast encoder and decoder match the reference codec", async () => {
+    await fc.assert(
       fc.property(fc.array(anyItem, { maxLength: 5 }), (items) => {
         const declared = encode(listedItems, items);
         const encoded = items.map((item) =>
@@ -134,7 +134,7 @@ describe("bucket index listing pages", () => {
     );
   });
 
-  test("decoding corrupt bytes throws only CodecError", () => {
+  test("decoding corrupt bytes throws only CodecError", async () => {
     const corrupted = fc
       .tuple(
         fc.array(anyItem, { maxLength: 3 }),
@@ -147,7 +147,7 @@ describe("bucket index listing pages", () => {
         bytes[at % bytes.length] = byte;
         return bytes.subarray(0, bytes.length - (cut % bytes.length));
       });
-    fc.assert(
+    await fc.assert(
       fc.property(corrupted, (bytes) => {
         try {
           decodeListedItems(bytes);

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { connect as connectTls } from "node:tls";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";
@@ -58,10 +58,10 @@ describe("decoders", () => {
         if (!isClusterError(error, "CONFIG_INVALID")) throw error;
       }
     });
-    fc.assert(property, { numRuns: 300 * SCALE });
+    await fc.assert(property, { numRuns: 300 * SCALE });
   });
 
-  test("a damaged revocation list or credential record throws only CodecError", () => {
+  test("a damaged revocation list or credential record throws only CodecError", async () => {
     const validKeys = [{ keyId: "a" }, { keyId: "b", untilMs: 1 }];
     const list = encodeRevocations([{ name: "a", validKeys, keepUntilMs: 2 }]);
     const record = encode(credentialRecord, generate(credentialRecord, createPrng(1)));
@@ -73,15 +73,15 @@ describe("decoders", () => {
         expect(error).toBeInstanceOf(CodecError);
       }
     });
-    fc.assert(property, { numRuns: 1_000 * SCALE });
+    await fc.assert(property, { numRuns: 1_000 * SCALE });
   });
 
-  test("a refusal is reported as a short printable line", () => {
+  test("a refusal is reported as a short printable line", async () => {
     const prefix = encodeRefusal("").subarray(0, -1);
     const property = fc.property(fc.uint8Array({ maxLength: 2_000, size: "max" }), (reason) => {
       expect(decodeRefusal(Buffer.concat([prefix, reason]))).toMatch(/^[ -~]{0,512}$/);
     });
-    fc.assert(property);
+    await fc.assert(property);
   });
 });
 
@@ -136,7 +136,7 @@ describe("a running cluster", () => {
 
   /** Runs `attack` with random seeds. Earlier runs change the cluster, so it does not shrink. */
   async function survives(numRuns: number, attack: (prng: Prng) => Promise<unknown>) {
-    const property = fc.asyncProperty(fc.noBias(fc.nat()), async (seed) => {
+    const property = fc.property(fc.noBias(fc.nat()), async (seed) => {
       await attack(createPrng(seed));
       if (cluster.failures.length > 0) throw cluster.failures[0];
     });
@@ -154,7 +154,7 @@ describe("a running cluster", () => {
     const socketCount = countSockets();
     const ending = fc.constantFrom("end", "destroy", "resetAndDestroy");
     const hello = damaged(await captureClientHello());
-    const property = fc.asyncProperty(
+    const property = fc.property(
       target,
       hello,
       ending,

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ChainSearch } from "../../../cluster/balancer/chain-search.ts";
 import { GroupMoves } from "../../../cluster/balancer/group-moves.ts";
@@ -168,9 +168,9 @@ describe("the move filter", () => {
     return { table, slots, filter: new MoveFilter(table, slots, OSDS) };
   }
 
-  test("never rejects a possible move, even after other moves", () => {
+  test("never rejects a possible move, even after other moves", async () => {
     const rules = fc.constantFrom(...Object.values(RULES));
-    fc.assert(
+    await fc.assert(
       fc.property(rules, fc.integer({ min: 2, max: 3 }), fc.nat(), (steps, size, seed) => {
         const prng = createPrng(seed);
         const { table, slots, filter } = buildFilter(steps, size);

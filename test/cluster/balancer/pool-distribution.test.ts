@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -166,9 +166,9 @@ describe("targets", () => {
     expect(targetsOf(given)).toEqual([10, 10, 5, 5, 10, 0]);
   });
 
-  test("are proportional to weight, up to each host's capacity", () => {
+  test("are proportional to weight, up to each host's capacity", async () => {
     const weights = fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 8, maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, fc.integer({ min: 1, max: 4 }), (given, size) => {
         fc.pre(given.some((weight) => weight > 0));
         const cluster = { racks: 1, hosts: 4, osds: 2, weightOf: (osd: number) => given[osd] ?? 0 };

@@ -1,5 +1,5 @@
 /** Properties of balancer plans on random clusters. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { balanceUpmaps, type UpmapPlan } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
@@ -81,8 +81,10 @@ const scenarios: fc.Arbitrary<Scenario> = trees.chain((topology) => {
     });
 });
 
-function check(body: (scenario: Scenario, plan: UpmapPlan, after: PlacementMap) => void): void {
-  fc.assert(
+async function check(
+  body: (scenario: Scenario, plan: UpmapPlan, after: PlacementMap) => void,
+): Promise<void> {
+  await fc.assert(
     fc.property(scenarios, (scenario) => {
       const plan = balanceUpmaps(scenario.map);
       body(scenario, plan, withUpmapChanges(scenario.map, plan.changes));
@@ -127,15 +129,15 @@ function isAllowed({ tree, rule }: Scenario, mapping: readonly number[]): boolea
 }
 
 describe("every plan", () => {
-  test("keeps every PG within its CRUSH rule", () => {
-    check((scenario, _, after) => {
+  test("keeps every PG within its CRUSH rule", async () => {
+    await check((scenario, _, after) => {
       for (const mapping of listMappings(after, "upmap"))
         expect([mapping, isAllowed(scenario, mapping)]).toEqual([mapping, true]);
     });
   });
 
-  test("moves only to OSDs that are up, in and have weight", () => {
-    check(({ tree, map }, { changes }, after) => {
+  test("moves only to OSDs that are up, in and have weight", async () => {
+    await check(({ tree, map }, { changes }, after) => {
       const before = listMappings(cleaned(map), "upmap");
       const now = listMappings(after, "upmap");
       for (const [{ seed }] of changes.set) {
@@ -148,8 +150,8 @@ describe("every plan", () => {
     });
   });
 
-  test("reports its moves exactly, keeps positions and fills no holes", () => {
-    check(({ map }, { movedCount }, after) => {
+  test("reports its moves exactly, keeps positions and fills no holes", async () => {
+    await check(({ map }, { movedCount }, after) => {
       const before = listMappings(cleaned(map), "upmap");
       let moved = 0;
       for (const [seed, mapping] of listMappings(after, "upmap").entries()) {
@@ -163,8 +165,8 @@ describe("every plan", () => {
     });
   });
 
-  test("makes the cluster more even, if it moves anything", () => {
-    check(({ map, tree }, { movedCount }, after) => {
+  test("makes the cluster more even, if it moves anything", async () => {
+    await check(({ map, tree }, { movedCount }, after) => {
       fc.pre(map.osds.every(({ up, weight }) => up && weight === WEIGHT_1));
       fc.pre(map.osds.every((_, osd) => tree.weightOf?.(osd) === 1));
       const squares = (given: PlacementMap): number =>
@@ -175,21 +177,21 @@ describe("every plan", () => {
     });
   });
 
-  test("leaves no moves for a second run", () => {
-    check((_scenario, _plan, after) => {
+  test("leaves no moves for a second run", async () => {
+    await check((_scenario, _plan, after) => {
       const nothing = { changes: { set: [], remove: [], removeFull: [] }, movedCount: 0 };
       expect(balanceUpmaps(after)).toEqual(nothing);
     });
   });
 
-  test("is deterministic", () => {
-    check(({ map }, plan) => {
+  test("is deterministic", async () => {
+    await check(({ map }, plan) => {
       expect(balanceUpmaps(map)).toEqual(plan);
     });
   });
 
-  test("respects the configured limits", () => {
-    fc.assert(
+  test("respects the configured limits", async () => {
+    await fc.assert(
       fc.property(
         scenarios,
         fc.nat(6),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
@@ -47,8 +47,8 @@ describe("compareBytes", () => {
     expect(Math.sign(ordered)).toBe(expected);
   });
 
-  test("is unsigned and lexicographic, and agrees with equalBytes", () => {
-    fc.assert(
+  test("is unsigned and lexicographic, and agrees with equalBytes", async () => {
+    await fc.assert(
       fc.property(anyBytes, anyBytes, (left, right) => {
         expect(Math.sign(compareBytes(left, right))).toBe(referenceCompare(left, right));
         expect(equalBytes(left, right)).toBe(referenceCompare(left, right) === 0);
@@ -103,8 +103,8 @@ describe("UTF-8", () => {
 });
 
 describe("hexadecimal", () => {
-  test("round-trips as two lower-case digits per byte", () => {
-    fc.assert(
+  test("round-trips as two lower-case digits per byte", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array(), (value) => {
         expect(toHex(value)).toMatch(/^([0-9a-f]{2})*$/);
         expect(equalBytes(assertDefined(fromHex(toHex(value)), "bytes"), value)).toBe(true);
@@ -141,8 +141,8 @@ describe("prefixEnd", () => {
     expect(end === undefined ? undefined : toHex(end)).toBe(expected);
   });
 
-  test("bounds exactly the keys that start with the prefix", () => {
-    fc.assert(
+  test("bounds exactly the keys that start with the prefix", async () => {
+    await fc.assert(
       fc.property(anyBytes, anyBytes, (prefix, key) => {
         const end = prefixEnd(prefix);
         const isInside =
@@ -186,8 +186,8 @@ test.each([
   expect(trimTrailing(text, "/ ")).toBe(trimmed);
 });
 
-test("compareBytes agrees with Buffer.compare after a common prefix of any length", () => {
-  fc.assert(
+test("compareBytes agrees with Buffer.compare after a common prefix of any length", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 56, max: 70 }), anyBytes, anyBytes, (length, first, second) => {
       const prefix = new Uint8Array(length).fill(7);
       const [left, right] = [concatBytes(prefix, first), concatBytes(prefix, second)];

@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { BoundedQueue } from "../../../cluster/base/bounded-queue.ts";
@@ -37,7 +37,7 @@ describe("BoundedQueue", () => {
     },
   );
 
-  test("behaves like a bounded array under random operations", () => {
+  test("behaves like a bounded array under random operations", async () => {
     const operation = fc.oneof(
       { weight: 60, arbitrary: fc.constant("push") },
       { weight: 40, arbitrary: fc.constant("shift") },
@@ -45,7 +45,7 @@ describe("BoundedQueue", () => {
       { weight: 1, arbitrary: fc.constant("clear") },
     );
     const operations = fc.array(operation, { maxLength: 300, size: "max" });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 70 }), operations, (capacity, steps) => {
         const queue = new BoundedQueue<number>(capacity);
         const model: number[] = [];
@@ -79,12 +79,12 @@ describe("Heap", () => {
     expect([heap.pop(), heap.pop(), heap.pop()]).toEqual(["ccc", "bb", "a"]);
   });
 
-  test("behaves like a sorted list under random operations", () => {
+  test("behaves like a sorted list under random operations", async () => {
     // A number means push, and undefined means pop.
     const operations = fc.array(fc.option(fc.nat(20), { nil: undefined, freq: 2 }), {
       maxLength: 200,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(operations, (steps) => {
         const heap = numbers();
         const model: number[] = [];
@@ -129,9 +129,9 @@ describe("Waiters", () => {
   });
 });
 
-test("TransientMap behaves like a Map, including iteration order", () => {
+test("TransientMap behaves like a Map, including iteration order", async () => {
   const change = fc.tuple(fc.constantFrom("set", "set", "delete", "clear"), fc.nat(7));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { size: "medium" }), (changes) => {
       const [map, model] = [new TransientMap<number, object>(), new Map<number, object>()];
       for (const [index, [type, key]] of changes.entries()) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
@@ -62,7 +62,7 @@ describe("OrderedMap", () => {
     expect(() => map.entries({ lt: keyOf(1), lte: keyOf(1) })).toThrow("one upper bound");
   });
 
-  test("random writes to clones match independent reference maps", () => {
+  test("random writes to clones match independent reference maps", async () => {
     const property = fc.property(fc.noShrink(fc.integer()), (seed) => {
       const prng = createPrng(seed);
       const clones = [{ map: new OrderedMap<number>(), model: new Map<string, number>() }];
@@ -80,7 +80,7 @@ describe("OrderedMap", () => {
       }
       for (const { map, model } of clones) expectScan(map, model, {});
     });
-    fc.assert(property, { numRuns: 10 });
+    await fc.assert(property, { numRuns: 10 });
   });
 });
 

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import {
@@ -42,9 +42,9 @@ describe("the generator", () => {
     expect(times(2, () => randomU32(prng))).toEqual([11520, 0]);
   });
 
-  test("matches the reference implementation from any state", () => {
+  test("matches the reference implementation from any state", async () => {
     const word = fc.integer({ min: 0, max: 2 ** 32 - 1 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.tuple(word, word, word, word), ([a, b, c, d]) => {
         const prng: Prng = { a, b, c, d };
         const model = referenceXoshiro([a, b, c, d].map(BigInt));
@@ -120,13 +120,13 @@ describe("randomInt", () => {
     expect(chiSquared(counts)).toBeLessThan(15 + 4 * Math.sqrt(32));
   });
 
-  test("stays below any bound", () => {
+  test("stays below any bound", async () => {
     const bound = fc.oneof(
       fc.integer({ min: 1, max: 10 }),
       fc.integer({ min: 2 ** 32 - 2, max: 2 ** 32 + 2 }),
       fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(), bound, (seed, bound) => {
         const value = randomInt(createPrng(seed), bound);
         expect(Number.isSafeInteger(value) && value >= 0 && value < bound).toBe(true);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import {
@@ -116,14 +116,14 @@ describe("suggestions", () => {
   });
 });
 
-test("editDistance matches the recursive definition", () => {
+test("editDistance matches the recursive definition", async () => {
   const naive = (left: string, right: string): number => {
     if (left === "" || right === "") return left.length + right.length;
     const replaced = naive(left.slice(1), right.slice(1)) + (left[0] === right[0] ? 0 : 1);
     return Math.min(replaced, naive(left.slice(1), right) + 1, naive(left, right.slice(1)) + 1);
   };
   const word = fc.string({ unit: fc.constantFrom("a", "b", "c"), maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(word, word, (left, right) => {
       expect(editDistance(left, right)).toBe(naive(left, right));
     }),

@@ -1,5 +1,5 @@
 import { inspect } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, expectTypeOf, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import {
@@ -128,8 +128,8 @@ describe("format and parse round-trip", () => {
     ["size, in large units", size({ about }), fc.nat(8191).map((count) => count * 2 ** 40)],
     ["boolean", boolean({ about }), fc.boolean()],
   ];
-  test.each(cases)("%s", (_name, setting, values) => {
-    fc.assert(
+  test.each(cases)("%s", async (_name, setting, values) => {
+    await fc.assert(
       fc.property(values, (value) => {
         const text = formatValue(setting, value);
         expect(setting.parse(text ?? "")).toEqual(Object.is(value, -0) ? 0 : value);
@@ -138,10 +138,10 @@ describe("format and parse round-trip", () => {
   });
 });
 
-test("durations parse to count times unit", () => {
+test("durations parse to count times unit", async () => {
   const units = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
   const unit = fc.constantFrom(...(Object.keys(units) as (keyof typeof units)[]));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(100_000), unit, (count, name) => {
       expect(duration({ about }).parse(`${count}${name}`)).toBe(count * units[name]);
     }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, expectTypeOf, test } from "vitest";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { defineConfig, loadConfig } from "../../../cluster/config/config.ts";
@@ -148,7 +148,7 @@ describe("central changes", () => {
     ]);
   });
 
-  test("in any sequence give the same result as a fresh start with the last one", () => {
+  test("in any sequence give the same result as a fresh start with the last one", async () => {
     const entries = fc.record(
       {
         size: fc.constantFrom("3", "4", "5"),
@@ -159,7 +159,7 @@ describe("central changes", () => {
       { requiredKeys: [] },
     );
     const flags = fc.constantFrom({}, { size: "4" }, { queue: "fifo" });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(entries, { minLength: 1 }), flags, (updates, fixedFlags) => {
         const config = loadConfig(table, { flags: fixedFlags });
         const initialQueue = config.values.queue;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
@@ -221,10 +221,10 @@ describe("CentralConfigWatch", () => {
   });
 });
 
-test("LevelMerger matches a reference model", () => {
+test("LevelMerger matches a reference model", async () => {
   const texts = fc.dictionary(fc.constantFrom("a", "b", "c"), fc.constantFrom("1", "2", "bad"));
   const anyUpdates = fc.array(fc.tuple(fc.nat({ max: 2 }), texts), { maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(anyUpdates, (all) => {
       const merger = new LevelMerger(3, (_, text) => (text === "bad" ? "no" : undefined));
       const model: Record<string, string>[] = [{}, {}, {}];

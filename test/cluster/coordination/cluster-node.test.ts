@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
@@ -226,8 +226,8 @@ test("DIRECTORIES has valid paths, with parents first", () => {
   expect(Object.values(PATHS).toSorted()).toEqual([...DIRECTORIES, ...leaves].toSorted());
 });
 
-test("parseEpochName accepts only canonical epoch numbers", () => {
-  fc.assert(
+test("parseEpochName accepts only canonical epoch numbers", async () => {
+  await fc.assert(
     fc.property(fc.nat({ max: Number.MAX_SAFE_INTEGER }), (value) => {
       expect(parseEpochName(nameOf(incPath(epoch(value))))).toBe(value);
     }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
 import {
@@ -34,7 +34,7 @@ test.each([1, 300])("a step back protects its timestamps through %d later steps"
   expect(clock.steps.length).toBeLessThanOrEqual(256);
 });
 
-test("no timestamp expires early under any steps, and all expire once the clock is steady", () => {
+test("no timestamp expires early under any steps, and all expire once the clock is steady", async () => {
   const tick = fc.record({
     beforeMs: fc.nat(HOUR_MS),
     stepMs: fc.oneof(
@@ -66,5 +66,5 @@ test("no timestamp expires early under any steps, and all expire once the clock 
     const steady = advanceClock(clock, periodMs, wallMs + periodMs);
     return Math.abs(findHorizon(steady, periodMs) - wallMs) <= TOLERANCE_MS;
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
@@ -65,8 +65,8 @@ describe("an encoded incremental", () => {
     expect(["", "x-1-0", "-7"].map(epochOfChunk)).toEqual([undefined, undefined, undefined]);
   });
 
-  test("is split into full-size chunks without loss", () => {
-    fc.assert(
+  test("is split into full-size chunks without loss", async () => {
+    await fc.assert(
       fc.property(fc.nat({ max: 3 * MAX_CHUNK_SIZE }), (size) => {
         const parts = splitBytes(content(size));
         expect(equalBytes(Buffer.concat(parts), content(size))).toBe(true);
@@ -100,8 +100,8 @@ test("the largest possible publish fits within jute.maxbuffer", () => {
   expect(publish.byteLength).toBeLessThan(MAX_REQUEST_SIZE);
 });
 
-test("decoding random bytes throws only CodecError", () => {
-  fc.assert(
+test("decoding random bytes throws only CodecError", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
       for (const read of [
         () => decodeBody(bytes),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { decodeIncremental, type Incremental } from "../../../cluster/coordination/map-reader.ts";
@@ -246,12 +246,12 @@ function incrementalAt(at: number, size: number): Incremental {
 
 const NO_BOUNDS = { maxCount: 1e9, maxBytes: 1e9 };
 
-test("IncrementalCache matches a reference list trimmed to its bounds", () => {
+test("IncrementalCache matches a reference list trimmed to its bounds", async () => {
   const bounds = fc.record({
     maxCount: fc.integer({ min: 1, max: 8 }),
     maxBytes: fc.integer({ min: 0, max: 3000 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.nat({ max: 500 }), { maxLength: 20 }),
       fc.nat({ max: 25 }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import {
@@ -147,13 +147,13 @@ describe("a restarted daemon", () => {
   });
 });
 
-test("applying the result of diffRegistrations to the old set gives the new set", () => {
+test("applying the result of diffRegistrations to the old set gives the new set", async () => {
   const daemons = fc
     .dictionary(fc.constantFrom("1", "2", "3"), fc.nat({ max: 2 }))
     .map(
       (nonces) => new Map(Object.entries(nonces).map(([name, nonce]) => [name, daemonOf(nonce)])),
     );
-  fc.assert(
+  await fc.assert(
     fc.property(daemons, daemons, (before, after) => {
       const result = new Map(before);
       for (const change of diffRegistrations(before, after)) {

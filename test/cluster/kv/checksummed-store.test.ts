@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { compareBytes, equalBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import {
@@ -168,8 +168,8 @@ test("a stored value ends in the little-endian xxh64 of its key and value", () =
 });
 
 describe("a checksummed value", () => {
-  test("verifies under its own key", () => {
-    fc.assert(
+  test("verifies under its own key", async () => {
+    await fc.assert(
       fc.property(anyBytes, anyBytes, (key, value) => {
         expect(verifyChecksum(key, appendChecksum(key, value))).toEqual(value);
       }),
@@ -186,8 +186,8 @@ describe("a checksummed value", () => {
     expect(found !== undefined && equalBytes(found, value)).toBe(true);
   });
 
-  test("fails after any single bit flip", () => {
-    fc.assert(
+  test("fails after any single bit flip", async () => {
+    await fc.assert(
       fc.property(anyBytes, anyBytes, fc.nat(), (key, value, at) => {
         const stored = appendChecksum(key, value);
         const bit = at % (stored.byteLength * 8);
@@ -269,7 +269,7 @@ describe("checkBatchMarkers", () => {
       },
     );
 
-    test("in any combination, including the initial batch, unless only the newest are lost", () => {
+    test("in any combination, including the initial batch, unless only the newest are lost", async () => {
       const losses = fc.tuple(
         fc.integer({ min: MARKER_COUNT + 1, max: 400 }),
         fc.array(fc.tuple(fc.integer({ min: 0, max: 400 }), fc.integer({ min: 1, max: 150 })), {
@@ -277,7 +277,7 @@ describe("checkBatchMarkers", () => {
           maxLength: 3,
         }),
       );
-      fc.assert(
+      await fc.assert(
         fc.property(losses, ([newest, gaps]) => {
           const isLost = (number: number): boolean =>
             gaps.some(([from, count]) => number >= from && number < from + count);

@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -153,7 +153,7 @@ describe("GroupCommit", () => {
       durable: fc.boolean(),
       delayTicks: fc.integer({ min: 0, max: 2 }),
     });
-    const property = fc.asyncProperty(fc.array(anyBatch, { maxLength: 20 }), async (batches) => {
+    const property = fc.property(fc.array(anyBatch, { maxLength: 20 }), async (batches) => {
       const written: Write[] = [];
       const sizes: number[] = [];
       commit = new GroupCommit(async (writes) => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { readLogRecords } from "../../../cluster/kv/level-log.ts";
@@ -118,8 +118,8 @@ describe("a LevelDB log", () => {
     );
   });
 
-  test("never throws on random input", () => {
-    fc.assert(
+  test("never throws on random input", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
         for (const record of readLogRecords(bytes))
           expect(record?.byteLength ?? 0).toBeLessThan(300);
@@ -161,8 +161,8 @@ describe("Snappy", () => {
     expect(snappyUncompress(compressed, 100)).toBeUndefined();
   });
 
-  test("never throws or exceeds the size limit on random input", () => {
-    fc.assert(
+  test("never throws or exceeds the size limit on random input", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         const out = snappyUncompress(bytes, 1_000);
         expect(out === undefined || out.byteLength <= 1_000).toBe(true);

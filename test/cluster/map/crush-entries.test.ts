@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   chooseArgsKey,
@@ -23,8 +23,8 @@ function roundTrip<T>(codec: Codec<T>, value: T): T {
   return decode(codec, encode(codec, value));
 }
 
-test("buckets, rules and choose_args round-trip", () => {
-  fc.assert(
+test("buckets, rules and choose_args round-trip", async () => {
+  await fc.assert(
     fc.property(seeds, (seed) => {
       const { map, chooseArgs = new Map() } = randomMap(seed);
       for (const bucket of map.buckets)
@@ -41,9 +41,9 @@ describe.each([
   ["a rule", crushRule],
   ["choose_args", crushBucketArgs],
 ])("%s", (_, codec: Codec<unknown>) => {
-  test("decodes random bytes or throws CodecError", () => {
+  test("decodes random bytes or throws CodecError", async () => {
     const bytes = fc.uint8Array({ maxLength: 80 });
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (content) => {
         try {
           roundTrip(codec, decode(codec, Uint8Array.of(content.length, 0, 0, 0, ...content)));

@@ -1,7 +1,7 @@
 /**
  * Publishes chains of random edits as encoded records and compares the result with the edited maps.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyRecord, type EpochRecord, epochRecord } from "../../../cluster/map/epoch-record.ts";
 import {
@@ -65,8 +65,8 @@ function viaCheckpoint(map: OsdMap): OsdMap {
   return mapFromEntries(map.epoch, entries as readonly MapEntry[]);
 }
 
-test("applying the records reproduces the map at every epoch", () => {
-  fc.assert(
+test("applying the records reproduces the map at every epoch", async () => {
+  await fc.assert(
     fc.property(steps, (given) => {
       let follower = viaCheckpoint(startMap());
       for (const { after, bytes } of publish(given)) {
@@ -78,14 +78,14 @@ test("applying the records reproduces the map at every epoch", () => {
   );
 });
 
-test("an incremental contains exactly the map entries that changed", () => {
+test("an incremental contains exactly the map entries that changed", async () => {
   const entryTexts = (map: OsdMap): Map<string, string> => {
     const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
     return new Map(
       [...mapEntries(map)].map((entry) => [`${entry.section} ${hex(entry.key)}`, hex(entry.value)]),
     );
   };
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (given) => {
       let map = startMap();
       for (const step of given) {
@@ -102,8 +102,8 @@ test("an incremental contains exactly the map entries that changed", () => {
   );
 });
 
-test("incremental and checkpoint digests equal a full recomputation", () => {
-  fc.assert(
+test("incremental and checkpoint digests equal a full recomputation", async () => {
+  await fc.assert(
     fc.property(steps, (given) => {
       for (const { after } of publish(given)) {
         expect(computeDigest(after)).toBe(after.digest);
@@ -114,8 +114,8 @@ test("incremental and checkpoint digests equal a full recomputation", () => {
   );
 });
 
-test("a map round-trips through its encoded entries", () => {
-  fc.assert(
+test("a map round-trips through its encoded entries", async () => {
+  await fc.assert(
     fc.property(steps, (given) => {
       const last = publish(given).at(-1)?.after ?? startMap();
       expect(viaCheckpoint(last)).toEqual(last);
@@ -124,8 +124,8 @@ test("a map round-trips through its encoded entries", () => {
   );
 });
 
-test("a corrupt record is rejected or gives the same map, and never mutates its input", () => {
-  fc.assert(
+test("a corrupt record is rejected or gives the same map, and never mutates its input", async () => {
+  await fc.assert(
     fc.property(steps, fc.nat(), fc.integer({ min: 1, max: 255 }), (given, at, flip) => {
       for (const { before, after, bytes } of publish(given.slice(0, 6))) {
         const corrupt = Uint8Array.from(bytes);
@@ -152,14 +152,14 @@ function resultOf(map: OsdMap, bytes: Uint8Array): OsdMap | undefined {
   }
 }
 
-test("random encoded entries give a map or a CodecError", () => {
+test("random encoded entries give a map or a CodecError", async () => {
   const entry = fc.record({
     section: fc.constantFrom(...SECTIONS.map(({ id }) => id)),
     key: fc.uint8Array({ maxLength: 16 }),
     value: fc.option(fc.uint8Array({ maxLength: 100 }), { nil: undefined }),
   });
   const map = startMap();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry, { minLength: 1, maxLength: 3 }), (entries) => {
       try {
         expect(applyIncremental(map, entries).epoch).toBe(map.epoch + 1);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch, type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
@@ -47,9 +47,9 @@ describe("PG ID formatting", () => {
     expect(parsePgId("9007199254740992.0")).toBeUndefined();
   });
 
-  test("round-trips", () => {
+  test("round-trips", async () => {
     const pgs = fc.record({ pool: fc.nat().map(poolId), seed: fc.nat({ max: 0xffffffff }) });
-    fc.assert(
+    await fc.assert(
       fc.property(pgs, (pg) => {
         expect(parsePgId(formatPgId(pg))).toEqual(pg);
       }),
@@ -99,8 +99,8 @@ const pgs = fc.record({ pool: fc.nat({ max: 2 }).map(poolId), seed: fc.nat({ max
 const changes = fc.array(fc.tuple(pgs, fc.option(fc.nat(), { nil: undefined })));
 
 describe("a PG table", () => {
-  test("behaves like a map keyed by PG ID, and is never mutated", () => {
-    fc.assert(
+  test("behaves like a map keyed by PG ID, and is never mutated", async () => {
+    await fc.assert(
       fc.property(fc.array(changes, { maxLength: 4 }), (rounds) => {
         let table = pgTable<number>();
         const model = new Map<string, number>();
@@ -218,10 +218,10 @@ test("membersOf skips holes", () => {
   );
 });
 
-test("no mapping changes if mayMovePgs is false", () => {
+test("no mapping changes if mayMovePgs is false", async () => {
   const step = fc.record({ edit: fc.constantFrom(...EDIT_NAMES), seed: fc.nat() });
   let unmovedCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 6 }), (steps) => {
       let map = startMap();
       for (const each of steps) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
@@ -32,9 +32,9 @@ describe("stable_mod", () => {
     expect(stableMod(value, count)).toBe(result);
   });
 
-  test("increasing the count by one splits only one residue class", () => {
+  test("increasing the count by one splits only one residue class", async () => {
     const values = fc.array(fc.nat({ max: 0xffffffff }), { minLength: 1, maxLength: 200 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 1000 }), values, (count, given) => {
         const moved = given.filter(
           (value) => stableMod(value, count) !== stableMod(value, count + 1),

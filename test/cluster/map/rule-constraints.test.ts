@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
@@ -122,9 +122,9 @@ describe("satisfiesRule", () => {
     expect(satisfiesRule(constraintsOf(steps, mapping.length), mapping)).toBe(fits);
   });
 
-  test("accepts every mapping that CRUSH produces", () => {
+  test("accepts every mapping that CRUSH produces", async () => {
     const rules = fc.constantFrom(...Object.values(RULES));
-    fc.assert(
+    await fc.assert(
       fc.property(rules, fc.integer({ min: 1, max: 4 }), (steps, size) => {
         const map = buildPlacementMap(TREE, { steps, pools: [pool({ pgNum: 16, size })] });
         const { osds } = new Placement(map).mapPool(poolId(1), "raw");

@@ -1,7 +1,7 @@
 /**
  * Compares undo after random histories with a reference model that restores the old map entries.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import {
@@ -83,8 +83,8 @@ function mappingsOf(map: OsdMap): string[] {
   );
 }
 
-test("undoing a configuration change restores every map entry and every PG mapping", () => {
-  fc.assert(
+test("undoing a configuration change restores every map entry and every PG mapping", async () => {
+  await fc.assert(
     fc.property(history, configStep, (steps, step) => {
       const before = after(startMap(), steps);
       const changed = next(before, step);
@@ -102,8 +102,8 @@ test("undoing a configuration change restores every map entry and every PG mappi
   );
 });
 
-test("undo never changes cluster state", () => {
-  fc.assert(
+test("undo never changes cluster state", async () => {
+  await fc.assert(
     fc.property(history, historyStep, history, (steps, step, laterSteps) => {
       const before = after(startMap(), steps);
       const changed = next(before, step);
@@ -119,9 +119,9 @@ test("undo never changes cluster state", () => {
   );
 });
 
-test("undo is rejected exactly if a map entry has changed since or the result would be invalid", () => {
+test("undo is rejected exactly if a map entry has changed since or the result would be invalid", async () => {
   const counts = { rejected: 0, undone: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(history, historyStep, history, (steps, step, laterSteps) => {
       const before = after(startMap(), steps);
       const changed = next(before, step);

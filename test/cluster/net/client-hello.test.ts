@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { Duplex, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { connect } from "node:tls";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { peekFirstRecord, readServerName } from "../../../cluster/net/client-hello.ts";
 
@@ -51,7 +51,7 @@ const hellos = fc
 test("finds the name among any extensions and in any segments, and consumes no data", async () => {
   const cuts = fc.array(fc.oneof(fc.nat(6), fc.nat(2_000)));
   await fc.assert(
-    fc.asyncProperty(hellos, cuts, async ({ name, hello }, offsets) => {
+    fc.property(hellos, cuts, async ({ name, hello }, offsets) => {
       const starts = [0, ...offsets.toSorted((left, right) => left - right)];
       const segments = starts.map((start, index) => hello.subarray(start, starts[index + 1]));
       const socket = new Readable({ read() {} });

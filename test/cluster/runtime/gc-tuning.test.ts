@@ -24,16 +24,13 @@ test("overshootsTarget detects a percentage that is stale after the live heap ha
 });
 
 test.each([
-  ["v24.1.0", 240, expect.stringMatching(/^--external/)],
-  ["v24.1.0", 241, expect.stringMatching(/^--no-external/)],
-  ["v22.1.0", 0, undefined],
-])("chooses how Node %s limits buffers that could grow by %i MiB", (node, growthMiB, flag) => {
-  expect(chooseBufferFlag(growthMiB << 20, DEFAULT_HEAP_TARGET, node)).toEqual(flag);
+  [240, /^--external/],
+  [241, /^--no-external/],
+])("chooses how to limit buffers that could grow by %i MiB", (growthMiB, flag) => {
+  expect(chooseBufferFlag(growthMiB << 20, DEFAULT_HEAP_TARGET)).toMatch(flag);
 });
 
 test("this version of Node accepts the buffer flags that it is given", () => {
-  const flags = [0, Infinity].flatMap(
-    (bytes) => chooseBufferFlag(bytes, DEFAULT_HEAP_TARGET) ?? [],
-  );
+  const flags = [0, Infinity].map((bytes) => chooseBufferFlag(bytes, DEFAULT_HEAP_TARGET));
   for (const flag of flags) expect(spawnSync(process.execPath, [flag, "-e", "0"]).status).toBe(0);
 });

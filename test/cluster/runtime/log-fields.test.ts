@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ClusterError, combineErrors } from "../../../cluster/base/error.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
@@ -201,7 +201,7 @@ test.each([
   expect(print(list)).toEqual(printed);
 });
 
-test("redacts secrets under any nesting", () => {
+test("redacts secrets under any nesting", async () => {
   // Each wraps a value in one more container.
   const wraps: ((inner: unknown) => unknown)[] = [
     (inner) => ({ request: inner, size: 1 }),
@@ -215,7 +215,7 @@ test("redacts secrets under any nesting", () => {
   ];
   const paths = fc.array(fc.constantFrom(...wraps), { maxLength: MAX_DEPTH + 2 });
   const value = fc.constantFrom<unknown>("hunter2", ["hunter2"], { a: "hunter2" });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...SECRET_NAMES), value, paths, (name, hidden, path) => {
       for (const secret of [{ [name]: hidden }, ["Host", "a", name, hidden]]) {
         const fields = path.reduce<unknown>((inner, wrap) => wrap(inner), secret);
@@ -225,9 +225,9 @@ test("redacts secrets under any nesting", () => {
   );
 });
 
-test("any value becomes valid JSON", () => {
+test("any value becomes valid JSON", async () => {
   const anything = fc.anything({ withBigInt: true, withDate: true, withMap: true, withSet: true });
-  fc.assert(
+  await fc.assert(
     fc.property(anything, (value) => {
       const printed = sanitizeFields({ value });
       expect(JSON.parse(JSON.stringify(printed))).toBeTypeOf("object");

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Persist } from "../../../cluster/runtime/core.ts";
 import { persist, type Say, type Script, say, startedLoop } from "../../harness/scripted-loop.ts";
@@ -75,7 +75,7 @@ class EffectModel {
 
 test("under any schedule, effects run once, in order, and only after their writes are durable", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(action, { maxLength: 60 }), async (actions) => {
+    fc.property(fc.array(action, { maxLength: 60 }), async (actions) => {
       const model = new EffectModel();
       const performed: string[] = [];
       const performedEarly: string[] = [];

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
@@ -48,9 +48,9 @@ describe("xxh64", () => {
   });
 });
 
-test("xxh64OfChunks does not depend on chunk boundaries", () => {
+test("xxh64OfChunks does not depend on chunk boundaries", async () => {
   const chunks = fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(chunks, (parts) => {
       expect(xxh64OfChunks(parts)).toBe(xxh64(Buffer.concat(parts)));
     }),
@@ -124,10 +124,10 @@ describe("payloadChecksum", () => {
     expect(payloadChecksum([PAYLOAD], xxh64)).toBe(xxh64(checksums));
   });
 
-  test("does not depend on chunk boundaries", () => {
+  test("does not depend on chunk boundaries", async () => {
     const expected = payloadChecksum([PAYLOAD], xxh64);
     const cuts = fc.array(fc.nat(PAYLOAD.byteLength), { maxLength: 6 });
-    fc.assert(
+    await fc.assert(
       fc.property(cuts, (unsorted) => {
         const from = [0, ...unsorted.sort((left, right) => left - right)];
         const chunks = from.map((start, index) => PAYLOAD.subarray(start, from[index + 1]));
@@ -148,9 +148,9 @@ test.each([
   expect(crc.compute(utf8("123456789"))).toBe(check);
 });
 
-test("an incremental or combined CRC matches the CRC of the concatenation", () => {
+test("an incremental or combined CRC matches the CRC of the concatenation", async () => {
   const bytes = fc.uint8Array({ maxLength: 300 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(crc32, crc64), bytes, bytes, (crc, first, second) => {
       const expected = crc.compute(Buffer.concat([first, second]));
       expect(crc.compute(second, crc.compute(first))).toBe(expected);

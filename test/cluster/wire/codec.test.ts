@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, fromHex, toHex } from "../../../cluster/base/bytes.ts";
@@ -221,8 +221,8 @@ describe("any value", () => {
     ),
   });
 
-  test("round-trips, and re-encodes to the same bytes", () => {
-    fc.assert(
+  test("round-trips, and re-encodes to the same bytes", async () => {
+    await fc.assert(
       fc.property(values, (value) => {
         const encoded = encode(everything, value);
         const decoded = decode(everything, encoded);
@@ -232,8 +232,8 @@ describe("any value", () => {
     );
   });
 
-  test("is rejected if truncated anywhere", () => {
-    fc.assert(
+  test("is rejected if truncated anywhere", async () => {
+    await fc.assert(
       fc.property(values, fc.nat(), (value, cut) => {
         const encoded = encode(everything, value);
         const short = encoded.subarray(0, cut % encoded.byteLength);

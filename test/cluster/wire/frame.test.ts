@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES, equalBytes, toHex } from "../../../cluster/base/bytes.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
@@ -224,11 +224,11 @@ test("one flipped bit anywhere in a frame is detected", () => {
   }
 });
 
-test("decoding does not depend on chunk boundaries", () => {
+test("decoding does not depend on chunk boundaries", async () => {
   const part = fc.uint8Array({ maxLength: 200 });
   const frames = fc.array(fc.tuple(part, part), { minLength: 1, maxLength: 5 });
   const fractions = fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(frames, fractions, (parts, cuts) => {
       const stream = Buffer.concat(parts.map(([control, payload]) => frameOf(control, payload)));
       const found = decodeAll(cutAt(stream, cuts));

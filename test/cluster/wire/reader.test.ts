@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { fromHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
@@ -72,7 +72,7 @@ describe("Reader", () => {
   });
 });
 
-test("Reader round-trips Writer's output", () => {
+test("Reader round-trips Writer's output", async () => {
   const values = fc.record({
     u53: fc.maxSafeNat(),
     i32: fc.integer(),
@@ -82,7 +82,7 @@ test("Reader round-trips Writer's output", () => {
     str: unicodeString(60),
     bytes: fc.uint8Array({ maxLength: 40 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(values, (value) => {
       const out = new Writer(32);
       out.u53(value.u53);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
@@ -155,9 +155,9 @@ describe("Writer", () => {
   });
 });
 
-test("strings are encoded like TextEncoder", () => {
+test("strings are encoded like TextEncoder", async () => {
   const text = unicodeString(80);
-  fc.assert(
+  await fc.assert(
     fc.property(text, (value) => {
       const out = new Writer(16);
       out.str(value);

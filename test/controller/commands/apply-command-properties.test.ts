@@ -1,5 +1,5 @@
 /** Properties of all commands, checked on random command sequences and random maps. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { type Epoch, epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
@@ -204,8 +204,10 @@ const runs = fc.record({
  * Calls `inspect` with the maps before and after each command. They are identical if it was
  * rejected.
  */
-function checkRuns(inspect: (before: OsdMap, command: Command, after: OsdMap) => void): void {
-  fc.assert(
+async function checkRuns(
+  inspect: (before: OsdMap, command: Command, after: OsdMap) => void,
+): Promise<void> {
+  await fc.assert(
     fc.property(runs, ({ start, steps }) => {
       const history = new Map<Epoch, UndoEntries>();
       let published = start;
@@ -234,25 +236,25 @@ function checkRuns(inspect: (before: OsdMap, command: Command, after: OsdMap) =>
   );
 }
 
-test("every command yields a valid map that can be used for placement", () => {
-  checkRuns((_, __, after) => {
+test("every command yields a valid map that can be used for placement", async () => {
+  await checkRuns((_, __, after) => {
     expect(validateMap(after)).toEqual([]);
     const placement = placementOf(after);
     for (const id of after.pools.keys()) placement.mapPool(id, "acting");
   });
 });
 
-test("no command mutates its input map or changes the epoch", () => {
+test("no command mutates its input map or changes the epoch", async () => {
   const digests = new WeakMap<OsdMap, bigint>();
-  checkRuns((before, _, after) => {
+  await checkRuns((before, _, after) => {
     expect(computeDigest(before)).toBe(digests.get(before) ?? computeDigest(before));
     digests.set(after, computeDigest(after));
     expect([after.epoch, after.digest]).toEqual([before.epoch, before.digest]);
   });
 });
 
-test("every change appears in the incremental, and a no-op returns the same map", () => {
-  checkRuns((before, _, after) => {
+test("every change appears in the incremental, and a no-op returns the same map", async () => {
+  await checkRuns((before, _, after) => {
     const base = { ...before, digest: computeDigest(before) };
     const edit = diffMaps(base, { ...after, digest: base.digest });
     if (edit === undefined) expect(after).toBe(before);
@@ -288,8 +290,8 @@ const MAP_STATE_OWNERS: Partial<Record<keyof OsdMap, readonly Command["type"][]>
   blocklist: ["blocklistAdd", "blocklistRemove"],
 };
 
-test("commands change only the state fields they own", () => {
-  checkRuns((before, { type }, after) => {
+test("commands change only the state fields they own", async () => {
+  await checkRuns((before, { type }, after) => {
     for (const [key, owners] of Object.entries(MAP_STATE_OWNERS)) {
       const field = key as keyof OsdMap;
       if (owners.includes(type) || after[field] === before[field]) continue;
@@ -313,8 +315,8 @@ test("commands change only the state fields they own", () => {
   });
 });
 
-test("pool IDs are never reused, and pool info never changes", () => {
-  checkRuns((before, _, after) => {
+test("pool IDs are never reused, and pool info never changes", async () => {
+  await checkRuns((before, _, after) => {
     expect(after.poolIdMax).toBeGreaterThanOrEqual(before.poolIdMax);
     for (const [id, info] of after.pools) {
       if (!before.pools.has(id)) expect(id).toBeGreaterThan(before.poolIdMax);
@@ -326,9 +328,9 @@ test("pool IDs are never reused, and pool info never changes", () => {
 /** These create or remove OSDs and pools, so they cannot be undone. */
 const IRREVERSIBLE: readonly Command["type"][] = ["osdNew", "osdPurge", "poolCreate", "poolDelete"];
 
-test("an immediate undo restores all operator-set configuration", () => {
+test("an immediate undo restores all operator-set configuration", async () => {
   let undoneCount = 0;
-  checkRuns((before, { type }, after) => {
+  await checkRuns((before, { type }, after) => {
     const edit = diffMaps(before, after);
     if (edit === undefined) return;
     const result = undo(edit.map, selectUndoEntries(edit.changes));

@@ -170,7 +170,7 @@ export class ControllerHarness {
 
   /** Advances the clock, delivering ticks. */
   advance(ms: number): void {
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       this.nowMs = Math.min(this.nowMs + TICK_MS, endMs);
       this.step({ type: "tick", lateMs: 0 });
     }
@@ -200,7 +200,7 @@ export class ControllerHarness {
 
   /** Advances the clock and publishes the resulting changes. */
   runFor(ms: number): void {
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       this.advance(Math.min(500, endMs - this.nowMs));
       this.publishAll();
     }

@@ -1,5 +1,5 @@
 /** Invariants C21 and C22 for random sequences of new disks, failures and controller elections. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { pgState } from "../../../cluster/map/pg-state.ts";
 import { countSpareHosts } from "../../../cluster/map/tolerance.ts";
@@ -46,7 +46,7 @@ function checkStep(cluster: Cluster, isClean: boolean): void {
     expect([after.minSize, isClean, after.size]).toEqual([2, true, before.size]);
 }
 
-test("no automatic step lowers redundancy or blocks a PG, and the steps end", () => {
+test("no automatic step lowers redundancy or blocks a PG, and the steps end", async () => {
   const property = fc.property(
     fc.integer({ min: 1, max: 4 }),
     fc.integer({ min: 1, max: 3 }),
@@ -70,5 +70,5 @@ test("no automatic step lowers redundancy or blocks a PG, and the steps end", ()
       expect(cluster.map.poolSettings).toEqual(poolSettings);
     },
   );
-  fc.assert(property, { numRuns: IS_LONG_RUN ? 400 : 30 });
+  await fc.assert(property, { numRuns: IS_LONG_RUN ? 400 : 30 });
 });

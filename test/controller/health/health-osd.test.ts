@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
@@ -194,9 +194,9 @@ describe("the CRUSH hierarchy", () => {
       expect(subtrees(map)).toEqual(expected);
     });
 
-    test("are exactly the all-down buckets whose parents have an up OSD", () => {
+    test("are exactly the all-down buckets whose parents have an up OSD", async () => {
       const all = Array.from({ length: 8 }, (_, osd) => osd);
-      fc.assert(
+      await fc.assert(
         fc.property(fc.subarray(all), (down) => {
           const isDown = (osds: readonly number[]): boolean =>
             osds.every((osd) => down.includes(osd));

@@ -1,5 +1,5 @@
 /** osd.0 and osd.1 are on host0, osd.2 and osd.3 on host1, and so on. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { type CoverOptions, coverLinks } from "../../../controller/membership/broken-links.ts";
@@ -107,9 +107,9 @@ test("prefers to mark down an OSD that sends no statistics, or one on an already
   expect(cover("10>20", { affectedHosts: new Set(["h1"]) })).toEqual([10]);
 });
 
-test("covers every link", () => {
+test("covers every link", async () => {
   const link = fc.uniqueArray(fc.nat(35), { minLength: 2, maxLength: 2 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(link), (links) => {
       const chosen = cover(links.map((ends) => ends.join(">")).join(" "));
       return links.every((ends) => ends.some((osd) => chosen.includes(osd)));

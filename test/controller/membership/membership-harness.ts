@@ -135,7 +135,7 @@ export class MembershipHarness {
   /** Advances the clock, deciding every 500 ms. Returns the descriptions of all edits. */
   advanceClock(ms: number): string[] {
     const descriptions: string[] = [];
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       this.nowMs = Math.min(this.nowMs + 500, endMs);
       descriptions.push(...this.decide());
     }

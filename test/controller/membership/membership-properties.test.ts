@@ -3,7 +3,7 @@
  * sessions, false reports, foreign stores and controller stalls. This model tracks the ground truth
  * and checks the controller's decisions against it.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
@@ -134,7 +134,7 @@ class MembershipChaos {
 
   /** Runs until the map has converged, for at most `ms`. */
   runUntilConverged(ms: number): void {
-    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) {
+    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs;) {
       this.#step(true);
       if (this.mismatchedOsds.length === 0) return;
     }
@@ -143,7 +143,7 @@ class MembershipChaos {
   /** Runs for `ms` and checks that the map is still converged. */
   checkStaysConverged(ms: number): void {
     const before = this.map.epoch;
-    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) this.#step(true);
+    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs;) this.#step(true);
     if (this.mismatchedOsds.length === 0) return;
     this.problems.push(`the map diverged after epoch ${before}: ${this.mismatchedOsds.join(", ")}`);
   }
@@ -411,8 +411,8 @@ class MembershipChaos {
 /** Longer than the maximum flapping delay plus the absence interval. */
 const CONVERGENCE_MS = 20 * 60_000;
 
-test("every mark-down has enough evidence, and the map converges", () => {
-  fc.assert(
+test("every mark-down has enough evidence, and the map converges", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 0x7fffffff }), (seed) => {
       const chaos = new MembershipChaos(seed);
       chaos.injectFaults(240);

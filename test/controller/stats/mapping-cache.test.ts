@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -49,9 +49,9 @@ function countsByMap(map: OsdMap): number[] {
 const counts = (cache: MappingCache): number[] =>
   Array.from({ length: OSD_COUNT }, (_, osd) => pgCountOf(cache, osdId(osd)));
 
-test("cached primaries and counts match the current map after any changes", () => {
+test("cached primaries and counts match the current map after any changes", async () => {
   const step = fc.record({ change: mapChange, refreshCount: fc.nat(8) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 25 }), (steps) => {
       let map = FIRST_MAP;
       const cache = cacheAfter(map);
@@ -74,8 +74,8 @@ test("cached primaries and counts match the current map after any changes", () =
   );
 });
 
-test("primaries computed on demand match the current map", () => {
-  fc.assert(
+test("primaries computed on demand match the current map", async () => {
+  await fc.assert(
     fc.property(fc.array(mapChange, { maxLength: 15 }), (changes) => {
       let map = FIRST_MAP;
       const cache = cacheAfter(map);

@@ -1,7 +1,7 @@
 /**
  * Compares PG statistics with a reference model that recomputes everything from the last reports.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { epoch, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -167,9 +167,9 @@ const step = fc.oneof(
   },
 );
 
-test("counts, sums, silent OSDs and the oldest needed epoch match the reference model", () => {
+test("counts, sums, silent OSDs and the oldest needed epoch match the reference model", async () => {
   let recordedCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
       let nowMs = 0;
       let map = FIRST_MAP;

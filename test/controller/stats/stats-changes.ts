@@ -1,5 +1,5 @@
 /** Generators of random single-epoch changes to a small OSD map. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type BinaryCodec,
@@ -61,8 +61,8 @@ describe("binary codecs", () => {
     ).toEqual(new Map([[5, "a"]]));
   });
 
-  test("s64 round-trips safe integers", () => {
-    fc.assert(
+  test("s64 round-trips safe integers", async () => {
+    await fc.assert(
       fc.property(fc.maxSafeInteger(), (value) => {
         expect(read(s64, encodeToBytes(s64, value))).toBe(value);
       }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { bucketCodec, decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { ByteReader, ByteWriter } from "../../../crush/format/binary-codec.ts";
@@ -23,8 +23,8 @@ describe("a binary map", () => {
     }
   });
 
-  test("round-trips any compiled map", () => {
-    fc.assert(
+  test("round-trips any compiled map", async () => {
+    await fc.assert(
       fc.property(mapTexts, (text) => {
         const map = compileText(text);
         expect(decodeBinary(encodeBinary(map))).toEqual(map);

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
@@ -26,10 +26,10 @@ describe("compileText", () => {
     expect(checked).toBeGreaterThan(50);
   });
 
-  test("round-trips through printText, except for the weight comments", () => {
+  test("round-trips through printText, except for the weight comments", async () => {
     // Weights are printed with three decimals, so the sums can differ in the last digit.
     const withoutSums = (text: string): string => text.replaceAll(/^\t# weight .*\n/gm, "");
-    fc.assert(
+    await fc.assert(
       fc.property(mapTexts, (text) => {
         const printed = printText(compileText(text));
         expect(withoutSums(printText(compileText(printed)))).toBe(withoutSums(printed));
@@ -157,7 +157,7 @@ describe("semantic errors", () => {
 });
 
 describe("randomly edited text", () => {
-  test("compiles or is rejected with a location", () => {
+  test("compiles or is rejected with a location", async () => {
     const fragments = [
       "item",
       "}",
@@ -175,7 +175,7 @@ describe("randomly edited text", () => {
       remove: fc.nat(20),
       insert: fc.oneof(fc.constantFrom(...fragments), fc.string({ maxLength: 4 })),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(edit, { minLength: 1, maxLength: 3 }), (edits) => {
         let text = SAMPLE;
         for (const { at, remove, insert } of edits) {
@@ -317,8 +317,8 @@ describe("nearestFloat", () => {
     expect(nearestFloat(text)).toBe(float);
   });
 
-  test("agrees with Math.fround for other values", () => {
-    fc.assert(
+  test("agrees with Math.fround for other values", async () => {
+    await fc.assert(
       fc.property(fc.double({ min: 0, max: 65536, noNaN: true }), (double) => {
         expect(nearestFloat(String(double))).toBe(Math.fround(double));
       }),
@@ -341,8 +341,8 @@ describe("formatWeight", () => {
     expect(formatWeight(weight)).toBe(text);
   });
 
-  test("rounds to the nearest thousandth, with ties to even", () => {
-    fc.assert(
+  test("rounds to the nearest thousandth, with ties to even", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 100 * 0x10000 }), (weight) => {
         const thousandths = Number(formatWeight(weight).replace(".", ""));
         const distance = Math.abs(thousandths * 65536 - weight * 1000);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
@@ -74,9 +74,9 @@ describe("random edits", () => {
     });
   }
 
-  test("keep the map valid and its weights consistent, without mutating the input", () => {
+  test("keep the map valid and its weights consistent, without mutating the input", async () => {
     let successCount = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 10, maxLength: 30 }), (steps) => {
         let map = start;
         for (const edit of steps) {

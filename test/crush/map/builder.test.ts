@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText, ruleLines } from "../../../crush/format/text-printer.ts";
@@ -255,10 +255,10 @@ describe("makeBucket", () => {
     expect(treeNodeCount(items)).toBe(nodes);
   });
 
-  test("itemWeightsOf returns the original weights for every algorithm", () => {
+  test("itemWeightsOf returns the original weights for every algorithm", async () => {
     const weights = fc.array(fc.integer({ min: 0, max: 1000 }), { maxLength: 64 });
     const algorithms = ["list", "tree", "straw", "straw2"] as const;
-    fc.assert(
+    await fc.assert(
       fc.property(weights, fc.constantFrom(...algorithms), (values, alg) => {
         expect(itemWeightsOf(buildBucket(alg, values))).toEqual(values);
       }),
@@ -266,9 +266,9 @@ describe("makeBucket", () => {
     expect(itemWeightsOf(buildBucket("uniform", [3, 3, 3]))).toEqual([3, 3, 3]);
   });
 
-  test("the root node of a tree holds the total weight", () => {
+  test("the root node of a tree holds the total weight", async () => {
     const weights = fc.array(fc.integer({ min: 0, max: 1000 }), { minLength: 1, maxLength: 64 });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, (values) => {
         const bucket = buildBucket("tree", values);
         if (bucket.alg !== "tree") throw new Error("not a tree");

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compileText } from "../../../crush/format/text.ts";
 import {
@@ -73,13 +73,13 @@ describe("a shadow tree", () => {
     expect(partial.classBuckets).toEqual(new Map([[-1, new Map([[0, -4]])]]));
   });
 
-  test("has the total weight of its devices", () => {
+  test("has the total weight of its devices", async () => {
     const leavesOf = (map: CrushMap, bucket: CrushBucket): number =>
       bucket.items.reduce((sum, item, index) => {
         const child = bucketOf(map, item);
         return sum + (child ? leavesOf(map, child) : (itemWeightsOf(bucket)[index] ?? 0));
       }, 0);
-    fc.assert(
+    await fc.assert(
       fc.property(mapTexts, (text) => {
         const map = compileText(`${text}${RULE.replace("rule r { id 0", "rule last { id 9")}`);
         for (const id of shadowIdsOf(map)) {
@@ -93,8 +93,8 @@ describe("a shadow tree", () => {
 });
 
 describe("shadow trees", () => {
-  test("are identical after being dropped and rebuilt", () => {
-    fc.assert(
+  test("are identical after being dropped and rebuilt", async () => {
+    await fc.assert(
       fc.property(mapTexts, (text) => {
         const map = compileText(text);
         const draft = new MapDraft(map);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { MAX_BUCKET_ITEMS } from "../../../crush/map/make-bucket.ts";
 import { power, strawLengths } from "../../../crush/map/straw.ts";
@@ -24,14 +24,14 @@ describe("straw lengths", () => {
     expect(strawLengths([0, ONE, 2 * ONE], 0)[2]).not.toBe(without);
   });
 
-  test("match the reference implementation for any weights", () => {
+  test("match the reference implementation for any weights", async () => {
     const weight = fc.oneof(
       fc.constantFrom(0, 1, ONE, 2 * ONE),
       fc.integer({ min: 0, max: 4 * ONE }),
       fc.integer({ min: 0, max: 0xffffffff }),
     );
     const weights = fc.array(weight, { maxLength: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, fc.constantFrom(0, 1, 2), (list, version) => {
         expect(strawLengths(list, version)).toEqual(referenceStraws(list, version));
       }),
@@ -101,9 +101,9 @@ describe("power", () => {
     expect(power(base, exponent)).toBe(expected);
   });
 
-  test("is within one ULP of Math.pow", () => {
+  test("is within one ULP of Math.pow", async () => {
     const base = fc.double({ min: 1, max: 1e6, noNaN: true });
-    fc.assert(
+    await fc.assert(
       fc.property(base, fc.integer({ min: 1, max: 1000 }), (value, n) => {
         const near = value ** (1 / n);
         const lastBit = 2 ** (Math.floor(Math.log2(near)) - 52);

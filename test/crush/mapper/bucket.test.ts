@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { makeBucket } from "../../../crush/map/make-bucket.ts";
 import { ALGORITHM, type Algorithm, type CrushBucket, NONE } from "../../../crush/map/types.ts";
@@ -68,8 +68,8 @@ describe("every algorithm", () => {
 });
 
 describe("a permutation", () => {
-  test("yields every item once per cycle of r", () => {
-    fc.assert(
+  test("yields every item once per cycle of r", async () => {
+    await fc.assert(
       fc.property(fc.constantFrom(...ALGORITHMS), fc.integer(), fc.nat(1e8), (alg, x, runs) => {
         const bucket = bucketOf(alg, [ONE, ONE, ONE, ONE, ONE]);
         const at = (r: number) => chooseByPermutation(bucket, x, r);
@@ -126,15 +126,18 @@ describe("compared with a bigint reference", () => {
   );
   const weights = fc.array(weight, { minLength: 1, maxLength: 9 });
 
-  test.each(["list", "tree", "straw", "straw2"] as const)("%s chooses the same item", (alg) => {
-    fc.assert(
-      fc.property(weights, fc.integer(), fc.integer({ min: 0, max: 60 }), (list, x, r) => {
-        const bucket = bucketOf(alg, list);
-        expect(chooseItem(bucket, x, r)).toBe(reference(bucket, x, r));
-      }),
-      { numRuns: 400 },
-    );
-  });
+  test.each(["list", "tree", "straw", "straw2"] as const)(
+    "%s chooses the same item",
+    async (alg) => {
+      await fc.assert(
+        fc.property(weights, fc.integer(), fc.integer({ min: 0, max: 60 }), (list, x, r) => {
+          const bucket = bucketOf(alg, list);
+          expect(chooseItem(bucket, x, r)).toBe(reference(bucket, x, r));
+        }),
+        { numRuns: 400 },
+      );
+    },
+  );
 });
 
 /** Reference implementation in arbitrary-precision integers. */
@@ -180,6 +183,6 @@ function firstGreatest(
   drawOf: (item: number, index: number) => bigint,
 ): number | undefined {
   const draws = items.map(drawOf);
-  const greatest = draws.reduce((a, b) => (b > a ? b : a));
+
   return items[draws.indexOf(greatest)];
 }

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
@@ -13,8 +13,8 @@ const UNTOUCHED = 123456789;
 const allIn = (map: CrushMap) => new Uint32Array(map.maxDevices).fill(ONE);
 
 describe("the compiled map", () => {
-  test("matches doRule on random maps", () => {
-    fc.assert(
+  test("matches doRule on random maps", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0 }), (seed) => {
         const { map, chooseArgs, deviceWeights } = randomMap(seed);
         const compiled = compile(map, chooseArgs);

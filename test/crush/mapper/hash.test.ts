@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   hash1,
@@ -41,9 +41,9 @@ describe("rjenkins1", () => {
     for (const [words, hash] of rows) expect(hashOf(words), words.join()).toBe(hash);
   });
 
-  test("is unsigned, and treats signed and unsigned inputs alike", () => {
+  test("is unsigned, and treats signed and unsigned inputs alike", async () => {
     const words = fc.array(fc.integer(), { minLength: 1, maxLength: 5 });
-    fc.assert(
+    await fc.assert(
       fc.property(words, (signed) => {
         const hash = hashOf(signed);
         expect(hash).toBe(hash >>> 0);
@@ -77,9 +77,9 @@ describe("string hashes", () => {
   });
 });
 
-test("hash3Pair returns the low halves of two hash3 results", () => {
+test("hash3Pair returns the low halves of two hash3 results", async () => {
   const word = fc.integer();
-  fc.assert(
+  await fc.assert(
     fc.property(word, word, word, word, (x, id1, id2, r) => {
       const pair = hash3Pair(x, id1, id2, r);
       expect(pair & 0xffff).toBe(hash3(x, id1, r) & 0xffff);
@@ -142,10 +142,10 @@ describe("LN_RANK values", () => {
     expect(rank(65534)).toBe(65534 - 10007 + 1);
   });
 
-  test("are ordered like the straw2 draws for every weight up to LN_STEP", () => {
+  test("are ordered like the straw2 draws for every weight up to LN_STEP", async () => {
     const distinct = ascending.filter((u, i) => rank(u) !== rank(ascending[i - 1] ?? -1));
     const weights = fc.integer({ min: 1, max: LN_STEP });
-    fc.assert(
+    await fc.assert(
       fc.property(weights, (weight) => {
         const draws = distinct.map((u) => Math.trunc(ln(u) / weight));
         expect(draws.every((draw, i) => i === 0 || draw > (draws[i - 1] as number))).toBe(true);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
@@ -41,16 +41,16 @@ function compare(input: RandomMap, seed: number, xCount: number): number {
 const seeds = fc.integer({ min: 0, max: 2 ** 31 });
 
 describe("the SIMD kernel", () => {
-  test("matches the scalar mapper on random maps", () => {
+  test("matches the scalar mapper on random maps", async () => {
     const property = fc.property(seeds, (seed) => void compare(randomMap(seed), seed, 20));
-    fc.assert(property, { numRuns: 400 });
+    await fc.assert(property, { numRuns: 400 });
   });
 
-  test("matches the scalar mapper on realistic straw2 maps", () => {
+  test("matches the scalar mapper on realistic straw2 maps", async () => {
     const property = fc.property(seeds, (seed) => {
       expect(compare(randomCluster(seed), seed, 50)).toBe(200);
     });
-    fc.assert(property, { numRuns: 200 });
+    await fc.assert(property, { numRuns: 200 });
   });
 
   // Large buckets have frequent near ties, which exercise the fallback to JavaScript.

@@ -67,7 +67,7 @@ async function readPaths(
   try {
     const inode = await files.getAttributes(ino);
     const contents: string[] = [];
-    for (let cookie = 2, isEnd = inode.type === "file"; !isEnd; ) {
+    for (let cookie = 2, isEnd = inode.type === "file"; !isEnd;) {
       const listing = await files.list(ROOT, ino, { cookie, limit: 9, withInodes: false });
       for (const entry of listing.entries) {
         await readPaths(files, paths, `${path}/${entry.name}`, entry.ino);

@@ -138,7 +138,7 @@ describe("names", () => {
       await Promise.all(part.map((name) => make("file", at(name))));
     }
     const listed: string[] = [];
-    for (let cookie = 2, isEnd = false; !isEnd; ) {
+    for (let cookie = 2, isEnd = false; !isEnd;) {
       await restart(listed.length % 2 === 0 ? "close" : "abort");
       const page = await fs.list(ROOT, ROOT_INO, { cookie, limit: 141, withInodes: false });
       await Promise.all(page.entries.map(({ name }) => fs.remove(ROOT, at(name))));

@@ -119,7 +119,7 @@ export class NfsClient<Rpc extends RpcCaller = RpcClient> {
     data: Uint8Array,
     stability: NfsArgs<"write">["stability"] = "FILE_SYNC",
   ): Promise<void> {
-    for (let done = 0; done < data.length; ) {
+    for (let done = 0; done < data.length;) {
       const part = data.subarray(done, done + (1 << 20));
       const args = { handle, offset: start + done, count: part.length, stability, data: [part] };
       done += (await this.call("write", args)).count;
@@ -129,7 +129,7 @@ export class NfsClient<Rpc extends RpcCaller = RpcClient> {
   /** Returns every entry but "." and "..", using READDIRPLUS replies of up to `count` bytes. */
   async list(handle: Handle, count = 64 << 10): Promise<Success<"readdirplus">["entries"]> {
     const entries: Success<"readdirplus">["entries"][number][] = [];
-    for (let verifier = 0n; ; ) {
+    for (let verifier = 0n; ;) {
       const cookie = entries.at(-1)?.cookie ?? 0n;
       const args = { handle, cookie, verifier, directoryCount: count, count };
       const page: Success<"readdirplus"> = await this.call("readdirplus", args);

@@ -113,7 +113,7 @@ test.each(["readdir", "readdirplus"] as const)(
     const short = { entries: all.entries.slice(0, -1), isEnd: false };
     expect(await list(0n, size - 1)).toMatchObject(short);
     const seen: string[] = [];
-    for (let cookie = 0n, isEnd = false; !isEnd; ) {
+    for (let cookie = 0n, isEnd = false; !isEnd;) {
       const page = await list(cookie, 700);
       isEnd = page.isEnd;
       for (const entry of page.entries) {

@@ -331,7 +331,7 @@ export class Nfs4Client {
     bytes: Uint8Array,
     stability: Args<"write">["stability"] = "FILE_SYNC",
   ): Promise<void> {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const data = [bytes.subarray(done, done + (1 << 20))];
       const write = op.write({ stateid, offset: start + done, stability, data });
       done += (await this.callOn(handle, write)).count;
@@ -341,7 +341,7 @@ export class Nfs4Client {
   /** Returns every entry, using replies of up to `count` bytes. */
   async list(handle: Handle, count = 64 << 10, mask = maskOf("handle", "readError", ...STAT)) {
     const entries: Entry[] = [];
-    for (let verifier = 0n, isEnd = false; !isEnd; ) {
+    for (let verifier = 0n, isEnd = false; !isEnd;) {
       const cookie = entries.at(-1)?.cookie ?? 0n;
       const args = { cookie, verifier, directoryCount: count, count, mask };
       const page: Result<"readdir"> = await this.callOn(handle, op.readdir(args));

@@ -186,7 +186,7 @@ function readRecords(onRecord: (record: Uint8Array) => void) {
   return {
     buffer: () => (target.length - filled >= 16 << 10 ? target.subarray(filled) : READ_BUFFER),
     callback(count: number, bytes: Uint8Array): boolean {
-      for (let position = 0; position < count; ) {
+      for (let position = 0; position < count;) {
         const size = Math.min(count - position, target.length - filled);
         if (bytes === READ_BUFFER) target.set(bytes.subarray(position, position + size), filled);
         position += size;

@@ -283,7 +283,7 @@ test("guessed Keystone tokens delay neither other addresses nor known tokens", a
   fixture.clock.advance(61_000);
   keystone.state = "hanging";
   const waits = vi.spyOn(admission.work.budgets.keystone, "wait");
-  times(70, (index) => head(`guess${index}`).catch(() => {}));
+  await Promise.all(times(70, (index) => head(`guess${index}`).catch(() => {})));
   await until(() => expect(waits).toHaveBeenCalledTimes(70 - 48));
   await until(() => expect(keystone.requests).toHaveLength(2 + 48));
   keystone.state = "up";
@@ -312,12 +312,14 @@ test("S3 and Swift share a user's request limit, which delays and then refuses",
   const { "x-auth-token": token = "" } = (await requestToken(gateway, "alice")).headers;
   fixture.changeUser("alice", { rateLimit: { requestsPerSecond: 1 } });
   let successCount = 0;
-  times(20, async (index) => {
-    const { status } = await (index % 2
-      ? as("alice").head("/box")
-      : as("").head("/v1/AUTH_alice/box", { "x-auth-token": token }));
-    if (status < 300) successCount += 1;
-  });
+  await Promise.all(
+    times(20, async (index) => {
+      const { status } = await (index % 2
+        ? as("alice").head("/box")
+        : as("").head("/v1/AUTH_alice/box", { "x-auth-token": token }));
+      if (status < 300) successCount += 1;
+    }),
+  );
   await until(() => expect([successCount, events.length]).toEqual([1, 8]));
   expect(await statusOf(as("bob").head("/box"))).toBe(200);
   clock.advance(11_000);

@@ -88,7 +88,7 @@ test("malformed HTTP during a download does not put an error response into its b
   await fixture.client().put("/bucket/streamed", body);
   const socket = connect(parseAddress(fixture.host)).on("error", () => {});
   const chunks: Buffer[] = [];
-  socket.on("data", (chunk) => chunks.push(chunk));
+  socket.on("data", (chunk: Buffer) => chunks.push(chunk));
   socket.once("data", () => socket.write("junk\r\n\r\n"));
   socket.write(headerText(signed("GET", "/bucket/streamed")));
   await new Promise((resolve) => socket.once("close", resolve));

@@ -57,7 +57,7 @@ async function start({ isVersioned = true } = {}) {
   const read = (id: string, query = "") => alice.get(`/bucket/k?versionId=${id}${query}`);
   const listQueue = async () => {
     const items: PendingVersion[] = [];
-    for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined; ) {
+    for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined;) {
       const page = await listPending(await load(), { from, limit: 90 });
       items.push(...page.items);
       from = page.end ?? page.to;

@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
@@ -231,12 +231,12 @@ test("an upload writes three stripes at once and returns only when all are store
   expect((await storing).size).toBe(5 * STRIPE_BYTES);
 });
 
-test("maps a byte range to consecutive ranges that each lie in one stripe", () => {
+test("maps a byte range to consecutive ranges that each lie in one stripe", async () => {
   const size = fc.oneof(
     fc.integer({ min: 0, max: 20 }),
     fc.integer({ min: 0, max: 3 * STRIPE_BYTES }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(size, { maxLength: 5 }), fc.nat(), fc.nat(), (sizes, one, other) => {
       const total = sizes.reduce((sum, each) => sum + each, 0);
       const [offset, end] = [one % (total + 1), other % (total + 1)].sort((a, b) => a - b) as [

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 import { LAST_POSITION, positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
 import { compareBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
@@ -143,7 +143,7 @@ describe("routing", () => {
     const position = bytes.map((values) => Uint8Array.from(values));
     const positions = fc.uniqueArray(position, { selector: toHex });
     await fc.assert(
-      fc.asyncProperty(positions, position, async (starts, at) => {
+      fc.property(positions, position, async (starts, at) => {
         const sorted = starts.toSorted(compareBytes);
         await directory.rebuild(sorted.map((from) => ({ object: shard(1).object, from })));
         const expected = sorted.filter((from) => compareBytes(from, at) <= 0).reverse();

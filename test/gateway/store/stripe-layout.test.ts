@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
@@ -48,12 +48,12 @@ async function start(...loans: number[]) {
   return { fixture, alice: fixture.caller(), sizes };
 }
 
-test("runs are bounded and locate every stripe, whatever the loans", () => {
+test("runs are bounded and locate every stripe, whatever the loans", async () => {
   const loans = fc.array(fc.integer({ min: 1, max: 16 }), { minLength: 1 });
   const check = (loanAt: (index: number, offset: number) => number) => {
     const layout = new WholeStripes();
     const starts: number[] = [];
-    for (let offset = 0; offset < MAX_UPLOAD_BYTES; ) {
+    for (let offset = 0; offset < MAX_UPLOAD_BYTES;) {
       const bytes = layout.roundDown(
         Math.min(layout.maxChunkBytes(offset), loanAt(starts.length, offset) * UNIT),
       );
@@ -68,7 +68,7 @@ test("runs are bounded and locate every stripe, whatever the loans", () => {
       ),
     ).toBe(true);
   };
-  fc.assert(
+  await fc.assert(
     fc.property(loans, (units) => check((index) => units[index % units.length] ?? 1)),
     { numRuns: 10 },
   );

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
@@ -145,8 +145,8 @@ function usersOf({ present, suspended, keys, email }: UserSet): User[] {
   );
 }
 
-test("UserIndex stays correct when keys and email addresses move between users", () => {
-  fc.assert(
+test("UserIndex stays correct when keys and email addresses move between users", async () => {
+  await fc.assert(
     fc.property(fc.array(userSet, { minLength: 1, maxLength: 5 }), (userSets) => {
       const index = new UserIndex();
       for (const each of userSets) {

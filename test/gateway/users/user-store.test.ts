@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { NONCE_SIZE } from "../../../cluster/auth/gcm.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -124,7 +124,7 @@ describe("lost requests and responses", () => {
       expect(keys.map(({ accessKey }) => accessKey).toSorted()).toEqual(names);
       expect(revision()).toBe(1 + names.length);
     };
-    await fc.assert(fc.asyncProperty(losses, run), { numRuns: 15 });
+    await fc.assert(fc.property(losses, run), { numRuns: 15 });
   });
 
   test("a delayed request is fenced off before the retry", async () => {
@@ -169,9 +169,9 @@ describe("lost requests and responses", () => {
   });
 });
 
-test("returns the users changed since any revision that the journal holds", () => {
+test("returns the users changed since any revision that the journal holds", async () => {
   const names = fc.array(fc.constantFrom("a", "b", "c"), { maxLength: MAX_JOURNAL_LENGTH + 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(names, fc.nat({ max: MAX_JOURNAL_LENGTH + 30 }), (changes, baseRevision) => {
       let journal: UserJournal = decodeJournal(new Uint8Array(0));
       for (const [token, name] of changes.entries()) {

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { NONCE_SIZE } from "../../../cluster/auth/gcm.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -140,7 +140,7 @@ test("sealing round-trips a user and reveals no plaintext", () => {
   for (const part of ["alice", "AKAKAK", "secretsecret"]) expect(text).not.toContain(part);
 });
 
-test("opening a sealed user rejects a wrong path, a wrong key and corrupt or truncated data", () => {
+test("opening a sealed user rejects a wrong path, a wrong key and corrupt or truncated data", async () => {
   const open =
     (at: string, data: Uint8Array, userSeal = seal) =>
     () =>
@@ -150,7 +150,7 @@ test("opening a sealed user rejects a wrong path, a wrong key and corrupt or tru
     CodecError,
   );
   expect(open(path, new Uint8Array(0))).toThrow(CodecError);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.nat({ max: sealed.length - 1 }),
       fc.integer({ min: 1, max: 255 }),

@@ -2,7 +2,7 @@
  * Conformance tests for the KvStore contract in cluster/kv/store.ts. Crash behaviour is tested
  * separately, beside each implementation and in the simulator.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, type TestContext, test } from "vitest";
 import { compareBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -338,7 +338,7 @@ function closing(check: DefineTest): void {
 
 function againstModel(check: DefineTest): void {
   check("random scans match a sorted and filtered list", async (store) => {
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(fc.tuple(anyKey, anyValue), { maxLength: 30 }),
       fc.array(anyScan, { minLength: 1, maxLength: 8 }),
       async (entries, scanOptions) => {
@@ -355,36 +355,33 @@ function againstModel(check: DefineTest): void {
   });
 
   check("random operations match a Map", async (store) => {
-    const property = fc.asyncProperty(
-      fc.array(anyOperation, { maxLength: 25 }),
-      async (operations) => {
-        await clear(store);
-        const model = new Map<string, string>();
-        let pending: Promise<void>[] = [];
-        for (const operation of operations) {
-          if (operation.type === "write") {
-            pending.push(store.batch(operation.writes, { durable: operation.durable }));
-            for (const write of operation.writes) applyToModel(model, write);
-            continue;
-          }
-          await Promise.all(pending);
-          pending = [];
-          if (operation.type === "scan") {
-            expect(await entriesOf(store, operation.options)).toEqual(
-              referenceScan([...model], operation.options),
-            );
-          } else {
-            const expected = operation.keys.map((key) => model.get(toHex(key)));
-            expect((await store.getMany(operation.keys)).map(hexOrNone)).toEqual(expected);
-            for (const [index, key] of operation.keys.entries()) {
-              expect(hexOrNone(await store.get(key))).toBe(expected[index]);
-            }
-          }
+    const property = fc.property(fc.array(anyOperation, { maxLength: 25 }), async (operations) => {
+      await clear(store);
+      const model = new Map<string, string>();
+      let pending: Promise<void>[] = [];
+      for (const operation of operations) {
+        if (operation.type === "write") {
+          pending.push(store.batch(operation.writes, { durable: operation.durable }));
+          for (const write of operation.writes) applyToModel(model, write);
+          continue;
         }
         await Promise.all(pending);
-        expect(await entriesOf(store)).toEqual(referenceScan([...model], {}));
-      },
-    );
+        pending = [];
+        if (operation.type === "scan") {
+          expect(await entriesOf(store, operation.options)).toEqual(
+            referenceScan([...model], operation.options),
+          );
+        } else {
+          const expected = operation.keys.map((key) => model.get(toHex(key)));
+          expect((await store.getMany(operation.keys)).map(hexOrNone)).toEqual(expected);
+          for (const [index, key] of operation.keys.entries()) {
+            expect(hexOrNone(await store.get(key))).toBe(expected[index]);
+          }
+        }
+      }
+      await Promise.all(pending);
+      expect(await entriesOf(store)).toEqual(referenceScan([...model], {}));
+    });
     await fc.assert(property, { numRuns: 60 });
   });
 }

@@ -20,7 +20,7 @@ async function formCluster(site: Site): Promise<string> {
   expect(await first.json("kelp endpoint info")).toEqual({});
   await first.run(set(site.ip));
   // A join can be faster than keepalived's first election.
-  await expect.poll(site.listHolders, WAIT).toEqual([1]);
+  await expect.poll(() => site.listHolders(), WAIT).toEqual([1]);
   await site.host(2).run(join);
   expect(site.listHolders()).toEqual([1]);
   await site.restart("gateway", 1);
@@ -91,7 +91,7 @@ describeWithLinux("floating address", () => {
     await expect.poll(() => site.host(3).run("kelp host ls"), WAIT).toContain("host2 holds");
     expect(await readPid()).toBe(keepalivedPid);
     await site.host(3).run("kelp host maintenance enter host2");
-    await expect.poll(site.listHolders, WAIT).toEqual([1]);
+    await expect.poll(() => site.listHolders(), WAIT).toEqual([1]);
     await write("maintenance");
     await site.host(3).run("kelp host maintenance exit host2");
     await site.restart("nfs", 1);
@@ -115,6 +115,6 @@ describeWithLinux("floating address", () => {
     for (const path of ["/mnt/steps3", "v3/steps4"])
       expect(await guest.run(`xargs < ${path}`)).toBe("maintenance restart power end");
     await site.host(1).run("kelp endpoint rm --yes");
-    await expect.poll(site.listHolders, WAIT).toEqual([holder]);
+    await expect.poll(() => site.listHolders(), WAIT).toEqual([holder]);
   });
 });

@@ -59,7 +59,7 @@ async function main(argv: readonly string[]): Promise<number> {
 async function compare({ seed, seeds, all, ...options }: Arguments): Promise<number> {
   const end = seed + seeds;
   let failures = 0;
-  for (let next = seed; next < end; ) {
+  for (let next = seed; next < end;) {
     const { found, checked } = await compareUntil(next, end, options);
     next += checked;
     if (found) failures += 1;

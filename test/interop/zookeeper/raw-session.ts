@@ -113,7 +113,7 @@ export class RawSession {
   constructor(socket: Socket, pingIntervalMs: number | undefined) {
     this.#socket = socket;
     this.#pingIntervalMs = pingIntervalMs;
-    socket.on("data", (chunk) => this.#onData(chunk));
+    socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", () => {});
     socket.on("close", () => {
       this.#isClosed = true;

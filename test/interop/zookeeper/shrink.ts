@@ -40,7 +40,7 @@ type TryCandidate = (candidate: Script) => Promise<boolean>;
 async function dropRequests(best: () => Script, tryCandidate: TryCandidate): Promise<void> {
   for (let index = best().length - 1; index >= 0; index--) {
     let smaller = smallerSteps(best()[index]);
-    for (let at = 0; at < smaller.length; ) {
+    for (let at = 0; at < smaller.length;) {
       const candidate = smaller[at];
       if (candidate !== undefined && (await tryCandidate(best().with(index, candidate)))) {
         smaller = smallerSteps(best()[index]);

@@ -20,7 +20,7 @@ function treeWith(dataSize: number, count = 1) {
 /** Splits a file into its header and its frames. */
 function split(file: Buffer): Buffer[] {
   const pieces = [file.subarray(0, 12 + file.readUInt32LE(8))];
-  for (let at = 12 + file.readUInt32LE(8); at < file.length; ) {
+  for (let at = 12 + file.readUInt32LE(8); at < file.length;) {
     const end = at + 5 + file.readUInt32LE(at) + 16;
     pieces.push(file.subarray(at, end));
     at = end;

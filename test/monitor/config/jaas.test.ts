@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseJaasUsers } from "../../../monitor/config/jaas.ts";
 import { parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
@@ -47,9 +47,9 @@ test.each([
   expect(() => parse(text)).not.toThrow("hunter2");
 });
 
-test("a damaged file is either accepted or a configuration error", () => {
+test("a damaged file is either accepted or a configuration error", async () => {
   const offset = fc.nat(EXAMPLE.length);
-  fc.assert(
+  await fc.assert(
     fc.property(offset, offset, fc.string(), (start, end, insertion) => {
       try {
         parse(EXAMPLE.slice(0, start) + insertion + EXAMPLE.slice(end));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { readEntries } from "../../../monitor/config/properties.ts";
@@ -269,7 +269,7 @@ test("reads server lines from a dynamic config file", () => {
   expect(cfg.servers).toHaveLength(1);
 });
 
-test("any text parses or throws CONFIG_INVALID", () => {
+test("any text parses or throws CONFIG_INVALID", async () => {
   const line = fc.constantFrom(
     "server.1=",
     "clientPort",
@@ -280,7 +280,7 @@ test("any text parses or throws CONFIG_INVALID", () => {
     ";",
     "x",
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(line), (parts) => {
       problemsOf(() => parse(parts.join("")));
     }),
@@ -366,8 +366,8 @@ describe("lines of a properties file", () => {
   });
 });
 
-test("parses any text, with positions inside it", () => {
-  fc.assert(
+test("parses any text, with positions inside it", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom(..."a=:\\ \n\t#!u0".split("")) }), (text) => {
       const lines = text.split(/\r\n|\r|\n/);
       for (const { position, valuePosition } of readEntries({ path: "p", text })) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { compareBytes, decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
@@ -118,14 +118,14 @@ class ModelLog {
   }
 }
 
-test("a log matches the reference model through thousands of trims", () => {
+test("a log matches the reference model through thousands of trims", async () => {
   const action = fc.oneof(
     { weight: 20, arbitrary: fc.record({ type: fc.constant("append"), count: fc.nat(900) }) },
     { weight: 5, arbitrary: fc.record({ type: fc.constant("replace"), count: fc.nat(50) }) },
     { weight: 10, arbitrary: fc.record({ type: fc.constant("trim"), count: fc.nat(1_500) }) },
     { weight: 1, arbitrary: fc.record({ type: fc.constant("restart"), count: fc.nat(20) }) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 40 }), (actions) => {
       const log = new Log(1);
       const model = new ModelLog();
@@ -208,8 +208,8 @@ describe("the on-disk Paxos records", () => {
     expect(readPromise(storedPromise.value)).toEqual({ round: 8, node: 2 });
   });
 
-  test("round-trip log entries within the log's key range", () => {
-    fc.assert(
+  test("round-trip log entries within the log's key range", async () => {
+    await fc.assert(
       fc.property(slots, slots, fc.uint8Array(), (slot, round, value) => {
         const write = entryWrite(slot, { round, value });
         if (write.type !== "put") throw new Error("expected a put");
@@ -223,8 +223,8 @@ describe("the on-disk Paxos records", () => {
     );
   });
 
-  test("sort log entries by slot", () => {
-    fc.assert(
+  test("sort log entries by slot", async () => {
+    await fc.assert(
       fc.property(slots, slots, (left, right) => {
         const order = compareBytes(entryDelete(left).key, entryDelete(right).key);
         expect(Math.sign(order)).toBe(Math.sign(left - right));

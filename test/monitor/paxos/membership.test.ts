@@ -1,5 +1,5 @@
 /** The rules of invariant M10, with messages delivered by hand. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { concatBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { isCaughtUp } from "../../../monitor/paxos/leader.ts";
@@ -229,10 +229,10 @@ test("guests are limited in number and must not belong to another ensemble", () 
   expect(cluster.state(1).peers.size).toBe(2 + MAX_GUESTS);
 });
 
-test("a truncated or extended change is not decoded as one", () => {
+test("a truncated or extended change is not decoded as one", async () => {
   const value = encodeChange({ membership: initialMembership(THREE), batch: utf8("batch") });
   expect(decodeChange(value)?.membership.voters).toEqual(THREE);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(value.byteLength - 1), fc.uint8Array({ minLength: 1 }), (size, junk) => {
       expect(decodeChange(value.subarray(0, size))).toBeUndefined();
       expect(decodeChange(concatBytes(value, junk))).toBeUndefined();

@@ -205,7 +205,7 @@ export class ScriptedEnsemble {
 
   /** Syncs two members and delivers the messages between them until none is left. */
   exchange(left: NodeId, right: NodeId): void {
-    for (let count = 1; count > 0; ) {
+    for (let count = 1; count > 0;) {
       this.sync(left);
       this.sync(right);
       count = this.deliver({ from: left, to: right }) + this.deliver({ from: right, to: left });

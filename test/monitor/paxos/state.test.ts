@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
@@ -73,8 +73,8 @@ describe("createConsensus", () => {
 });
 
 describe("splitPayload", () => {
-  test("splits values at their sizes", () => {
-    fc.assert(
+  test("splits values at their sizes", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 30 })), (values) => {
         const payload = new Uint8Array(Buffer.concat(values));
         const sizes = values.map(({ byteLength }) => byteLength);

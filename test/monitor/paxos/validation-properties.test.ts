@@ -2,7 +2,7 @@
  * No well-formed but invalid message may crash a member. The exceptions are the safety assertions:
  * two leaders in one round, and two values chosen in one slot.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { ConsensusMessage } from "../../../monitor/paxos/state.ts";
 import { initialMembership } from "./builders.ts";
@@ -148,7 +148,7 @@ function rejoining(): ScriptedEnsemble {
 }
 
 describe.each(SETUPS)("%s", (_what, createEnsemble) => {
-  test("survives arbitrary messages", () => {
+  test("survives arbitrary messages", async () => {
     const delivery = fc.record({
       from: fc.constantFrom(2, 3, 4),
       message: messages,
@@ -156,7 +156,7 @@ describe.each(SETUPS)("%s", (_what, createEnsemble) => {
       ms: fc.constantFrom(0, 50, 700),
     });
     let cleanRuns = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(delivery, { minLength: 1, maxLength: 12 }), (values) => {
         const cluster = createEnsemble();
         try {

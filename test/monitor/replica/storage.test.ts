@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compareBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
@@ -44,8 +44,8 @@ describe("snapshot keys", () => {
     expect(readGeneration(write.value)).toBe(0x0708);
   });
 
-  test("sort by generation, then by the state machine's key", () => {
-    fc.assert(
+  test("sort by generation, then by the state machine's key", async () => {
+    await fc.assert(
       fc.property(generations, keys, generations, keys, (one, oneKey, other, otherKey) => {
         const order = Math.sign(compareBytes(keyOf(one, oneKey), keyOf(other, otherKey)));
         const expected =
@@ -55,9 +55,9 @@ describe("snapshot keys", () => {
     );
   });
 
-  test("lie only in their own generation's range", () => {
+  test("lie only in their own generation's range", async () => {
     const edge = fc.oneof(generations, fc.constantFrom(0, 1, 0xffff_fffe, 0xffff_ffff));
-    fc.assert(
+    await fc.assert(
       fc.property(edge, edge, keys, (one, other, key) => {
         expect(isIn(snapshotRange(one), keyOf(other, key))).toBe(one === other);
         expect(isIn(ALL_SNAPSHOT_KEYS, keyOf(other, key))).toBe(true);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
@@ -273,10 +273,10 @@ describe("batch encoding", () => {
     expect(() => encode(batch, original)).toThrow();
   });
 
-  test("corrupt bytes throw only CodecError", () => {
+  test("corrupt bytes throw only CodecError", async () => {
     const validBytes = encode(batch, { epoch: 1, index: 0, wallMs: 5, entries: ENTRIES });
     const change = fc.record({ at: fc.nat(validBytes.byteLength - 1), byte: fc.nat(255) });
-    fc.assert(
+    await fc.assert(
       fc.property(change, fc.nat(validBytes.byteLength), ({ at, byte }, size) => {
         const bytes = Uint8Array.from(validBytes.subarray(0, size));
         if (at < size) bytes[at] = byte;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
@@ -49,7 +49,7 @@ function usageOf({ znodes }: Tree, stats = STATS) {
 }
 
 describe("quota accounting", () => {
-  test("matches the subtree after any multis, also in a snapshot", () => {
+  test("matches the subtree after any multis, also in a snapshot", async () => {
     const path = fc.constantFrom("/a", "/a/b", "/a/c", "/a/b/d", "/ab");
     const text = fc.string({ maxLength: 5 });
     const op = fc.oneof(
@@ -78,7 +78,7 @@ describe("quota accounting", () => {
       expect(usageOf(tree)).toBe(`count=${sizes.length},bytes=${bytes}`);
       expect(sizes.length <= 3 && bytes <= 9).toBe(true);
     });
-    fc.assert(property, { numRuns: 40 });
+    await fc.assert(property, { numRuns: 40 });
   });
 
   test("subtracts ephemeral, container and TTL znodes that the server deletes", () => {

@@ -2,7 +2,7 @@
  * fast-check generators of write requests. Few names and versions are used, so that requests
  * conflict.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { RequestOf } from "../../../cluster/zookeeper/client/operations.ts";
 import { type Acl, OPEN_ACL, READ_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";

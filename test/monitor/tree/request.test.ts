@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
@@ -29,12 +29,12 @@ describe("malformed request bodies", () => {
     return encode(OPERATIONS.create.request, fields).subarray(0, 9);
   }
 
-  test("random bodies never throw", () => {
+  test("random bodies never throw", async () => {
     const ops = fc.constantFrom(
       ...[...WRITES, ...OTHER_WRITES].map((name) => OPERATIONS[name].code),
     );
     const { fixture, client } = withSession();
-    fc.assert(
+    await fc.assert(
       fc.property(ops, fc.uint8Array({ maxLength: 60 }), (op, body) => {
         const { zxid } = fixture;
         expect(fixture.entry(fixture.rawRequest(client, op, body)).zxid).toBe(zxid + 1);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
@@ -60,8 +60,8 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 60 },
 );
 
-test("a member that reloads from snapshots matches one that does not", () => {
-  fc.assert(
+test("a member that reloads from snapshots matches one that does not", async () => {
+  await fc.assert(
     fc.property(steps, (run) => {
       const fixture = new TreeFixture({ settings: { extendedTypes: true } });
       const clients = Array.from({ length: CLIENT_COUNT }, () => fixture.connect());
@@ -141,7 +141,7 @@ function applyStep(fixture: TreeFixture, clients: Client[], step: Step): void {
   }
 }
 
-test("the core operations match the reference model", () => {
+test("the core operations match the reference model", async () => {
   const isModelled = ({ name, fields }: RandomWrite): boolean =>
     name !== "setACL" && name !== "createTTL" && isOpen(name === "multi" ? fields : [fields]);
   const requests = fc.record({
@@ -149,7 +149,7 @@ test("the core operations match the reference model", () => {
     write: writes.filter(isModelled),
     closeRoll: fc.nat(15),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(requests, { maxLength: 60 }), (run) => {
       const fixture = new TreeFixture();
       const model = new ModelTree();
@@ -196,9 +196,9 @@ function visible(tree: Tree): Record<string, unknown> {
   return nodes;
 }
 
-test("a failed multi is rolled back completely", () => {
+test("a failed multi is rolled back completely", async () => {
   const ops = fc.array(multiOps, { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(ops, { maxLength: 6 }), ops, (before, failing) => {
       const [fixture, control] = [new TreeFixture(), new TreeFixture()];
       const fail: MultiOp = { type: "check", path: "/no/such/node", version: -1 };
@@ -230,7 +230,7 @@ const owners = fc.oneof(
   fc.integer({ min: -(2 ** 40), max: -2 }),
 );
 
-test("ReplyWriter produces the same bytes as the Jute codecs", () => {
+test("ReplyWriter produces the same bytes as the Jute codecs", async () => {
   const names = fc.string({ unit: "binary", minLength: 1, maxLength: 9 }).filter(isName);
   const long = fc.nat(Number.MAX_SAFE_INTEGER);
   const data = fc.option(fc.uint8Array({ maxLength: 6000 }), { nil: undefined });
@@ -242,7 +242,7 @@ test("ReplyWriter produces the same bytes as the Jute codecs", () => {
     ctime: long,
     pzxid: long,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fields, fc.integer(), fc.boolean(), (node, version, extendedTypes) => {
       const { fixture, client } = withSession({ settings: { extendedTypes } });
       const path = `/${node.name}`;

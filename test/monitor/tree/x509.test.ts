@@ -1,5 +1,5 @@
 import { X509Certificate } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { formatSubject } from "../../../monitor/tree/distinguished-name.ts";
@@ -36,7 +36,7 @@ test("formatSubject escapes separators, and does not throw on a corrupt certific
   const { raw } = new X509Certificate(await ca.issue([{ CN: [{ utf8String: "a,O=b" }] }]));
   expect(formatSubject(raw)).toBe("CN=a\\,O\\=b");
   expect(formatSubject(raw.subarray(0, -1))).toBeUndefined();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(200), fc.nat(255), (offset, byte) => {
       formatSubject(Uint8Array.from(raw).with(offset, byte));
     }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { addHash, Hasher, subtractHash, toDigest } from "../../../monitor/tree/digest.ts";
 import { type Session, SessionTable } from "../../../monitor/tree/session-table.ts";
@@ -61,8 +61,8 @@ test("fields stay separate across chunks", () => {
   }
 });
 
-test("siblings keep their order when any is unlinked", () => {
-  fc.assert(
+test("siblings keep their order when any is unlinked", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(7), { maxLength: 40 }), (steps) => {
       const table = new ZnodeTable();
       const root = table.allocate("/");
@@ -158,8 +158,8 @@ test("a TTL owner looks like a session once extended types are disabled", () => 
   expect(isEphemeral(CONTAINER_OWNER, DEFAULT_SETTINGS)).toBe(false);
 });
 
-test("packed bytes round-trip at any size", () => {
-  fc.assert(
+test("packed bytes round-trip at any size", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 9000 }), (bytes) => {
       const packed = packBytes(bytes);
       expect(packedSize(packed)).toBe(bytes.byteLength);
@@ -190,9 +190,9 @@ describe("the tree digest", () => {
     return { a: hasher.a, b: hasher.b };
   }
 
-  test("the sum is order-independent, and subtraction undoes addition", () => {
+  test("the sum is order-independent, and subtraction undoes addition", async () => {
     const numbers = fc.array(fc.maxSafeInteger(), { maxLength: 20 });
-    fc.assert(
+    await fc.assert(
       fc.property(numbers, numbers, (remaining, deleted) => {
         const hashes = remaining.map((value) => hashOf((hasher) => hasher.number(value)));
         const removed = deleted.map((value) => hashOf((hasher) => hasher.number(value)));
@@ -239,8 +239,8 @@ describe("the tree digest", () => {
     expect(digests.size).toBe(100_000);
   });
 
-  test("hashing bytes equals hashing their words, at any alignment", () => {
-    fc.assert(
+  test("hashing bytes equals hashing their words, at any alignment", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(3), (bytes, offset) => {
         const placed = new Uint8Array(offset + bytes.length);
         placed.set(bytes, offset);

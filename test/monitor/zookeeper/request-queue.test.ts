@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
 import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
@@ -75,8 +75,8 @@ test("writes behind a sync are not eligible for forwarding", () => {
   expect(queue.heldWrites().map(({ sequence }) => sequence)).toEqual([5]);
 });
 
-test("the queue behaves like an array", () => {
-  fc.assert(
+test("the queue behaves like an array", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer({ min: 0, max: 5 }), { maxLength: 600 }), (calls) => {
       const queue = new RequestQueue();
       let model: PendingRequest[] = [];

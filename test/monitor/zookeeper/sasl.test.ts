@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
@@ -122,12 +122,12 @@ describe("a SASL exchange", () => {
     expect(fixture.logs).toHaveLength(1);
   });
 
-  test("rejects arbitrary and truncated responses without throwing", () => {
+  test("rejects arbitrary and truncated responses without throwing", async () => {
     const { token } = respondToChallenge(utf8('nonce="n"'), ALICE);
     expect(verifyResponse(token, "n", USERS)).toMatchObject({ user: "alice" });
     const prefix = fc.nat(token.indexOf("digest-uri")).map((size) => token.subarray(0, size));
     const suffix = fc.string({ unit: fc.constantFrom(...'a=",\\ \n\0é') });
-    fc.assert(
+    await fc.assert(
       fc.property(prefix, suffix, (start, end) => {
         const hostile = Buffer.concat([start, utf8(end)]);
         expect(verifyResponse(hostile, "n", USERS)).toHaveProperty("problem");

@@ -4,7 +4,7 @@
  * per-client model.
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
@@ -163,8 +163,8 @@ function reconnect(fixture: ServerFixture, model: ClientModel): void {
     if (packet.kind === "event") checkEvent(model, packet.path, packet.type);
 }
 
-test("ordering and watch guarantees hold under lost and duplicated entries", () => {
-  fc.assert(
+test("ordering and watch guarantees hold under lost and duplicated entries", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 31 }), (seed) => {
       const prng = createPrng(seed);
       const fixture = new ServerFixture({

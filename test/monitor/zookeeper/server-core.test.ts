@@ -236,7 +236,7 @@ describe("limits", () => {
     expect(client.isPaused).toBe(true);
     client.drain(2000);
     expect(client.take()).toEqual([]);
-    for (let rest = 20 - responseCount; rest > 0; ) {
+    for (let rest = 20 - responseCount; rest > 0;) {
       client.drain();
       const more = client.take().length;
       expect(more).toBeGreaterThan(0);

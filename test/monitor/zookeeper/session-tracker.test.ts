@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { SessionTracker } from "../../../monitor/zookeeper/session-tracker.ts";
 
@@ -80,7 +80,7 @@ test("a session that reattaches while expiring is tracked again", () => {
   expect(sessions.takeExpired(211)).toEqual([1]);
 });
 
-test("the tracker matches a scan of all deadlines", () => {
+test("the tracker matches a scan of all deadlines", async () => {
   const id = fc.integer({ min: 1, max: 5 });
   const event = fc.oneof(
     fc.record({
@@ -94,7 +94,7 @@ test("the tracker matches a scan of all deadlines", () => {
     fc.record({ type: fc.constant("round" as const) }),
   );
   const run = fc.array(fc.tuple(fc.integer({ min: 0, max: 20 }), event), { maxLength: 80 });
-  fc.assert(
+  await fc.assert(
     fc.property(run, (events) => {
       const sessions = new SessionTracker();
       const model = new Map<number, { deadline: number; timeout: number; isExpiring: boolean }>();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { WATCHER_TYPES } from "../../../cluster/zookeeper/protocol/records.ts";
 import type { TriggerType } from "../../../monitor/tree/batch.ts";
@@ -143,7 +143,7 @@ class ModelTable {
   }
 }
 
-test("the table matches the reference model", () => {
+test("the table matches the reference model", async () => {
   const path = fc.constantFrom("/", "/a", "/a/b", "/a/b/c", "/ab");
   const connection = fc.integer({ min: 1, max: 3 });
   const kind = fc.constantFrom<"data" | "child">("data", "child");
@@ -159,7 +159,7 @@ test("the table matches the reference model", () => {
     fc.record({ call: fc.constant("close" as const), connection }),
     fc.record({ call: fc.constant("trigger" as const), type: fc.constantFrom(...TYPES), path }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(call, { maxLength: 60 }), (calls) => {
       const table = newTable();
       const model = new ModelTable();

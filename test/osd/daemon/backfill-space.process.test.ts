@@ -74,7 +74,7 @@ async function start({
     (await run("health")).checks.map(({ code }: { code: string }) => code);
   const untilRefused = () => expect.poll(readCodes, POLL).toContain("PG_BACKFILL_FULL");
   const untilDone = async () => {
-    await expect.poll(countStored, POLL).toBe(PG_OBJECTS);
+    await expect.poll(() => countStored(), POLL).toBe(PG_OBJECTS);
     await untilClean();
   };
   const untilQueried = async (count: number) => {

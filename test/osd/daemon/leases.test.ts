@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import { GRANT_MS, LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
@@ -46,10 +46,10 @@ const readClock = ({ offsetMs, rate }: SkewedClock, realMs: number): number =>
 
 const leaseAt = (number: number) => ({ epoch: epoch(number), persistedEpoch: epoch(number - 1) });
 
-test("the old primary stops reading before the new one starts, for any drift and delay", () => {
+test("the old primary stops reading before the new one starts, for any drift and delay", async () => {
   const delay = fc.double({ min: 0, max: 3_000, noNaN: true });
   const renewal = fc.record({ pauseMs: delay, requestDelayMs: delay, responseDelayMs: delay });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(renewal, { minLength: 1, maxLength: 6 }),
       fc.tuple(clock, clock, clock),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -43,7 +43,7 @@ describe("a restarted OSD loads its last map", () => {
   test("after any sequence of changes", async () => {
     const step = fc.tuple(fc.constantFrom(...EDIT_NAMES), fc.nat());
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(step, { maxLength: 12 }),
         fc.integer({ min: 1, max: 5 }),
         async (steps, restartEvery) => {

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { FORK_BLOCK_SIZE } from "../../../cluster/message/fork-index.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -30,7 +30,7 @@ test.for([
   { blocks: 6, numRuns: 150 },
   { blocks: 150, numRuns: 50 },
 ])("forks of about $blocks blocks behave like separate objects", async ({ blocks, numRuns }) => {
-  const property = fc.asyncProperty(histories(blocks), async ([size, operations]) => {
+  const property = fc.property(histories(blocks), async ([size, operations]) => {
     const object = new ForkedObject(randomBytes(size));
     for (const [number, { kind, age, steps, isNearlyFull, read }] of operations.entries()) {
       object.isNearlyFull = isNearlyFull;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { MAX_OMAP_KEY_SIZE, MAX_OMAP_VALUE_SIZE } from "../../../cluster/message/osd-op.ts";
@@ -244,7 +244,7 @@ test("a range is empty unless its end is after its start", () => {
   expect(["bb", "ba", "bc", "b"].map(range).map(isEmptyRange)).toEqual([true, true, false, false]);
 });
 
-test("merged ranges contain exactly the keys of the added ones", () => {
+test("merged ranges contain exactly the keys of the added ones", async () => {
   const letter = fc.constantFrom(..."abcdefgh");
   const some = fc
     .tuple(letter, fc.option(letter, { nil: "" }))
@@ -262,7 +262,7 @@ test("merged ranges contain exactly the keys of the added ones", () => {
       expect(compareEnds(ranges[index]?.until, each.from)).toBeLessThan(0);
     }
   });
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
 });
 
 describe("the omap's size", () => {

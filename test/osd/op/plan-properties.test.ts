@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
@@ -83,7 +83,7 @@ const oldObject: fc.Arbitrary<FakeObject> = fc.record({
 });
 
 test("a planned operation matches the reference model", async () => {
-  const operation = fc.asyncProperty(
+  const operation = fc.property(
     fc.option(oldObject, { nil: undefined }),
     fc.array(step, { maxLength: 12 }),
     async (object, steps) => {

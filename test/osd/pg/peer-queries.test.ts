@@ -47,7 +47,7 @@ describe("a log request", () => {
     }
     context.local.trimTo(100, 0);
     const entries: LogEntry[] = [];
-    for (let after = v("1'150"); ; ) {
+    for (let after = v("1'150"); ;) {
       const response = await readLogPage(context, { type: "queryLog", ...HEADER, after });
       messageSize(osdRegistry, { message: response });
       expect(response.base).toEqual(after);
@@ -82,7 +82,7 @@ test("the missing set is returned in full, in pages that fit in a message", asyn
   for (const object of names)
     context.local.addMissing(entry("1'5", { object, prior: v("1'1"), omapKeys }));
   const received: string[] = [];
-  for (let isLast = false; !isLast; ) {
+  for (let isLast = false; !isLast;) {
     const after = received.at(-1) ?? "";
     const response = readMissingPage(context, { type: "queryMissing", ...HEADER, after });
     messageSize(osdRegistry, { message: response });

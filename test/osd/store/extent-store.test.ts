@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -223,8 +223,8 @@ describe("KvBlobStore", () => {
     expect(await list(blobs, { first: 0, end: 2 ** 41 })).toEqual([1, 3]);
   });
 
-  test("blob keys round-trip and sort by number", () => {
-    fc.assert(
+  test("blob keys round-trip and sort by number", async () => {
+    await fc.assert(
       fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (left, right) => {
         expect(decodeBlobKey(blobKey(left))).toBe(left);
         expect(Math.sign(compareBytes(blobKey(left), blobKey(right)))).toBe(

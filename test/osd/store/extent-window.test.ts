@@ -15,7 +15,7 @@ test.each([1, 5_000])("consecutive windows of %i bytes hold each extent once", (
   const end = 20 * GROUP_NUMBERS + 7;
   const numbers = Array.from({ length: 1_000 }, (_, index) => (index * 48_271) % end);
   const windows: number[][] = [];
-  for (let first = 0; first < end; ) {
+  for (let first = 0; first < end;) {
     const window = new ExtentWindow({ first, end }, maxBytes);
     for (const number of [...numbers, end]) window.set(number, referenceOf(number));
     windows.push(drain(window));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
@@ -245,8 +245,8 @@ function numbersOf(runs: NumberRuns): number[] {
   );
 }
 
-test("NumberRuns returns all numbers in order, including duplicates", () => {
-  fc.assert(
+test("NumberRuns returns all numbers in order, including duplicates", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat({ max: 100 }), { maxLength: 300 }), (numbers) => {
       const runs = new NumberRuns();
       for (const number of numbers) runs.add(number);

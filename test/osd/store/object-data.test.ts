@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
@@ -60,8 +60,8 @@ function changeOf({ keepBytes, extraBytes, writes }: RandomChange) {
   return { keepBytes, size: Math.max(end, keepBytes) + extraBytes, writes: placed };
 }
 
-test("random changes have the same effect on extents as on a byte array", () => {
-  fc.assert(
+test("random changes have the same effect on extents as on a byte array", async () => {
+  await fc.assert(
     fc.property(fc.array(anyChange, { maxLength: 5 }), (changes) => {
       const disk: Disk = new Map();
       let data = NO_DATA;

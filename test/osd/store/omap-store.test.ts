@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeUtf8, EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
@@ -15,7 +15,7 @@ const anyKeys = fc.uniqueArray(anyKey);
 test("reads overlay pending entries and range deletes on the stored ones", async () => {
   const anyRange = fc.record({ from: anyKey, until: fc.option(anyKey, { nil: undefined }) });
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       anyKeys,
       fc.option(anyRange, { nil: undefined }),
       fc.dictionary(anyKey, fc.boolean()),

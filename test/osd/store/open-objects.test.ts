@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -80,10 +80,10 @@ class Item implements Cached<Item> {
   }
 }
 
-test("the cache keeps items in use and evicts idle ones in LRU order", () => {
+test("the cache keeps items in use and evicts idle ones in LRU order", async () => {
   const ids = ["a", "b", "c", "d", "e"];
   const anyUse = fc.record({ id: fc.constantFrom(...ids), bytes: fc.integer({ min: 1, max: 60 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyUse, { maxLength: 60 }), (uses) => {
       const cache = new ObjectCache<Item>(100);
       const used = new Set<Item>();

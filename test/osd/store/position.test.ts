@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { reverseBits, stableMod } from "../../../cluster/map/pool.ts";
@@ -19,8 +19,8 @@ test("reverseBits reverses 32 bits", () => {
   ]);
 });
 
-test("a PG's range contains exactly the hashes that map to it", () => {
-  fc.assert(
+test("a PG's range contains exactly the hashes that map to it", async () => {
+  await fc.assert(
     fc.property(anyPgNum, anyHash, fc.string(), (pgNum, hash, name) => {
       const position = positionOf({ hash, name });
       const own = stableMod(hash, pgNum);
@@ -47,11 +47,11 @@ test.each([1, 2, 3, 4, 5, 7, 8, 12, 33, 64, 100])(
   },
 );
 
-test("positions round-trip and sort by reversed hash, then name", () => {
+test("positions round-trip and sort by reversed hash, then name", async () => {
   const anyName = fc.string({
     unit: fc.constantFrom("a", "b", "\u0000", "é", "\uffee", "\u{1f600}"),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(anyHash, anyName, anyHash, anyName, (hash, name, otherHash, otherName) => {
       const position = positionOf({ hash, name });
       expect(decodePosition(position)).toEqual({ hash, name });
@@ -63,7 +63,7 @@ test("positions round-trip and sort by reversed hash, then name", () => {
   );
 });
 
-test("a range filter agrees with isWithin, even for truncated bounds", () => {
+test("a range filter agrees with isWithin, even for truncated bounds", async () => {
   const anyKey = fc.record({
     hash: fc.constantFrom(0, 1, 2 ** 31, 2 ** 32 - 1),
     name: fc.string(),
@@ -71,7 +71,7 @@ test("a range filter agrees with isWithin, even for truncated bounds", () => {
   const anyBound = fc
     .tuple(anyKey, fc.nat(8))
     .map(([key, size]) => positionOf(key).subarray(0, size));
-  fc.assert(
+  await fc.assert(
     fc.property(anyKey, anyBound, fc.option(anyBound, { nil: undefined }), (key, from, until) => {
       const range = { from, until };
       expect(createRangeFilter(range)(key.hash, key.name)).toBe(isWithin(positionOf(key), range));

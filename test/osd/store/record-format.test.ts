@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareBytes, EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
@@ -29,8 +29,8 @@ function isWithin(kind: KeyKind, key: Uint8Array): boolean {
   return compareBytes(key, gte) >= 0 && compareBytes(key, lt) < 0;
 }
 
-test("keys sort by number, then by suffix", () => {
-  fc.assert(
+test("keys sort by number, then by suffix", async () => {
+  await fc.assert(
     fc.property(anyNumber, anyBytes, anyNumber, anyBytes, (left, leftKey, right, rightKey) => {
       const byNumber = Math.sign(left - right);
 
@@ -46,8 +46,8 @@ test("keys sort by number, then by suffix", () => {
   );
 });
 
-test("keys round-trip and stay within the range of their kind", () => {
-  fc.assert(
+test("keys round-trip and stay within the range of their kind", async () => {
+  await fc.assert(
     fc.property(anyNumber, anyBytes, (number, bytes) => {
       for (const kind of ["l", "n", "r", "t"] as const) {
         expect(numberOfKey(numberedKey(kind, number))).toBe(number);
@@ -121,16 +121,16 @@ const anyHead: fc.Arbitrary<StoredHead> = fc
     return { ...rest, data, size };
   });
 
-test("object metadata (a head) round-trips through its encoding", () => {
-  fc.assert(
+test("object metadata (a head) round-trips through its encoding", async () => {
+  await fc.assert(
     fc.property(anyHead, (head) => {
       expect(decodeHead(encodeHead(head))).toEqual(head);
     }),
   );
 });
 
-test("random bytes fail to decode", () => {
-  fc.assert(
+test("random bytes fail to decode", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
       expect(() => decodeHead(bytes)).toThrow(CodecError);
     }),

@@ -27,7 +27,7 @@ export function storedJournalFile(store: KvStore, size = JOURNAL_BYTES): Journal
     },
     async write(at, bytes) {
       const writes: Write[] = [];
-      for (let from = 0; from < bytes.byteLength; ) {
+      for (let from = 0; from < bytes.byteLength;) {
         const length = from % BLOCK_BYTES === 0 ? SECTOR_BYTES : BLOCK_BYTES - SECTOR_BYTES;
         const key = Buffer.alloc(4);
         key.writeUInt32BE(at + from);

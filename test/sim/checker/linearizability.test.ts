@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import {
@@ -299,8 +299,8 @@ const registerSteps: fc.Arbitrary<ClientStep[]> = fc.array(
 );
 
 describe("random histories of an atomic register", () => {
-  test("are linearizable", () => {
-    fc.assert(
+  test("are linearizable", async () => {
+    await fc.assert(
       fc.property(registerSteps, (steps) => {
         expect(check(recordRegister(steps).history)).toEqual({ ok: true });
       }),
@@ -308,8 +308,8 @@ describe("random histories of an atomic register", () => {
     );
   });
 
-  test("are rejected if any read returns an unwritten value", () => {
-    fc.assert(
+  test("are rejected if any read returns an unwritten value", async () => {
+    await fc.assert(
       fc.property(registerSteps, fc.nat(), (steps, draw) => {
         const { readCount } = recordRegister(steps);
         fc.pre(readCount > 0);
@@ -378,7 +378,7 @@ function recordArbitrarySteps(steps: readonly ArbitraryStep[]): RegisterHistory 
   return history;
 }
 
-test("agrees with a brute-force search on small histories", () => {
+test("agrees with a brute-force search on small histories", async () => {
   const step = fc.record({
     client: fc.nat(2),
     operation: registerOperation,
@@ -386,7 +386,7 @@ test("agrees with a brute-force search on small histories", () => {
     swapped: fc.boolean(),
     isUnknown: fc.nat(4).map((draw) => draw === 0),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 10 }), (steps) => {
       const history = recordArbitrarySteps(steps);
       const calls = history.calls();

@@ -128,7 +128,7 @@ export function checkLinearizable<State, Operation, Outcome>(
   maxConfigurations = MAX_CONFIGURATIONS,
 ): Verdict {
   let verdict: Verdict = { ok: true };
-  for (const [key, calls] of groupBy(history.calls(), (call) => call.key)) {
+  for (const [key, calls] of Map.groupBy(history.calls(), (call) => call.key)) {
     const search = new Search(model, calls, maxConfigurations);
     const outcome = search.run();
     if (outcome === "linearizable") continue;
@@ -142,16 +142,6 @@ export function checkLinearizable<State, Operation, Outcome>(
     verdict = { ok: false, code: "UNDECIDED", key, explanation };
   }
   return verdict;
-}
-
-export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
-  const groups = new Map<string, T[]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group === undefined) groups.set(keyOf(item), [item]);
-    else group.push(item);
-  }
-  return groups;
 }
 
 /** A node of the search: a partial linearization and the model state after it. */

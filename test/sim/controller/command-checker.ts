@@ -58,8 +58,7 @@ function haveSameOsdState(left: OsdMap, right: OsdMap): boolean {
 }
 
 type CommandResponse =
-  | { readonly type: "done"; readonly epoch: Epoch }
-  | { readonly type: "rejected" };
+  { readonly type: "done"; readonly epoch: Epoch } | { readonly type: "rejected" };
 
 interface TrackedCommand {
   readonly command: Command;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
@@ -425,7 +425,7 @@ describe("random batches, crashes and reopens", () => {
 
   test("batches are atomic and ordered, and durable ones survive", async () => {
     await fc.assert(
-      fc.asyncProperty(fc.integer(), fc.array(step, { maxLength: 40 }), async (seed, steps) => {
+      fc.property(fc.integer(), fc.array(step, { maxLength: 40 }), async (seed, steps) => {
         const fixture = new Fixture({}, seed);
         let store = await fixture.open();
         let mustSurvive = new Set<number>();

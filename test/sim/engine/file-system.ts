@@ -181,7 +181,7 @@ class Mount implements Vfs {
       write,
       async writeFile(data) {
         const [bytes, start] = [Buffer.from(data), cursor];
-        for (const end = start + bytes.byteLength; cursor < end; )
+        for (const end = start + bytes.byteLength; cursor < end;)
           cursor += (await write(bytes, cursor - start, end - cursor, cursor)).bytesWritten;
       },
       truncate: (size) => this.#call("write", path, () => asFile(inode(), path).resize(size)),

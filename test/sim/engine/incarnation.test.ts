@@ -1,4 +1,4 @@
-import { asyncProperty, assert as check, integer, nat, record } from "fast-check";
+import { assert as check, integer, nat, property, record } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type ClockSkew, Incarnation } from "./incarnation.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -97,7 +97,7 @@ describe("an incarnation's clock", () => {
   test("applies offset and drift, and never fires a timer early", async () => {
     const skews = record({ startMs: nat(1_000_000), driftPpm: integer({ min: -5000, max: 5000 }) });
     await check(
-      asyncProperty(skews, integer({ min: 1, max: 100_000 }), async (skew, delay) => {
+      property(skews, integer({ min: 1, max: 100_000 }), async (skew, delay) => {
         const { scheduler, incarnation, settle } = createFixture({ ...EXACT, ...skew });
         expect(incarnation.nowMs()).toBe(skew.startMs);
         const delayMs = delay / 7;

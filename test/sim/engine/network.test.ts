@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { ClusterErrorCode } from "../../../cluster/base/error.ts";
@@ -406,7 +406,7 @@ describe("random traffic under random faults", () => {
 
 test("arbitrary messages and payloads arrive intact", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.tuple(fc.string(), fc.uint8Array())), async (sent) => {
+    fc.property(fc.array(fc.tuple(fc.string(), fc.uint8Array())), async (sent) => {
       const received: [string, Uint8Array][] = [];
       const { fixture, left } = createPair({
         receive: ({ message, payload }) => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, decodeUtf8, equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
@@ -183,27 +183,23 @@ describe("connecting", () => {
 describe("bytes", () => {
   test("arrive in order, re-segmented and copied", async () => {
     await fc.assert(
-      fc.asyncProperty(
-        fc.integer(),
-        fc.array(fc.uint8Array({ maxLength: 300 })),
-        async (seed, sent) => {
-          const { fixture, client, server } = await connectPair({
-            maxSegmentBytes: 50,
-            delayMsMean: 5,
-            seed,
-          });
-          const expected = concatBytes(new Uint8Array(0), ...sent);
-          const copies = sent.map((chunk) => chunk.slice());
-          client.stream.write(copies);
-          for (const chunk of copies) chunk.fill(0);
-          await fixture.runFor(1_000);
-          expect(equalBytes(server.bytes, expected)).toBe(true);
-          expect(server.chunks.every((chunk) => chunk.byteLength > 0)).toBe(true);
-          expect(
-            Math.max(0, ...server.chunks.map((chunk) => chunk.byteLength)),
-          ).toBeLessThanOrEqual(50);
-        },
-      ),
+      fc.property(fc.integer(), fc.array(fc.uint8Array({ maxLength: 300 })), async (seed, sent) => {
+        const { fixture, client, server } = await connectPair({
+          maxSegmentBytes: 50,
+          delayMsMean: 5,
+          seed,
+        });
+        const expected = concatBytes(new Uint8Array(0), ...sent);
+        const copies = sent.map((chunk) => chunk.slice());
+        client.stream.write(copies);
+        for (const chunk of copies) chunk.fill(0);
+        await fixture.runFor(1_000);
+        expect(equalBytes(server.bytes, expected)).toBe(true);
+        expect(server.chunks.every((chunk) => chunk.byteLength > 0)).toBe(true);
+        expect(Math.max(0, ...server.chunks.map((chunk) => chunk.byteLength))).toBeLessThanOrEqual(
+          50,
+        );
+      }),
       { numRuns: 30 },
     );
   });

@@ -42,7 +42,7 @@ export class DataModel {
       const { ino, from, until, data } = read;
       const initial = { ...read, calledAt: 0, returnedAt: 0, pattern: ZEROS, isCertain: true };
       const changes = [initial, ...this.changes.filter((change) => mayAffect(change, read))];
-      for (let offset = from; offset < until; ) {
+      for (let offset = from; offset < until;) {
         const edges = changes.flatMap((change) => [change.from, change.until]);
         const end = Math.min(...edges.filter((edge) => edge > offset));
         const patterns = listCurrentPatterns(changes, offset, read.calledAt);

@@ -10,13 +10,7 @@ export const USERS = ["alice", "bob", "carol"];
 export const DAY_MS = 500;
 
 export type Action =
-  | "read"
-  | "put"
-  | "delete"
-  | "deleteVersion"
-  | "setAcl"
-  | "setTag"
-  | "configure";
+  "read" | "put" | "delete" | "deleteVersion" | "setAcl" | "setTag" | "configure";
 
 export interface Statement {
   readonly effect: "Allow" | "Deny";

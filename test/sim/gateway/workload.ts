@@ -95,7 +95,7 @@ export class S3Workload {
     );
     const found = new Map<string, string>();
     let after = "";
-    for (let isComplete = false; !isComplete; ) {
+    for (let isComplete = false; !isComplete;) {
       const query = `list-type=2&max-keys=${PAGE_SIZE}&start-after=${after}`;
       const response = await this.#send("GET", `/${bucket}?${query}`);
       if (response?.status !== 200) {

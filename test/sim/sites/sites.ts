@@ -100,7 +100,7 @@ async function audit(env: Env, world: World, sourceName: SiteName): Promise<void
   // A scrub restores the current versions that the replica's owner has deleted.
   await sleep(env, 3 * SCRUB_INTERVAL_MS);
   // The replica's late writes enter the source's queue, so that is checked last.
-  for (let isSettled = false; !isSettled; ) {
+  for (let isSettled = false; !isSettled;) {
     await sleep(env, POLL_MS);
     const [ours, theirs] = [await source.buckets.get(BUCKET), await replica.buckets.get(BUCKET)];
     if (roleOf(ours) !== "source" || roleOf(theirs) !== "replica")

@@ -115,7 +115,11 @@ export class Site {
     });
     await controller.start();
     await this.addDisks();
-    await this.run(setSetting, { who: "global", name: "default-history", text: `${HISTORY_DAYS}d` });
+    await this.run(setSetting, {
+      who: "global",
+      name: "default-history",
+      text: `${HISTORY_DAYS}d`,
+    });
     for (const [name, application] of Object.entries(POOLS)) {
       const pool = { name, application, pgNum: PGS_PER_POOL, size: hostCount, confirm: true };
       await this.run(changeMap, { command: { type: "poolCreate", ...pool } });

@@ -138,7 +138,7 @@ export class Year {
   }
 
   async #live(days: number): Promise<void> {
-    for (const endDay = this.#world.day + days; this.#world.day < endDay; ) await this.#step();
+    for (const endDay = this.#world.day + days; this.#world.day < endDay;) await this.#step();
   }
 
   async #liveUntil(
@@ -398,7 +398,7 @@ async function overrunLogs(context: OperationContext): Promise<void> {
 }
 
 async function findObject(client: ClusterClient, pool: PoolId, prefix: string): Promise<string> {
-  for (let page = await client.list(pool); ; ) {
+  for (let page = await client.list(pool); ;) {
     const found = page.objects.find(({ name }) => name.startsWith(prefix));
     if (found !== undefined) return found.name;
     page = await client.list(pool, { cursor: assertDefined(page.cursor, `an object ${prefix}*`) });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   formatBasic,
@@ -11,9 +11,9 @@ import {
   parseTime,
 } from "../../../../client/s3/protocol/timestamp.ts";
 
-test("formats times like Date and parses them back", () => {
+test("formats times like Date and parses them back", async () => {
   const years0To9999 = fc.integer({ min: -62_167_219_200_000, max: 253_402_300_799_999 });
-  fc.assert(
+  await fc.assert(
     fc.property(years0To9999, (ms) => {
       expect(formatIsoTime(ms)).toBe(new Date(ms).toISOString());
       expect(formatHttpDate(ms)).toBe(new Date(ms).toUTCString());

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   checkChildren,
@@ -77,8 +77,8 @@ test("writes the declaration, the namespace and the elements in order", () => {
   );
 });
 
-test("round-trips any text, replacing characters that XML cannot represent", () => {
-  fc.assert(
+test("round-trips any text, replacing characters that XML cannot represent", async () => {
+  await fc.assert(
     fc.property(anyText, (text) => {
       const document = readXml(writeXml(["A", [["Key", text]]]), "A");
       // biome-ignore lint/suspicious/noControlCharactersInRegex: XML cannot represent them.

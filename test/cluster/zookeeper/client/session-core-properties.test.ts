@@ -1,5 +1,5 @@
 /** Property tests of the session core against a simple model of requests and responses. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { wakeAtMs } from "../../../../cluster/zookeeper/client/session-core.ts";
 import type { SessionEffect } from "../../../../cluster/zookeeper/client/session-state.ts";
@@ -23,8 +23,7 @@ const WEIGHTS = {
 };
 
 type Action =
-  | { readonly type: keyof typeof WEIGHTS }
-  | { readonly type: "advanceClock"; readonly ms: number };
+  { readonly type: keyof typeof WEIGHTS } | { readonly type: "advanceClock"; readonly ms: number };
 
 const anyAction = fc.oneof(
   ...Object.entries(WEIGHTS).map(([type, weight]) => ({
@@ -146,9 +145,9 @@ class SessionModel {
   }
 }
 
-test("every request is sent at most once and completed exactly once", () => {
+test("every request is sent at most once and completed exactly once", async () => {
   const scripts = fc.array(anyAction, { maxLength: 120 });
-  fc.assert(
+  await fc.assert(
     fc.property(scripts, fc.boolean(), (script, renews) => {
       const model = new SessionModel(renews);
       for (const action of script) model.perform(action);
@@ -167,8 +166,8 @@ test("every request is sent at most once and completed exactly once", () => {
   );
 });
 
-test("requests eventually succeed once the server responds", () => {
-  fc.assert(
+test("requests eventually succeed once the server responds", async () => {
+  await fc.assert(
     fc.property(fc.array(anyAction, { maxLength: 60 }), (script) => {
       const model = new SessionModel(true);
       for (const action of script) model.perform(action);

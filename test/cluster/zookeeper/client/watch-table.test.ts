@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   MAX_SET_WATCHES_SIZE,
@@ -99,12 +99,12 @@ describe("replay", () => {
     ]);
   });
 
-  test("lists every watch once, in requests within the size limit", () => {
+  test("lists every watch once, in requests within the size limit", async () => {
     const path = fc
       .tuple(fc.nat(5000), fc.constantFrom(1, 10, 2000))
       .map(([id, size]) => `/${id}${"x".repeat(size)}`);
     const watches = fc.array(fc.tuple(fc.constantFrom(...KINDS), path), { maxLength: 300 });
-    fc.assert(
+    await fc.assert(
       fc.property(watches, (all) => {
         const table = new WatchTable();
         for (const [kind, at] of all) table.add(kind, at, {});

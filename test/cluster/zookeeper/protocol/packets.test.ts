@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { concatBytes, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { CodecError } from "../../../../cluster/wire/codec-error.ts";
@@ -34,10 +34,10 @@ function all(decoder: PacketDecoder): Uint8Array[] {
   return packets;
 }
 
-test("decoding does not depend on chunk boundaries", () => {
+test("decoding does not depend on chunk boundaries", async () => {
   const sizes = fc.array(fc.integer({ min: 0, max: 20_000 }), { maxLength: 6 });
   const cuts = fc.array(fc.integer({ min: 1, max: 9000 }), { minLength: 1, maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(sizes, cuts, (packetSizes, cutSizes) => {
       const packets = packetSizes.map((size, index) => new Uint8Array(size).fill(index + 1));
       const stream = framed(...packets);

@@ -1,6 +1,6 @@
 /** Golden encodings of every client protocol record, assembled by hand from zookeeper.jute. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, fromHex, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
@@ -371,13 +371,15 @@ describe("Jute", () => {
       expect(decode(codec, bytesOf(hex))).toEqual(value);
     });
 
-    test("every safe integer round-trips", () => {
-      fc.assert(fc.property(fc.maxSafeInteger(), (n) => decode(long, encode(long, n)) === n));
+    test("every safe integer round-trips", async () => {
+      await fc.assert(fc.property(fc.maxSafeInteger(), (n) => decode(long, encode(long, n)) === n));
     });
 
-    test("every string round-trips", () => {
+    test("every string round-trips", async () => {
       const text = unicodeString(60);
-      fc.assert(fc.property(text, (value) => decode(ustring, encode(ustring, value)) === value));
+      await fc.assert(
+        fc.property(text, (value) => decode(ustring, encode(ustring, value)) === value),
+      );
     });
 
     test("encoding an unsafe integer fails an assertion", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   digestId,
@@ -61,10 +61,10 @@ describe("paths", () => {
     expect(validatePath(path, { sequential: true })).toBe(problem);
   });
 
-  test("are validated like a reference that checks each name", () => {
+  test("are validated like a reference that checks each name", async () => {
     const name = fc.string({ unit: fc.constantFrom("a", ".", "/", "\u0001", "é"), maxLength: 4 });
     const path = fc.array(name, { maxLength: 4 }).map((names) => `/${names.join("/")}`);
-    fc.assert(
+    await fc.assert(
       fc.property(path, (text) => {
         const names = text === "/" ? [] : text.slice(1).split("/");
         const isGood = names.every(

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
@@ -78,7 +78,7 @@ test("treats authenticated-read as public", () => {
   expect(names.map((name) => isPublicAcl(canned(name)))).toEqual([true, true, false, false]);
 });
 
-test("round-trips ACLs through the codec and stores a private one compactly", () => {
+test("round-trips ACLs through the codec and stores a private one compactly", async () => {
   const ids = fc.constantFrom("alice", "bob");
   const groups = fc.constantFrom(...(Object.keys(GROUP_URIS) as Group[]));
   const grant: fc.Arbitrary<Grant> = fc.record({
@@ -88,7 +88,7 @@ test("round-trips ACLs through the codec and stores a private one compactly", ()
     ),
     permission: fc.constantFrom(...PERMISSIONS),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(ids, fc.array(grant, { maxLength: 3 }), (owner, grants) => {
       const acl = createAcl(owner, grants);
       expect(decode(aclRecord, encode(aclRecord, acl))).toEqual(acl);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import type { RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
 import { evaluatePolicy, parseBucketPolicy } from "../../../../gateway/s3/access/policy.ts";
@@ -20,10 +20,10 @@ function referenceMatch(pattern: readonly string[], text: readonly string[]): bo
   );
 }
 
-test("agrees with a brute-force matcher", () => {
+test("agrees with a brute-force matcher", async () => {
   const texts = (...characters: readonly string[]) =>
     fc.array(fc.constantFrom(...characters), { maxLength: 9 });
-  fc.assert(
+  await fc.assert(
     fc.property(texts("a", "b", "*", "?", "😀"), texts("a", "b", "😀"), (pattern, text) => {
       const matches = matchesWildcards(encodeWildcards(pattern.join("")), text.join(""));
       expect(matches).toBe(referenceMatch(pattern, text));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseQuery } from "../../../../client/s3/protocol/signing.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
@@ -46,7 +46,7 @@ test.each(Object.entries(SIGNED))("authenticates a request signed by %s", (kind,
 
 test.each(Object.entries(SIGNED))(
   "detects any change to a request signed by %s",
-  (kind, request) => {
+  async (kind, request) => {
     // SigV2 does not sign the host, and its presigned URLs do not sign the date.
     const unsigned = { "v2 header": ["host"], "v2 query": ["host", "date"] }[kind] ?? [];
     const names = Object.keys(request.headers).filter((name) => !unsigned.includes(name));
@@ -59,7 +59,7 @@ test.each(Object.entries(SIGNED))(
     const positions = Object.entries(texts).flatMap(([name, text]) =>
       Array.from(text, (_, index) => [name, index] as const),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(...positions),
         fc.constantFrom(..."q7/"),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ChunkDecoder, ChunkSignatures } from "../../../../gateway/s3/auth/chunked-body.ts";
 import {
@@ -48,10 +48,10 @@ const UNSIGNED = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 const SIGNED = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 const PAYLOADS = [UNSIGNED, SIGNED, `${SIGNED}-TRAILER`];
 
-test.each(PAYLOADS)("%s decodes the same however it is split", (payload) => {
+test.each(PAYLOADS)("%s decodes the same however it is split", async (payload) => {
   const { mode, body } = example(payload);
   const expected = [data, payload === SIGNED ? {} : checksum];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat(body.length)), (cuts) => {
       const ends = [...cuts.sort((a, b) => a - b), body.length];
       const chunks = ends.map((end, index) => body.subarray(ends[index - 1] ?? 0, end));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   canonicalPath,
@@ -259,11 +259,11 @@ test("sorts the canonical query by encoded name and value, keeping duplicates an
   expect(canonicalQuery(parseQuery(query))).toBe("a-b=1%202&acl=&prefix=&prefix=a%2Fb&x=1&x=2&~=~");
 });
 
-test("the canonical path does not depend on which characters the client escaped", () => {
+test("the canonical path does not depend on which characters the client escaped", async () => {
   const escaped = (character: string): string =>
     Array.from(Buffer.from(character), (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
   const character = fc.tuple(fc.string({ minLength: 1, maxLength: 1 }), fc.boolean());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(character), (characters) => {
       const names = characters.filter(([one]) => one !== "/" && one !== "%");
       const some = names.map(([one, isEscaped]) => (isEscaped ? escaped(one) : one)).join("");

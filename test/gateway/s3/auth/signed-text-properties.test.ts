@@ -3,7 +3,7 @@
  * that the gateway accepts must mean the same (invariant G57).
  */
 import { createHmac } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { S3Error } from "../../../../client/s3/protocol/s3-error.ts";
 import { parseQuery } from "../../../../client/s3/protocol/signing.ts";
@@ -168,7 +168,9 @@ function findMeaning(request: HttpRequest): string | undefined {
 }
 
 /** `send` returns a request that has the signature of `signed`. */
-function checkSignature(send: (signed: Original, choose: Choose) => HttpRequest): void {
+async function checkSignature(
+  send: (signed: Original, choose: Choose) => HttpRequest,
+): Promise<void> {
   const choices = fc.array(fc.nat(59), { minLength: 24, maxLength: 24 });
   const attempts = fc.noShrink(fc.array(choices, { minLength: 12, maxLength: 12 }));
   let comparisons = 0;
@@ -187,15 +189,15 @@ function checkSignature(send: (signed: Original, choose: Choose) => HttpRequest)
     const meanings = new Set(meaningsByRequest.values());
     expect(meanings.size, [...meaningsByRequest].join("\n")).toBeLessThanOrEqual(1);
   });
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
   expect(comparisons).toBeGreaterThan(10);
 }
 
 test.each([
   ["URL", EXPIRES],
   ["header", DATE],
-])("a Version 2 signature in a %s is valid for one request", (_, date) => {
-  checkSignature((signed, choose) => reinterpretV2(stringToSignV2(signed, date), choose));
+])("a Version 2 signature in a %s is valid for one request", async (_, date) => {
+  await checkSignature((signed, choose) => reinterpretV2(stringToSignV2(signed, date), choose));
 });
 
 /** The proxy removes its prefix from the path that the client has signed. */
@@ -217,6 +219,6 @@ const signing = { ...EXAMPLE_CREDENTIALS, nowMs };
 test.each([
   ["URL", (request: HttpRequest) => presignV4(request, signing, 60)],
   ["header", (request: HttpRequest) => signV4(request, signing)],
-])("a Version 4 signature in a %s is valid for one request", (_, sign) => {
-  checkSignature((signed) => signBehindProxy(signed, sign));
+])("a Version 4 signature in a %s is valid for one request", async (_, sign) => {
+  await checkSignature((signed) => signBehindProxy(signed, sign));
 });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type ChecksumAlgorithm,
@@ -79,9 +79,9 @@ test.each([
   expect(compositeChecksum(algorithm, parts)).toBe(composite);
 });
 
-test("combining the CRCs of parts of any size gives the CRC of the whole", () => {
+test("combining the CRCs of parts of any size gives the CRC of the whole", async () => {
   const algorithm = fc.constantFrom("CRC32", "CRC32C", "CRC64NVME");
-  fc.assert(
+  await fc.assert(
     fc.property(algorithm, fc.array(fc.uint8Array({ maxLength: 40 })), (name, chunks) => {
       const parts = chunks.map((chunk) => ({
         checksum: checksumOf(name, chunk),

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { PassThrough, Readable } from "node:stream";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
@@ -55,7 +55,7 @@ function listenerCount(source: Readable): number {
 test("stripes and digests do not depend on how the body is chunked", async () => {
   const chunks = fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }));
   await fc.assert(
-    fc.asyncProperty(chunks, fc.integer({ min: 1, max: 70 }), async (input, stripeSize) => {
+    fc.property(chunks, fc.integer({ min: 1, max: 70 }), async (input, stripeSize) => {
       const whole = Buffer.concat(input);
       const source = Readable.from(input, { objectMode: false });
       const listeners = listenerCount(source);
@@ -181,9 +181,9 @@ test("a disconnect fails current and later reads with IncompleteBody", async () 
   server.close();
 });
 
-test("ChunkQueue returns the added bytes in order, split at the requested size", () => {
+test("ChunkQueue returns the added bytes in order, split at the requested size", async () => {
   const chunk = fc.uint8Array({ minLength: 1, maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(chunk, fc.nat(60))), (steps) => {
       const queue = new ChunkQueue();
       let model = Buffer.alloc(0);

@@ -17,7 +17,7 @@ async function startShards() {
 
 async function listAll(alice: S3Caller, query: string): Promise<readonly string[]> {
   const found: string[] = [];
-  for (let token = ""; ; ) {
+  for (let token = ""; ;) {
     const path = `/bucket?list-type=2&${query}${token && `&continuation-token=${encodeURIComponent(token)}`}`;
     const page = await alice.get(path);
     expect(page.outcome).toBe("200");
@@ -81,7 +81,7 @@ test("resumes a version listing in the middle of a key", async () => {
 
 async function pagedVersions(alice: S3Caller, query: string): Promise<readonly string[]> {
   const found: string[] = [];
-  for (let after = ""; ; ) {
+  for (let after = ""; ;) {
     const page = await alice.get(`/bucket?versions&${query}&max-keys=1${after}`);
     found.push(...page.all("VersionId"));
     if (page.one("IsTruncated") === "false") return found;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { writeXml, type XmlNode } from "../../../../client/s3/protocol/xml-writer.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";

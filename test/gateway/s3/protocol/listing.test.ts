@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import {
@@ -219,8 +219,8 @@ describe("a listing resumes", () => {
     expect(objects(query).after).toEqual(after);
   });
 
-  test("at the continuation token, which overrides start-after", () => {
-    fc.assert(
+  test("at the continuation token, which overrides start-after", async () => {
+    await fc.assert(
       fc.property(anyText, fc.boolean(), (key, isCommonPrefix) => {
         const token = encodeToken({ key, isCommonPrefix });
         expect(token).toMatch(/^[\w-]+$/);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeUri, encodeUri } from "../../../../client/s3/protocol/uri.ts";
 import {
@@ -101,8 +101,8 @@ test("each operation appears once in the routing table", () => {
   expect(names.toSorted()).toEqual([...new Set(names)].toSorted());
 });
 
-test("encodeUri round-trips, and leaves only unreserved characters and slashes unescaped", () => {
-  fc.assert(
+test("encodeUri round-trips, and leaves only unreserved characters and slashes unescaped", async () => {
+  await fc.assert(
     fc.property(anyText, (text) => {
       expect(encodeUri(text)).toMatch(/^(?:[\w.~/-]|%[0-9A-F]{2})*$/);
       expect(decodeUri(encodeUri(text))).toBe(text);

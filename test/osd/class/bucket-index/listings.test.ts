@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import {
@@ -52,7 +52,7 @@ async function listAll(
 test("a listing has each key or common prefix once, for any page size", async () => {
   const unit = fc.constantFrom("a", "b", "/", "-");
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.uniqueArray(fc.string({ unit, minLength: 1, maxLength: 5 }), { maxLength: 30 }),
       fc.record({
         prefix: fc.string({ unit, maxLength: 2 }),
@@ -94,7 +94,7 @@ test("deleting each page before requesting the next deletes all versions", async
   for (const limit of [1, 2, 3, 4]) {
     const fixture = await IndexFixture.start({ versioning: "enabled" });
     for (const key of ["a", "a", "a", "b", "b", "b", "b", "c"]) await fixture.put(key, "x");
-    for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined; ) {
+    for (let from: Uint8Array | undefined = EMPTY_BYTES; from !== undefined;) {
       const query: Page = { bucket: BUCKET, from, prefix: "", delimiter: "", limit };
       const page = await LISTERS.listVersions(fixture, query);
       for (const item of page.items) {
@@ -151,8 +151,8 @@ const anyVersion = fc.record({
 });
 const listed = record({ summary: versionSummary, sequence: u53, modifiedAtMs: u53 });
 
-test("the fields needed for a listing can be sliced from an index entry without decoding it", () => {
-  fc.assert(
+test("the fields needed for a listing can be sliced from an index entry without decoding it", async () => {
+  await fc.assert(
     fc.property(anyVersion, number, (version, noncurrentCount) => {
       const entry = encode(entryCodec, { version, noncurrentCount, nullSequence: undefined });
       expect(Buffer.compare(sliceListedFields(entry), encode(listed, version))).toBe(0);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
@@ -29,7 +29,7 @@ test("merging diverged shards, even twice, keeps each version once and the newes
   const write = fc.record({ key: fc.constantFrom("a", "b", "c"), isLinked: fc.boolean() });
   const writes = fc.array(write, { maxLength: 40, size: "max" });
   return fc.assert(
-    fc.asyncProperty(writes, fc.nat(10), async (all, sharedCount) => {
+    fc.property(writes, fc.nat(10), async (all, sharedCount) => {
       const linked = await IndexFixture.start({ versioning: "enabled" });
       const unlinked = await IndexFixture.start({ versioning: "enabled" });
       for (const [index, { key, isLinked }] of all.entries()) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { NO_COUNTS, type ShardCounts } from "../../../../client/class/bucket-index/index-values.ts";
@@ -36,7 +36,7 @@ test("writes during a split are not lost, and counters stay exact", async () => 
   });
   const changes = fc.array(change, { maxLength: 6 });
   await fc.assert(
-    fc.asyncProperty(changes, changes, changes, async (before, during, late) => {
+    fc.property(changes, changes, changes, async (before, during, late) => {
       const source = await IndexFixture.start({ versioning: "enabled" });
       const unsplit = await IndexFixture.start({ versioning: "enabled" });
       const target = new IndexFixture();
@@ -77,7 +77,7 @@ test("writes during a split are not lost, and counters stay exact", async () => 
       const { sequence } = await source.callOk(indexClass.closeSplit, { ...SPLIT, moved });
       await target.callOk(indexClass.openFilled, { ...SPLIT, sequence });
       expect(await contentOf(source, target)).toEqual(await contentOf(unsplit));
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         ({ isDone } = await source.callOk(indexClass.trim, { bucket: BUCKET }));
       }
       expect(await contentOf(source, target)).toEqual(await contentOf(unsplit));

@@ -1,5 +1,5 @@
 import { setImmediate as flushMicrotasks } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../../cluster/base/ids.ts";
 import { ObjectLocks } from "../../../../cluster/base/object-locks.ts";
@@ -131,9 +131,9 @@ describe("an object lock", () => {
 
 test("ObjectLocks grants every request in FIFO order and keeps writers exclusive", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.boolean(), { maxLength: 20 }),
-      fc.infiniteStream(fc.nat(3)),
+      fc.iterator(fc.nat(3)),
       async (kinds, pauses) => {
         const locks = new ObjectLocks();
         const order: number[] = [];
@@ -144,7 +144,7 @@ test("ObjectLocks grants every request in FIFO order and keeps writers exclusive
           const kind = isExclusive ? "writers" : "readers";
           inside[kind] += 1;
           expect(inside.writers === 0 || (inside.writers === 1 && inside.readers === 0)).toBe(true);
-          const { value: turns } = pauses.next();
+          const { value: turns = 0 } = pauses.next();
           for (let turn = 0; turn < turns; turn++) await Promise.resolve();
           inside[kind] -= 1;
           locks.release("o");

@@ -1,5 +1,5 @@
 import { setImmediate as flushMicrotasks } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
@@ -364,8 +364,8 @@ const event = fc.constantFrom<Event>(
   "loseAck",
 );
 
-test("a replica receives all writes in order despite loss, duplication and reordering", () => {
-  fc.assert(
+test("a replica receives all writes in order despite loss, duplication and reordering", async () => {
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 80 }), (events) => {
       const inFlight: number[] = [];
       const acks: { readonly number: number; readonly hasGap: boolean }[] = [];

@@ -3,7 +3,7 @@
  * cut short at a random stage, and the authoritative log must always contain every acknowledged
  * write.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import { EMPTY_MAP } from "../../../../cluster/map/incremental.ts";
@@ -149,9 +149,9 @@ class PeeringModel {
   }
 }
 
-test("the authoritative log has every acknowledged write, however earlier intervals ended", () => {
+test("the authoritative log has every acknowledged write, however earlier intervals ended", async () => {
   let activeCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(interval, { maxLength: 12 }), (intervals) => {
       const peering = new PeeringModel();
       for (const each of intervals) {
@@ -169,8 +169,8 @@ test("the authoritative log has every acknowledged write, however earlier interv
   expect(activeCount).toBeGreaterThan(500);
 });
 
-test("a PG goes active once all OSDs are up", () => {
-  fc.assert(
+test("a PG goes active once all OSDs are up", async () => {
+  await fc.assert(
     fc.property(
       fc.array(interval, { maxLength: 12 }),
       fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }),
@@ -209,9 +209,9 @@ const someInfo: fc.Arbitrary<PgInfo> = fc
   }));
 const someOsds = fc.uniqueArray(fc.nat(OSDS - 1).map(osdId), { minLength: 1, maxLength: SIZE });
 
-test("the choice of acting set converges", () => {
+test("the choice of acting set converges", async () => {
   let changedCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(someInfo, { minLength: OSDS, maxLength: OSDS }),
       someOsds,

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { NONE } from "../../../../crush/map/types.ts";
@@ -86,10 +86,10 @@ test("a backfill starts over if its target changes position", () => {
   expect(infos.get(osdId(3))?.lastBackfill).toHaveLength(0);
 });
 
-test("E3: the acting set has every surviving position exactly once", () => {
+test("E3: the acting set has every surviving position exactly once", async () => {
   const copy = fc.tuple(fc.nat(3), fc.integer({ min: 2, max: 9 })).map((args) => copyAt(...args));
   const upSet = fc.uniqueArray(fc.nat(8), { minLength: 1, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(copy, { maxLength: 7 }), upSet, (others, up) => {
       const copies = [copyAt(0), ...others];
       const { acting, positions, upPositions } = peer(copies, up);

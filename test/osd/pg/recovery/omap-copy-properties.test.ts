@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ObjectStep } from "../../../../cluster/message/osd-op.ts";
 import { KEY_COUNT, moveOmaps, setKeys } from "./omap-fixture.ts";
@@ -31,27 +31,22 @@ const step = fc.oneof<fc.WeightedArbitrary<ObjectStep>[]>(
 const writes = fc.array(fc.tuple(fc.constantFrom(...NAMES), step, fc.nat(4)), { minLength: 30 });
 
 test("the target gets exact copies despite writes, lost responses and a restart (O24)", async () => {
-  const property = fc.asyncProperty(
-    writes,
-    fc.nat(30),
-    fc.nat(90),
-    async (list, lostAt, restartAt) => {
-      const { cluster, target, expectCopied } = await moveOmaps(NAMES);
-      let responseCount = 0;
-      cluster.shouldDrop = ({ type }) => type === "pushed" && responseCount++ === lostAt;
-      await cluster.until("the first page", () => responseCount > 0);
-      const pending: Promise<unknown>[] = [];
-      for (const [index, [name, write, pauseMs]] of list.entries()) {
-        pending.push(cluster.operate(name, [write], { oldestInFlight: 0 }));
-        await cluster.advance(pauseMs);
-        if (index !== restartAt) continue;
-        cluster.stop(target);
-        await cluster.restart(target);
-      }
-      await cluster.waitFor(Promise.all(pending));
-      await expectCopied();
-    },
-  );
+  const property = fc.property(writes, fc.nat(30), fc.nat(90), async (list, lostAt, restartAt) => {
+    const { cluster, target, expectCopied } = await moveOmaps(NAMES);
+    let responseCount = 0;
+    cluster.shouldDrop = ({ type }) => type === "pushed" && responseCount++ === lostAt;
+    await cluster.until("the first page", () => responseCount > 0);
+    const pending: Promise<unknown>[] = [];
+    for (const [index, [name, write, pauseMs]] of list.entries()) {
+      pending.push(cluster.operate(name, [write], { oldestInFlight: 0 }));
+      await cluster.advance(pauseMs);
+      if (index !== restartAt) continue;
+      cluster.stop(target);
+      await cluster.restart(target);
+    }
+    await cluster.waitFor(Promise.all(pending));
+    await expectCopied();
+  });
   await fc.assert(property, { numRuns: 30 });
 });
 

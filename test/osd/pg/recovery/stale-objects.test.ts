@@ -1,5 +1,5 @@
 /** A full OSD frees the space of deleted and outdated objects (invariant O25). */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../../../cluster/map/features.ts";
@@ -202,7 +202,7 @@ test("a forged discard does not remove a current object", async () => {
     hash: fc.oneof(fc.constantFrom(...hashes), fc.nat(2 ** 32 - 1)),
   });
   let { sequence } = discard;
-  const property = fc.asyncProperty(fc.array(objectRef), async (objects) => {
+  const property = fc.property(fc.array(objectRef), async (objects) => {
     sequence += 1;
     const forged = { ...discard, sequence, objects };
     const response = Promise.resolve(cluster.pgOn(full)?.replica?.discard(forged));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compareBytes, utf8 } from "../../../../cluster/base/bytes.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
@@ -125,7 +125,7 @@ function* applyStep(local: LocalPg, each: Step, index: number): Generator<readon
 
 test("a reloaded PG equals the in-memory PG after every transaction", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 12 }), async (steps) => {
       const [local, store] = [new LocalPg(PG), new MemoryStore()];
       await store.batch([local.infoWrite()]);
       for (const [index, each] of steps.entries()) {
@@ -222,12 +222,12 @@ test("loads several PGs separately, including those with empty logs", async () =
 const isWithin = (key: Uint8Array, { gte, lt }: PgKeys["range"]): boolean =>
   compareBytes(key, gte as Uint8Array) >= 0 && compareBytes(key, lt as Uint8Array) < 0;
 
-test("a PG's keys parse back to its ID and lie only in its own range", () => {
+test("a PG's keys parse back to its ID and lie only in its own range", async () => {
   const id = fc.record({
     pool: fc.integer({ min: 1, max: 2 ** 40 }).map(poolId),
     seed: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(id, id, fc.string(), fc.nat(), (pg, other, name, number) => {
       const keys = new PgKeys(pg);
       const records = [

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import {
@@ -157,14 +157,14 @@ function expectConsistent(pg: ModelPg): void {
   }
 }
 
-test("after any divergence, merging yields the authoritative log and an accurate missing set", () => {
+test("after any divergence, merging yields the authoritative log and an accurate missing set", async () => {
   const round = fc.record({
     common: writes,
     local: fc.tuple(writes, writes, writes),
     primary: fc.nat(2),
     recovered: fc.subarray(OBJECTS),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(round, { maxLength: 4 }), (rounds) => {
       const pgs = [new ModelPg(), new ModelPg(), new ModelPg()];
       let now = 0;

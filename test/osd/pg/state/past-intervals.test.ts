@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../../cluster/map/osd-info.ts";
@@ -141,7 +141,7 @@ test("a down PG stays down when its past intervals exceed the size limit", () =>
   expect(blockedBy).toEqual([0, 1]);
 });
 
-test("merging intervals keeps the list short and preserves the prior set", () => {
+test("merging intervals keeps the list short and preserves the prior set", async () => {
   const anyOsd = fc.nat(OSDS - 1);
   const step = fc.record({
     acting: fc.uniqueArray(anyOsd, { minLength: 1, maxLength: 2 }),
@@ -151,7 +151,7 @@ test("merging intervals keeps the list short and preserves the prior set", () =>
     lost: fc.option(anyOsd, { freq: 3 }),
   });
   const ups = fc.array(fc.boolean(), { minLength: OSDS, maxLength: OSDS });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), ups, (steps, isUp) => {
       const osds = new Map(MAP.osds);
       const change = (osd: number | null, overrides: Partial<OsdInfo>): void => {

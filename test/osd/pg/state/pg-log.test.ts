@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { formatVersion } from "../../../../cluster/message/object-version.ts";
@@ -70,8 +70,8 @@ const step: fc.Arbitrary<Step> = fc.tuple(
   fc.nat(12),
 );
 
-test("PgLog matches the reference model under appends, trims and rewinds", () => {
-  fc.assert(
+test("PgLog matches the reference model under appends, trims and rewinds", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const log = new PgLog();
       const model: ModelLog = { tail: 0, entries: [] };

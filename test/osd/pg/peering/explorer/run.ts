@@ -327,7 +327,7 @@ export class Run implements Environment {
 
   /** Wakes the primary until it has seen the newest map. */
   async #retry(): Promise<void> {
-    for (let seen: OsdMap | undefined; seen !== this.#map; ) {
+    for (let seen: OsdMap | undefined; seen !== this.#map;) {
       seen = this.#map;
       this.#wakePrimary();
       await this.#step();
