@@ -12,7 +12,11 @@ import { parseCertificate } from "./parse-certificate.ts";
 const SESSION_PEER_TAG = 0xa3;
 
 export function readPeerCertificate(socket: TLSSocket): X509Certificate | undefined {
-  const session = socket.getSession();
+  // On a client, the public `getSession` adds a header whose format depends on Node's version.
+  const { _handle: handle } = socket as TLSSocket & {
+    _handle?: Pick<TLSSocket, "getSession"> | null;
+  };
+  const session = handle?.getSession();
   const fields = session ? splitElements(session).flatMap(childrenOf) : [];
   const der = fields.find(({ tag }) => tag === SESSION_PEER_TAG)?.contents;
   try {

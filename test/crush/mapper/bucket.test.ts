@@ -183,6 +183,6 @@ function firstGreatest(
   drawOf: (item: number, index: number) => bigint,
 ): number | undefined {
   const draws = items.map(drawOf);
-
+  const greatest = draws.reduce((a, b) => (b > a ? b : a));
   return items[draws.indexOf(greatest)];
 }
