@@ -8,6 +8,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -25,14 +26,11 @@ export function hasPreviousCommit(): boolean {
   return spawnSync("git", [...GIT_OPTIONS, "cat-file", "-e", PREVIOUS_COMMIT]).status === 0;
 }
 
-/** Returns the path of the build's `kelp` script. */
+/** Returns a script that runs the build's `kelp` with the Node that its packages contain. */
 export function buildPreviousRelease(): string {
   const root = compiledPath(`releases/${PREVIOUS_COMMIT}`);
   buildOnce(root, UNNEEDED, compile);
-  // Without a node_modules of its own, the build resolves packages in the checkout's.
-  if (!sharesDependencies(root) && !existsSync(join(root, "node_modules/.package-lock.json")))
-    execFileSync("npm", ["ci", "--omit=dev", "--ignore-scripts"], { cwd: root });
-  return join(root, "dist/cli/main.js");
+  return join(root, "launcher.mjs");
 }
 
 /** Returns the path of the .deb that the previous release's own `npm run package` builds. */
@@ -68,17 +66,19 @@ function buildOnce(
   }
 }
 
-function compile(source: string, output: string): void {
-  execFileSync(process.execPath, ["deploy/build/main.mjs", "bundles"], { cwd: source });
-  for (const name of ["dist", "package.json", "package-lock.json"])
-    renameSync(join(source, name), join(output, name));
-}
+/** Replaces its process, so that signals reach the daemon. */
+const LAUNCHER = `const node = import.meta.dirname + "/node/bin/node";
+process.execve(node, [node, import.meta.dirname + "/dist/cli/main.js", ...process.argv.slice(2)]);
+`;
 
-function sharesDependencies(root: string): boolean {
-  const readPackages = (directory: string): Record<string, { version: string; dev?: true }> =>
-    JSON.parse(readFileSync(join(directory, "package-lock.json"), "utf8")).packages;
-  const installed = readPackages(".");
-  return Object.entries(readPackages(root)).every(
-    ([path, { version, dev }]) => path === "" || dev || installed[path]?.version === version,
-  );
+function compile(cwd: string, output: string): void {
+  execFileSync("npm", ["ci", "--include=dev", "--ignore-scripts"], { cwd });
+  execFileSync(process.execPath, ["deploy/build/main.mjs", "bundles"], { cwd });
+  for (const name of ["dist", "package.json", "node_modules"])
+    renameSync(join(cwd, name), join(output, name));
+  const version = readFileSync(join(cwd, "deploy/package/node-version"), "utf8").trim();
+  const options = ["--yes", "--quiet", "--override-channels", "-c", "conda-forge"];
+  const prefix = join(output, "node");
+  execFileSync("micromamba", ["create", "--prefix", prefix, ...options, `nodejs=${version}`]);
+  writeFileSync(join(output, "launcher.mjs"), LAUNCHER);
 }
