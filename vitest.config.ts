@@ -47,8 +47,7 @@ function defineProject(test: ProjectConfig, compiled = PRODUCT) {
       NEEDS_SOURCES || compiled.length === 0
         ? []
         : [compiledModules(import.meta.dirname, compiled)],
-    // A project that inherits `maxWorkers` ignores --maxWorkers. With 0, it uses the root's value.
-    test: { globalSetup: "test/harness/global-setup.ts", maxWorkers: 0, ...test },
+    test: { globalSetup: "test/harness/global-setup.ts", ...test },
   };
 }
 
