@@ -1,4 +1,7 @@
-/** Decides which subjects a round backs up, and what its inventory keeps. run.ts performs the I/O. */
+/**
+ * Decides which subjects a round backs up, whether it backs up the cluster state, and what its
+ * inventory keeps. run.ts performs the I/O.
+ */
 import type { Result } from "../repository/plan.ts";
 import { STATE } from "../repository/series.ts";
 import type { Round } from "./run-queue.ts";
@@ -14,7 +17,7 @@ export interface ScheduleFacts {
   readonly isManualRun: boolean;
   readonly hasBackupFromThisRun: boolean;
   /** The result of the subject's last attempt, if any. */
-  readonly last: Pick<Result, "newestMs" | "retriedMs" | "error"> | undefined;
+  readonly last: Pick<Result, "newestMs" | "retryBackupMs" | "error"> | undefined;
   /** Whether a backup of this time is old enough to be followed by the next. */
   isDue(backupMs: number): boolean;
 }
@@ -23,44 +26,68 @@ export interface ScheduleFacts {
 export function needsBackup(facts: ScheduleFacts): boolean {
   const { isManualRun, hasBackupFromThisRun, last, isDue } = facts;
   if (isManualRun && !hasBackupFromThisRun) return true;
-  if (last?.error === undefined) return last?.newestMs === undefined || isDue(last.newestMs);
+  if (last === undefined) return true;
+  if (last.error === undefined) {
+    if (last.newestMs === undefined) return true;
+    return isDue(last.newestMs);
+  }
   // The last attempt has failed, so it is retried at once.
-  if (last.retriedMs === undefined) return true;
-  // The retry has stored a backup and still failed, as it does if the subject has damaged data.
-  // Further retries would each store another backup, so they keep to the interval.
-  return isDue(last.retriedMs);
+  if (last.retryBackupMs === undefined) return true;
+  // That attempt was a retry which stored a backup and still failed, as it does if the subject has
+  // damaged data. Further retries would each store another backup, so they keep to the interval.
+  return isDue(last.retryBackupMs);
 }
 
 export interface RoundFacts extends Round {
   /** The time of the newest backup of the cluster state, or 0. */
   readonly stateMs: number;
-  /** The state is not due and the plan is unchanged, so the round only catches up on its subjects. */
-  readonly isRetry: boolean;
+  /**
+   * The state is not due and the plan is unchanged, so the round only catches up on the subjects
+   * that the state's backup already covers.
+   */
+  readonly isCatchUp: boolean;
 }
 
-/** A round backs up the subjects that are "due". The other values are reasons to skip one. */
-export type Verdict =
-  | "due"
-  | "excluded"
-  | "unfinished"
-  | "newerThanState"
-  | "queued"
-  | "seriesInUse"
-  | "postponed"
-  | "upToDate";
-
-/** `isNeeded` is the result of `needsBackup`. */
-export function judgeSubject(round: RoundFacts, listed: Candidate, isNeeded: boolean): Verdict {
-  const { id, name, exclusion, subject } = listed;
-  if (exclusion) return "excluded";
-  if (subject.isUnfinished) return "unfinished";
-  // A new subject needs a new backup of the state, which a mere retry does not make.
-  if (round.isRetry && subject.createdMs > round.stateMs) return "newerThanState";
-  if (round.queuedIds.has(id)) return "queued";
+/** Whether a round may queue a subject for which `needsBackup` is true. */
+export function mayQueue(round: RoundFacts, { id, name, exclusion, subject }: Candidate): boolean {
+  if (exclusion) return false;
+  if (subject.isUnfinished) return false;
+  // A new subject needs a new backup of the state, so it waits until the state is due.
+  if (round.isCatchUp && subject.createdMs > round.stateMs) return false;
+  if (round.queuedIds.has(id)) return false;
   // A new subject may have the name, and so the series, of a queued one (invariant P29).
-  if (round.queuedNames.has(name)) return "seriesInUse";
-  if (round.postponedIds.has(id)) return "postponed";
-  return isNeeded ? "due" : "upToDate";
+  if (round.queuedNames.has(name)) return false;
+  return !round.postponedIds.has(id);
+}
+
+export interface RoundStart {
+  /** The result of `needsBackup` for the state. */
+  readonly isStateDue: boolean;
+  /** The subjects that the round has just held and queued. */
+  readonly queued: readonly Candidate[];
+}
+
+export interface StateFacts {
+  /** Undefined at the end of a round, when only the master keys matter. */
+  readonly roundStart: RoundStart | undefined;
+  /** The result of the state's last attempt, if any. */
+  readonly last: Pick<Result, "newestMs" | "error" | "keyDigest"> | undefined;
+  /** The digest of the current master keys, or undefined if the plan does not cover buckets. */
+  readonly keyDigest: string | undefined;
+}
+
+/** Decides at the start and at the end of each round whether to back up the state (invariant P21). */
+export function planStateBackup({ roundStart, last, keyDigest }: StateFacts): "backUp" | "skip" {
+  if (roundStart !== undefined) {
+    if (roundStart.isStateDue) return "backUp";
+    // The restore of a subject needs a state that has its owner and settings.
+    const stateMs = last?.newestMs ?? 0;
+    if (roundStart.queued.some(({ subject }) => subject.createdMs > stateMs)) return "backUp";
+  }
+  // After a failure, changed keys wait until the state is due again.
+  if (last?.error) return "skip";
+  // Objects stay encrypted in their backups, so a restore needs a state with their master keys.
+  return keyDigest === last?.keyDigest ? "skip" : "backUp";
 }
 
 export interface InventoryFacts {

@@ -5,7 +5,7 @@
  * A task is *waiting* until its first turn, then *open* until its backup ends, and then leaves the queue.
  * A *first backup* is that of a subject which has none yet. All others are *incremental*.
  */
-import { chooseNext, type QueuedTask, type RunState, type Step } from "./run-order.ts";
+import { chooseNext, type QueuedTask, type Step } from "./run-order.ts";
 
 export interface RoundTask extends QueuedTask {
   /** The ID of the subject. */
@@ -27,14 +27,36 @@ export interface Round {
 }
 
 /** The part of run-order.ts's `RunState` that the queue updates after each step. */
-type Counters = { -readonly [Name in CounterName]: RunState<QueuedTask>[Name] };
-type CounterName = "turnsMs" | "leadMs" | "hasOverdue" | "needsReport";
+interface Counters {
+  turnsMs: number;
+  leadMs: number;
+  hasOverdue: boolean;
+  needsReport: boolean;
+}
+
+/**
+ * Returns the subjects that a new round must not queue, so that the run ends (invariant P30).
+ * `tasks` are still in the queue. A subject is *late* if one of its tasks has lasted into another
+ * round of this run.
+ *
+ * Late subjects could keep a run going forever. Suppose that round 1 queues A and B:
+ *
+ *   At round 2, A has ended and B is open. B is now late, and A is queued again.
+ *   At round 3, B has ended and A is open. A is now late too. If B were queued again, it would be
+ *   open at round 4, which would queue A, and so on. B is postponed, and the run ends with A.
+ */
+function choosePostponed(tasks: readonly RoundTask[], lateIds: ReadonlySet<string>): Set<string> {
+  // The tasks of round 1 and first backups keep the run going anyway, possibly for weeks. Until
+  // they have ended, late subjects keep their schedule.
+  const mustContinue = tasks.some(({ round, isFirst }) => round === 1 || isFirst);
+  return new Set(mustContinue ? [] : lateIds);
+}
 
 export class RunQueue<Task extends RoundTask> {
   readonly #intervalMs: number;
   /** The task that has waited longest is first. */
   readonly #tasks = new Set<Task>();
-  /** The IDs of the subjects whose backups have lasted into another round. */
+  /** The IDs of the late subjects (see `choosePostponed`). They stay late until the run ends. */
   readonly #lateIds = new Set<string>();
   readonly #counters: Counters = { turnsMs: 0, leadMs: 0, hasOverdue: false, needsReport: false };
   #round = 0;
@@ -78,14 +100,11 @@ export class RunQueue<Task extends RoundTask> {
 
     const tasks = this.list();
     for (const { id } of tasks) this.#lateIds.add(id);
-    // Backups that each outlast a round would keep the run from ending. They are therefore queued
-    // again only while a task of the first round, or a first backup, keeps the run going anyway.
-    const mustContinue = tasks.some(({ round, isFirst }) => round === 1 || isFirst);
     return {
       number: this.#round,
       queuedIds: new Set(tasks.map(({ id }) => id)),
       queuedNames: new Set(tasks.map(({ name }) => name)),
-      postponedIds: new Set(mustContinue ? [] : this.#lateIds),
+      postponedIds: choosePostponed(tasks, this.#lateIds),
     };
   }
 

@@ -34,7 +34,14 @@ import { notEnabledError } from "./access.ts";
 import { Coroutine } from "./coroutine.ts";
 import { createRunEnvironment, type OpenRemote, type RunEnvironment } from "./run-environment.ts";
 import { RunLedger, type RunOptions } from "./run-ledger.ts";
-import { type Cleanup, judgeSubject, needsBackup, planInventory } from "./run-plan.ts";
+import {
+  type Cleanup,
+  mayQueue,
+  needsBackup,
+  planInventory,
+  planStateBackup,
+  type RoundStart,
+} from "./run-plan.ts";
 import { type Round, type RoundTask, RunQueue } from "./run-queue.ts";
 import { type Job, SeriesUpdater } from "./series-updater.ts";
 import { describeSeries, type ListedSubject, listKinds, NOUNS } from "./subjects.ts";
@@ -144,6 +151,9 @@ class BackupRun {
       ended.abort();
       await renewal;
     }
+    // A failure leaves tasks in the queue. This release is not reached if `checkLock` has ended the
+    // run: without the lock, it could remove the holds of a successor. The activity then stays set,
+    // so the scheduler starts another run, which begins by releasing all holds.
     await forEach(this.#queue.list(), (task) => this.#release(task));
     const problems = await ledger.publish([], { planMs: plan.changedMs, activity: undefined });
     return { backups: [...ledger.backups.values()], problems };
@@ -188,9 +198,7 @@ class BackupRun {
     if (this.#isStateDue()) await ledger.attempt("pinned backups", () => this.#lockPinned());
     const tasks = await this.#queueDue(round);
     this.#updater.expireTimeline();
-    const hasNewSubject = tasks.some(({ subject }) => subject.createdMs > ledger.timeOf(STATE));
-    if (this.#isStateDue() || hasNewSubject) await this.#backUpState(await this.#readKeyDigest());
-    else await this.#backUpStateIfKeysChanged();
+    await this.#backUpStateIfNeeded({ isStateDue: this.#isStateDue(), queued: tasks });
   }
 
   async #runSmall(tasks: readonly Task[]): Promise<void> {
@@ -234,7 +242,7 @@ class BackupRun {
   }
 
   async #finishRound(): Promise<void> {
-    await this.#backUpStateIfKeysChanged();
+    await this.#backUpStateIfNeeded();
     await this.#takeInventory();
   }
 
@@ -257,22 +265,22 @@ class BackupRun {
   async #queueDue(round: Round): Promise<Task[]> {
     const ledger = this.#ledger;
     const stateMs = ledger.timeOf(STATE);
-    const isRetry = !this.#isStateDue() && ledger.plan.changedMs <= stateMs;
-    const facts = { ...round, stateMs, isRetry };
+    const isCatchUp = !this.#isStateDue() && ledger.plan.changedMs <= stateMs;
+    const facts = { ...round, stateMs, isCatchUp };
     const losses = await readLosses(ledger.context.session.client);
     const { all } = await this.#list(this.#remote.repository);
     const tasks: Task[] = [];
     try {
       await forEach(all, async (listed) => {
         const { id, name } = listed;
-        if (judgeSubject(facts, listed, this.#needsBackup(id, name)) !== "due") return;
+        if (!this.#needsBackup(id, name) || !mayQueue(facts, listed)) return;
         const error = await ledger.catch(async () => {
           tasks.push(await this.#hold(listed, round, losses));
         });
-        if (error !== undefined) await ledger.record(id, { error, retriedMs: undefined });
+        if (error !== undefined) await ledger.record(id, { error, retryBackupMs: undefined });
       });
     } finally {
-      // After a failure, the queue tells which holds to release.
+      // Queue the tasks even after a failure, because `run` releases the holds of queued tasks.
       this.#queue.add(tasks);
     }
     return tasks;
@@ -297,13 +305,11 @@ class BackupRun {
     };
   }
 
-  /** Objects stay encrypted in their backups, so a restore needs a state with their master keys. */
-  async #backUpStateIfKeysChanged(): Promise<void> {
+  async #backUpStateIfNeeded(roundStart?: RoundStart): Promise<void> {
     const keyDigest = await this.#readKeyDigest();
     const last = this.#ledger.results.get(STATE);
-    // After a failure, changed keys wait until the state is due again.
-    if (last?.error) return;
-    if (keyDigest !== last?.keyDigest) await this.#backUpState(keyDigest);
+    const plan = planStateBackup({ roundStart, last, keyDigest });
+    if (plan === "backUp") await this.#backUpState(keyDigest);
   }
 
   /** Returns a digest of the master keys, or undefined if the plan does not cover buckets. */

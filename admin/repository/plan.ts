@@ -120,8 +120,8 @@ export const backupResult = extendedRecord(
     provenMs: optional(u53),
     /** A sample was wrong, so the next backup verifies all data. */
     isSuspect: optional(bool),
-    /** When a retry stored a backup and still failed. Further retries would fill the series. */
-    retriedMs: optional(u53),
+    /** The time of the backup that the last attempt stored, if that attempt was a retry. */
+    retryBackupMs: optional(u53),
     /** Identifies the master keys in the state's backup. */
     keyDigest: optional(str),
   },

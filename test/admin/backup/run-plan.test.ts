@@ -1,11 +1,12 @@
 import { expect, test } from "vitest";
 import {
-  judgeSubject,
+  mayQueue,
   needsBackup,
   planInventory,
+  planStateBackup,
   type RoundFacts,
   type ScheduleFacts,
-  type Verdict,
+  type StateFacts,
 } from "../../../admin/backup/run-plan.ts";
 import { type RoundTask, RunQueue } from "../../../admin/backup/run-queue.ts";
 import { STATE } from "../../../admin/repository/series.ts";
@@ -15,17 +16,33 @@ const createSubject = (name: string) => ({
   name,
   subject: { createdMs: 20, shared: [`${name}-snapshot`] },
 });
-const ROUND: RoundFacts = { ...new RunQueue(1).beginRound(), stateMs: 10, isRetry: false };
+const ROUND: RoundFacts = { ...new RunQueue(1).beginRound(), stateMs: 10, isCatchUp: false };
 
-test.each<[Verdict, Partial<RoundFacts>]>([
-  ["due", {}],
-  ["due", { isRetry: true, stateMs: 20 }],
-  ["newerThanState", { isRetry: true }],
-  ["queued", { queuedIds: new Set(["a-id"]) }],
-  ["seriesInUse", { queuedNames: new Set(["a"]) }],
-  ["postponed", { postponedIds: new Set(["a-id"]) }],
-])("a subject that needs a backup is %s in round %#", (verdict, facts) => {
-  expect(judgeSubject({ ...ROUND, ...facts }, createSubject("a"), true)).toBe(verdict);
+test.each<[string, Partial<RoundFacts>, boolean]>([
+  ["is new", {}, true],
+  ["the state covers, in a catch-up round", { isCatchUp: true, stateMs: 20 }, true],
+  ["is new, in a catch-up round", { isCatchUp: true }, false],
+  ["is queued", { queuedIds: new Set(["a-id"]) }, false],
+  ["has a queued namesake", { queuedNames: new Set(["a"]) }, false],
+  ["is postponed", { postponedIds: new Set(["a-id"]) }, false],
+])("whether a round may queue a subject that %s", (_, facts, expected) => {
+  expect(mayQueue({ ...ROUND, ...facts }, createSubject("a"))).toBe(expected);
+});
+
+const START = { isStateDue: false, queued: [createSubject("a")] };
+
+test.each<[string, Partial<StateFacts>, string]>([
+  ["no change", { roundStart: START }, "skip"],
+  ["its schedule", { roundStart: { ...START, isStateDue: true } }, "backUp"],
+  ["a new subject", { roundStart: START, last: { newestMs: 10, error: "failed" } }, "backUp"],
+  ["new keys at the start of a round", { roundStart: START, keyDigest: "new" }, "backUp"],
+  ["new keys at the end of a round", { keyDigest: "new" }, "backUp"],
+  ["new keys after a failure", { keyDigest: "new", last: { error: "failed" } }, "skip"],
+])("plans the state's backup for %s", (_, facts, expected) => {
+  const last = { newestMs: 20, keyDigest: "old" };
+  expect(planStateBackup({ roundStart: undefined, last, keyDigest: "old", ...facts })).toBe(
+    expected,
+  );
 });
 
 test.each<[string, Partial<ScheduleFacts>, boolean]>([
@@ -35,8 +52,8 @@ test.each<[string, Partial<ScheduleFacts>, boolean]>([
   ["a recent backup, in a manual run", { isManualRun: true }, true],
   ["a backup from this manual run", { isManualRun: true, hasBackupFromThisRun: true }, false],
   ["a failure", { last: { newestMs: 9, error: "failed" } }, true],
-  ["a recent retry that stored a backup", { last: { retriedMs: 9, error: "failed" } }, false],
-  ["an old retry that stored a backup", { last: { retriedMs: 1, error: "failed" } }, true],
+  ["a recent retry that stored a backup", { last: { retryBackupMs: 9, error: "failed" } }, false],
+  ["an old retry that stored a backup", { last: { retryBackupMs: 1, error: "failed" } }, true],
 ])("whether a subject with %s needs a backup", (_, facts, expected) => {
   const defaults = { isManualRun: false, hasBackupFromThisRun: false, last: { newestMs: 9 } };
   expect(needsBackup({ ...defaults, isDue: (backupMs) => backupMs < 5, ...facts })).toBe(expected);

@@ -101,8 +101,8 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     name: "backup/run-never-ends",
     invariant: "P30: A run ends even if its backups outlast the interval.",
     file: "admin/backup/run-queue.ts",
-    find: "mustContinue ? [] : this.#lateIds",
-    replace: "mustContinue || tasks.length > 0 ? [] : this.#lateIds",
+    find: "mustContinue ? [] : lateIds",
+    replace: "mustContinue || tasks.length > 0 ? [] : lateIds",
     killedBy: { test: SIMULATED, title: "a run ends even if" },
   },
   {
