@@ -2,7 +2,8 @@
  * Lists and restores off-site backups.
  *
  * `kelp backup restore` *rebuilds* a cluster: it adds the state and the data that are missing.
- * `kelp restore` uses `restorePath` instead, which can also overwrite live data.
+ * restore-plan.ts has its decisions. `kelp restore` uses `restorePath` instead, which can also
+ * overwrite live data.
  *
  * - The *state* is the users, keys and settings of the cluster (see state/).
  * - A *subject* is a bucket, volume or file system. A *series* is all backups of one subject or of
@@ -14,6 +15,7 @@
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { checkName } from "../../block/volume/record.ts";
+import { unreachable } from "../../cluster/base/assert.ts";
 import { withDeadline } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import {
@@ -51,11 +53,19 @@ import { count, json, optionalFlag, optionalText, type Shape } from "../view/jso
 import { seriesToTarget } from "../view/protection.ts";
 import { openVolumes } from "../volumes/volumes.ts";
 import { withRepository } from "./access.ts";
+import {
+  chooseStateId,
+  chooseStateMode,
+  planClones,
+  planSubject,
+  type SelectedSubject,
+  type Selection,
+  type StateMode,
+} from "./restore-plan.ts";
 import type { RestoreReport } from "./state/archive.ts";
 import { EMPTY_BUCKET_NOTE } from "./state/bucket-plan.ts";
 import { restoreState } from "./state/restore.ts";
 import type { BackupRestoreInput } from "./subjects/provider.ts";
-import { chooseParents, type SavedVolume } from "./subjects/volume-clones.ts";
 import { findResumableId } from "./subjects/volume-images.ts";
 import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
 
@@ -77,8 +87,6 @@ const restoreInput = {
 type RestoreInput = Shape<typeof restoreInput>;
 /** `advice` suggests a value of --at for use after a break-in, or is empty. */
 type FoundHistories = { histories: History[]; lacksInventory: boolean; advice: string };
-/** `error` is a failure from `planClones`, which `selectSource` throws again. */
-type PlannedHistory = History & Pick<BackupRestoreInput, "parent"> & { readonly error?: unknown };
 type NamedBackup = KeptBackup & { readonly name: string };
 
 /** How long a restore from history waits for the remote to show a newer backup. */
@@ -159,12 +167,13 @@ export async function restorePath(
     const history = await readHistory(repository, kind, input.name);
     if (history.backups.length === 0 && history.damaged.length === 0) return undefined;
     const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
+    const { id, doubt } = describeBackup(history, manifest);
     const pin = findLossPin(manifest);
-    const warnings = pin ? [...callerWarnings, describeLossPin(pin)] : callerWarnings;
+    const warnings = [...callerWarnings];
+    if (pin) warnings.push(describeLossPin(pin));
     if (warnings.length > 0) input.confirm?.(...warnings);
     const provider = await PROVIDERS[kind](context);
     const report = await provider.restore(history.series, manifest, input);
-    const { id, doubt } = describeBackup(history, manifest);
     const source = `The source is off-site backup ${id}${doubt ? `, which is ${doubt}` : ""}.`;
     const notes = [source, ...describeMissingBackup(history), ...report.notes];
     return { ...report, notes, precedesLosses: pin === undefined };
@@ -195,12 +204,7 @@ class RestoreRun {
   readonly #context: OperationContext;
   readonly #input: RestoreInput;
   readonly #isDryRun: boolean;
-  /** The caller has selected a single subject. */
-  readonly #isNamed: boolean;
-  /**
-   * False for the restore of a single subject, which reads the state only to identify its users.
-   */
-  readonly #mergesState: boolean;
+  readonly #stateMode: StateMode;
   readonly #report = {
     restored: [] as NamedBackup[],
     /** The subjects that are left alone, because the cluster has them. */
@@ -211,26 +215,23 @@ class RestoreRun {
     problems: [] as string[],
   };
   readonly #failedNames = new Set<string>();
-  /** The outcome for the cluster state. Undefined if the state was not selected, or has failed. */
+  /** The outcome for the cluster state. Undefined if the state is ignored, or has failed. */
   #merge: Awaited<ReturnType<typeof restoreState>> | undefined;
 
   constructor(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
     this.#context = context;
     this.#input = input;
     this.#isDryRun = isDryRun;
-    this.#isNamed = input.name !== undefined;
-    this.#mergesState = input.state || !this.#isNamed;
+    this.#stateMode = chooseStateMode(input);
   }
 
   async run() {
     const input = this.#input;
     const { restored, existing, problems } = this.#report;
-    // A copy of a volume has no owner, and so needs no users.
-    const needsUsers = this.#isNamed && input.as === undefined;
-    const selected = { ...input, state: input.state || needsUsers };
+    const selected = this.#stateMode === "mapUsers" ? { ...input, state: true } : input;
     await withHistories(this.#context, selected, (found) => this.#restoreAll(found));
     problems.push(...(await describeSkippedLosses(this.#context, existing)));
-    const merge = this.#mergesState ? this.#merge : undefined;
+    const merge = this.#stateMode === "merge" ? this.#merge : undefined;
     const state = merge && {
       isDryRun: this.#isDryRun,
       items: omitEmptyNotes(merge.items, restored),
@@ -243,78 +244,84 @@ class RestoreRun {
     const context = this.#context;
     const { notes, problems } = this.#report;
     if (lacksInventory) problems.push(NO_INVENTORY);
-    const planned = this.#isNamed ? histories : await planClones(context, this.#input, histories);
-    if (this.#mergesState) await requireTotalSpace(context, this.#input, planned);
+    const states = histories.filter(({ name }) => name === STATE);
+    const subjects = histories.filter(({ name }) => name !== STATE);
+    const selections = planClones(await selectBackups(context, this.#input, subjects));
+    if (this.#stateMode === "merge") await requireTotalSpace(context, this.#input, selections);
     if (!this.#isDryRun) await context.audit("started restoring off-site backups");
+
     // The state goes first, because the subjects need `#merge` for their owners.
-    const state = planned.filter(({ name }) => name === STATE);
-    const subjects = planned.filter(({ name }) => name !== STATE);
-    for (const history of [...state, ...subjects]) {
-      const { name } = history;
-      this.#problemsOf(name).push(...describeMissingBackup(history));
-      try {
-        if (name === STATE) await this.#mergeState(history, histories);
-        else await this.#restoreSubject(history);
-      } catch (error) {
-        this.#failedNames.add(name);
-        this.#addProblem(name, describeOrRethrow(context, error));
-      }
+    for (const history of states) {
+      this.#reportMissingBackup(history);
+      await this.#restoreState(history, subjects).catch((error) => this.#fail(history, error));
+    }
+    for (const subject of selections) {
+      const { history } = subject;
+      this.#reportMissingBackup(history);
+      if (subject.type === "failed") this.#fail(history, subject.error);
+      else await this.#restoreSubject(subject).catch((error) => this.#fail(history, error));
     }
     if (problems.length > 0 && advice) notes.push(advice);
   }
 
-  /** Sets `#merge`. Unless `#mergesState` is set, this is a dry run that only maps the users. */
-  async #mergeState(history: History, all: readonly History[]): Promise<void> {
+  /** Sets `#merge`. */
+  async #restoreState(history: History, subjects: readonly History[]): Promise<void> {
     const { id } = this.#input;
-    const manifest = await selectState(history, id, this.#mergesState);
+    const stateId = chooseStateId(this.#stateMode, id, history);
+    const manifest = (await selectBackup(history, { id: stateId })) as Manifest;
     const data = await readArchive(history.series, manifest);
     // A file system with a complete backup is created when its files are restored, not here.
-    const deferred = all
+    const deferred = subjects
       .filter(({ name }) => kindOfSeries(name) === "fs")
       .filter(({ backups }) => findFinished(backups, id)?.kind === "complete")
       .map(({ name }) => parseSeriesName(name).name);
-    const isDryRun = this.#isDryRun || !this.#mergesState;
-    this.#merge = await restoreState(this.#context, data, { isDryRun, deferred });
-    if (this.#mergesState) this.#report.restored.push(describeBackup(history, manifest));
+    if (this.#stateMode === "mapUsers") {
+      this.#merge = await restoreState(this.#context, data, { isDryRun: true, deferred });
+      return;
+    }
+    this.#merge = await restoreState(this.#context, data, { isDryRun: this.#isDryRun, deferred });
+    this.#report.restored.push(describeBackup(history, manifest));
   }
 
-  async #restoreSubject(history: PlannedHistory): Promise<void> {
-    const { restored, existing, deleted } = this.#report;
-    const { volume, manifest } = await selectSource(this.#context, this.#input, history);
-    if (manifest === undefined) {
-      // The subject did not exist at the selected time. Report its last backup, if it has one.
-      const maxId = this.#input.id ?? Infinity;
-      const last = history.backups.findLast(({ kind, id }) => kind === "complete" && id <= maxId);
-      if (last) deleted.push({ name: history.name, ...last });
-      return;
+  async #restoreSubject(subject: SelectedSubject): Promise<void> {
+    const { history } = subject;
+    const plan = planSubject({
+      subject,
+      // The earlier subjects may have taken hours, so the volume is read only now.
+      volume: await readLocalVolume(this.#context, this.#input, history),
+      skipsExisting: this.#input.name === undefined,
+      survivingBuckets: this.#merge?.survivors,
+      isMergePending: this.#isDryRun && this.#stateMode === "merge",
+      failedNames: this.#failedNames,
+    });
+    switch (plan.type) {
+      case "deleted":
+        this.#reportDeleted(history);
+        break;
+      case "existing":
+        this.#report.existing.push(history.name);
+        break;
+      case "lacksState":
+        this.#addProblem(history.name, "its owner and keys need the cluster state");
+        break;
+      case "lacksParent":
+        throw errorWithHint("FAILED", `it needs volume ${plan.parentName} first`, CLONE_HINT);
+      case "list":
+      case "restore": {
+        const { manifest } = plan;
+        const name = this.#input.as ?? history.name;
+        const backup = { ...describeBackup(history, manifest), name };
+        for (const doubt of listDoubts(backup, manifest)) this.#addProblem(history.name, doubt);
+        if (plan.type === "restore") await this.#restoreData(subject, manifest);
+        this.#report.restored.push(backup);
+        break;
+      }
+      default:
+        unreachable(plan, "plan of a subject");
     }
-    const { kind, name } = parseSeriesName(history.name);
-    if (kind === "bucket" && this.#merge === undefined) {
-      this.#addProblem(history.name, "its owner and keys need the cluster state");
-      return;
-    }
-    // A volume with `transfer` is an unfinished import, which the restore resumes. For a file
-    // system, `exists` is never true: its provider decides.
-    const exists =
-      kind === "bucket" ? this.#merge?.survivors.includes(name) : volume && !volume.transfer;
-    if (exists && !this.#isNamed) {
-      existing.push(history.name);
-      return;
-    }
-    const parentName = history.parent?.manifest.name;
-    const lacksParent = parentName !== undefined && this.#failedNames.has(parentName);
-    if (lacksParent && !volume)
-      throw errorWithHint("FAILED", `it needs volume ${parentName} first`, CLONE_HINT);
-
-    const backup = { ...describeBackup(history, manifest), name: this.#input.as ?? history.name };
-    for (const doubt of listDoubts(backup, manifest)) this.#addProblem(history.name, doubt);
-    // A bucket or file system needs the state, which a dry run has not merged.
-    const lacksState = this.#isDryRun && this.#mergesState && kind !== "volume";
-    if (!lacksState) await this.#restoreData(history, manifest);
-    restored.push(backup);
   }
 
-  async #restoreData(history: PlannedHistory, manifest: Manifest): Promise<void> {
+  async #restoreData({ history, parent }: SelectedSubject, manifest: Manifest): Promise<void> {
     const { as, pool, allowDamage } = this.#input;
     const { notes } = this.#report;
     const isDryRun = this.#isDryRun;
@@ -328,7 +335,7 @@ class RestoreRun {
       atMs: manifest.backup.createdMs,
       deletesNewer: false,
       isDryRun,
-      parent: history.parent,
+      parent,
       pool,
       confirm: (...warnings) => {
         if (!isDryRun && warnings.length > 0) this.#context.caller.confirm?.(warnings.join("\n  "));
@@ -344,6 +351,23 @@ class RestoreRun {
     if (unlistedCount > 0) addProblem(`${unlistedCount} more are missing`);
   }
 
+  /** Reports the last backup, if any, of a subject that did not exist at the selected time. */
+  #reportDeleted({ name, backups }: History): void {
+    const maxId = this.#input.id ?? Infinity;
+    const last = backups.findLast(({ kind, id }) => kind === "complete" && id <= maxId);
+    if (last) this.#report.deleted.push({ name, ...last });
+  }
+
+  #reportMissingBackup(history: History): void {
+    this.#problemsOf(history.name).push(...describeMissingBackup(history));
+  }
+
+  /** Records the failure of one series. Throws if the whole restore must end. */
+  #fail({ name }: History, error: unknown): void {
+    this.#failedNames.add(name);
+    this.#addProblem(name, describeOrRethrow(this.#context, error));
+  }
+
   #addProblem(name: string, problem: string): void {
     this.#problemsOf(name).push(`${describeSeries(name)}: ${problem}`);
   }
@@ -353,7 +377,7 @@ class RestoreRun {
    * problems are notes, and so do not fail the restore.
    */
   #problemsOf(name: string): string[] {
-    const isOptional = name === STATE && !this.#mergesState;
+    const isOptional = name === STATE && this.#stateMode === "mapUsers";
     return isOptional ? this.#report.notes : this.#report.problems;
   }
 }
@@ -369,81 +393,76 @@ function describeOrRethrow({ caller }: OperationContext, error: unknown): string
   return flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : "");
 }
 
-/**
- * Returns the manifest to restore, which is undefined if the subject did not exist at the selected
- * time. `volume` is the local volume with the destination's name, if the subject is a volume.
- */
-async function selectSource(
+/** Selects the backup to restore for each subject. An error affects only its own subject. */
+function selectBackups(
   context: OperationContext,
   input: RestoreInput,
-  history: PlannedHistory,
-) {
-  if (history.error !== undefined) throw history.error;
-  const { catalog } = (await openVolumes(context)).volumes;
-  const isVolume = kindOfSeries(history.name) === "volume";
-  const volume = isVolume ? await catalog.read(input.as ?? history.name) : undefined;
-  const resumedId = findResumableId(history.series, volume);
-  const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed: !!input.name });
-  return { volume, manifest };
+  subjects: readonly History[],
+): Promise<Selection[]> {
+  const select = async (history: History): Promise<Selection> => {
+    context.caller.signal?.throwIfAborted();
+    try {
+      const volume = await readLocalVolume(context, input, history);
+      const resumedId = findResumableId(history.series, volume);
+      const isNamed = input.name !== undefined;
+      const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed });
+      return { type: "selected", history, manifest };
+    } catch (error) {
+      return { type: "failed", history, error };
+    }
+  };
+  return Array.fromAsync(readAhead(subjects, select));
 }
 
-/**
- * Chooses a parent for each volume that shares data with another, so that it is restored as a clone
- * (invariant P34). Returns all histories in the order of their restores: first the ones that share
- * no data, in their given order, and then the others, each parent before its clones.
- */
-async function planClones(context: OperationContext, input: RestoreInput, all: History[]) {
-  const volumes = all.filter(({ name }) => kindOfSeries(name) === "volume");
-  const errors = new Map<History, unknown>();
-  const sources = readAhead(volumes, async (history) => {
-    try {
-      const { manifest } = await selectSource(context, input, history);
-      return manifest?.shared ? [{ series: history.series, manifest }] : [];
-    } catch (error) {
-      // Keep the error, so that this volume's restore fails too. If a second read succeeded, the
-      // volume would have no parent, and a clone would become a full copy.
-      errors.set(history, error);
-      return [];
-    }
+/** Returns the volume with the destination's name. Undefined if the subject is not a volume. */
+async function readLocalVolume(context: OperationContext, input: RestoreInput, { name }: History) {
+  if (kindOfSeries(name) !== "volume") return undefined;
+  const { volumes } = await openVolumes(context);
+  return await volumes.catalog.read(input.as ?? name);
+}
+
+/** Returns the space that a subject needs, or undefined if it will not be restored. */
+async function estimateSubject(
+  context: OperationContext,
+  input: RestoreInput,
+  subject: SelectedSubject,
+): Promise<Demand | undefined> {
+  const { history, parent } = subject;
+  const plan = planSubject({
+    subject,
+    volume: await readLocalVolume(context, input, history),
+    // An existing volume is never replaced, even if it was selected by name.
+    skipsExisting: true,
+    // Nothing has been restored yet, so assume that the state and the parents will succeed. The
+    // provider's estimate allows for a surviving bucket.
+    survivingBuckets: [],
+    isMergePending: false,
+    failedNames: new Set(),
   });
-  const saved: SavedVolume[] = [];
-  for await (const source of sources) saved.push(...source);
-  const parents = chooseParents(saved);
-  const ranks = new Map([...parents.keys()].map((name, rank) => [name, rank]));
-  return all
-    .map((history) => ({
-      ...history,
-      parent: parents.get(history.name),
-      error: errors.get(history),
-    }))
-    .sort((left, right) => (ranks.get(left.name) ?? -1) - (ranks.get(right.name) ?? -1));
+  if (plan.type !== "restore") return undefined;
+  const { kind, name } = parseSeriesName(history.name);
+  const options = { name: input.as ?? name, pool: input.pool, parent };
+  const provider = await PROVIDERS[kind](context);
+  return await provider.estimate(history.series, plan.manifest, options);
 }
 
 /** Throws unless all subjects fit into the cluster. The error suggests the largest that fits. */
 async function requireTotalSpace(
   context: OperationContext,
   input: RestoreInput,
-  all: PlannedHistory[],
+  selections: readonly Selection[],
 ) {
-  const estimate = async (history: PlannedHistory) => {
-    const { volume, manifest } = await selectSource(context, input, history);
-    if (manifest === undefined || (volume && !volume.transfer)) return undefined;
-    const { kind, name } = parseSeriesName(history.name);
-    const options = { name: input.as ?? name, pool: input.pool, parent: history.parent };
-    const provider = await PROVIDERS[kind](context);
-    return await provider.estimate(history.series, manifest, options);
-  };
   const total = new Demand();
   const parts: { target: string; demand: Demand }[] = [];
-  for (const history of all.filter(({ name }) => name !== STATE)) {
+  for (const subject of selections.filter((each) => each.type === "selected")) {
     context.caller.signal?.throwIfAborted();
     // Ignore an error, because one damaged backup must not stop the others. The restore of that
     // subject checks the space again, or reports the damage.
-    const demand = await estimate(history).catch(() => undefined);
+    const demand = await estimateSubject(context, input, subject).catch(() => undefined);
     for (const [pool, bytes] of demand?.pools ?? []) total.add(pool, bytes);
     // Do not suggest a clone: restored alone, it would also need room for its parent's data.
-    if (demand?.bytes && !history.parent)
-      parts.push({ target: seriesToTarget(history.name), demand });
+    if (demand?.bytes && !subject.parent)
+      parts.push({ target: seriesToTarget(subject.history.name), demand });
   }
   parts.sort((left, right) => right.demand.bytes - left.demand.bytes);
   await requireSpace(context, total, async (fits) => parts.find(({ demand }) => fits(demand)));
@@ -456,16 +475,6 @@ function omitEmptyNotes(items: RestoreReport["items"], restored: readonly NamedB
     if (!filled.has(formatSeriesName("bucket", item.name))) return item;
     return { ...item, notes: item.notes.filter((note) => note !== EMPTY_BUCKET_NOTE) };
   });
-}
-
-/**
- * Selects the newest backup of the state up to `id`. Unless `isExact`, an `id` below all kept
- * backups selects the oldest one. A subject's pinned backup can be that old, and still needs the
- * users.
- */
-async function selectState(history: History, id: number | undefined, isExact: boolean) {
-  const oldestId = isExact ? 0 : (history.backups[0]?.id ?? 0);
-  return (await selectBackup(history, { id: id && Math.max(id, oldestId) })) as Manifest;
 }
 
 function* listDoubts({ id, doubt }: KeptBackup, manifest: Manifest): Generator<string> {
