@@ -155,7 +155,7 @@ export function findBackupTime(
 
 /**
  * Serves `kelp restore` from a backup. Returns undefined if no backup is that old. The user confirms
- * `callerWarnings` together with the warning that the backup was made after a loss.
+ * `callerWarnings` together with the warnings that the backup is suspect or was made after a loss.
  */
 export async function restorePath(
   context: OperationContext,
@@ -170,6 +170,7 @@ export async function restorePath(
     const { id, doubt } = describeBackup(history, manifest);
     const pin = findLossPin(manifest);
     const warnings = [...callerWarnings];
+    if (doubt === "suspect") warnings.push(`backup ${id} is suspect, and may contain wrong data`);
     if (pin) warnings.push(describeLossPin(pin));
     if (warnings.length > 0) input.confirm?.(...warnings);
     const provider = await PROVIDERS[kind](context);

@@ -222,6 +222,30 @@ test("a stale backup from after a loss gets both warnings before the user is ask
   for (const warning of warnings) expect(err).toContain(warning);
 });
 
+test("a restore asks before it overwrites a volume from a suspect backup", async () => {
+  const { run, json } = await start();
+  await run("pool create volumes 1 --size 1 --yes");
+  await run("volume create disk --size 1M");
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  await skipTime(2_000);
+  const restore = `restore volume:disk --at ${new Date().toISOString()} --from-backup`;
+  expect((await json(`${restore} --dry-run`)).warnings).toEqual([]);
+
+  const { readNewest } = Series.prototype;
+  vi.spyOn(Series.prototype, "readNewest").mockImplementation(async function (this: Series) {
+    const found = await readNewest.call(this);
+    found.newest?.notes?.forEach((note) => void Object.assign(note, { doubt: "suspect" }));
+    return found;
+  });
+  const download = vi.spyOn(Series.prototype, "readChunks");
+  onTestFinished(() => void vi.restoreAllMocks());
+  expect(await exitCodeOf(restore)).toBe(3);
+  expect(download).not.toHaveBeenCalled();
+  await run(`${restore} --yes`);
+  expect(download).toHaveBeenCalled();
+});
+
 test("a restore warns if the newer backup disappears after the lookup", async () => {
   const { json, restore } = await startWithStaleBackup();
   const { readNewest } = Series.prototype;
