@@ -2,9 +2,16 @@
  * Runs a restore from the history or from the off-site backups (invariant H15). A dry run takes the
  * same path, so it previews the source that the restore will use.
  *
- * `input.confirm` throws UNCONFIRMED with the warnings so far. The user is asked only once: the
- * confirmed attempt also accepts warnings that the first attempt did not reach. A warning about the
- * source's age must therefore not end the attempt before a warning about damage has been added.
+ * `restoreFromAnySource` uses the first of these sources that applies:
+ *
+ * 1. The history, if it provably has the requested state. A bucket's history has every state.
+ * 2. A backup that is newer than the latest snapshot up to the requested time (`tryNewerBackup`).
+ * 3. That snapshot, if there is no such backup (`restoreSnapshot`), or if the backup does not fit
+ *    in the cluster (`fallBackToSnapshot`).
+ * 4. The latest backup up to the requested time, if the history does not reach that time or lacks
+ *    the subject (`restoreFromBackup`). `--from-backup` starts here.
+ *
+ * `restoreLatest` chooses among the first three.
  */
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
@@ -20,6 +27,7 @@ import { IdleSpans } from "../history/idle-spans.ts";
 import type { HistoryProvider, RestoreInput, RestoreReport } from "../history/provider.ts";
 import { formatInstant, type HistoryKind } from "../view/history.ts";
 import { chooseSources, isSnapshotExact, type RestoreSource } from "./choose-sources.ts";
+import type { RestoreWarnings } from "./warnings.ts";
 
 const SHORTAGE_NOTE = "The newer backup does not fit in the cluster; see --from-backup.";
 const MISSING_NOTE = "The newer backup has disappeared from the remote; see kelp backup ls.";
@@ -29,6 +37,8 @@ export interface Restore {
   readonly kind: HistoryKind;
   readonly provider: HistoryProvider;
   readonly input: RestoreInput;
+  /** The warnings so far. `input.confirm` must be `warnings.confirm`. */
+  readonly warnings: RestoreWarnings;
 }
 
 interface BackupLookup {
@@ -95,7 +105,7 @@ export async function restoreLatest(restore: Restore): Promise<RestoreReport> {
     case "missing":
       return await restoreSnapshot(restore, snapshot, [MISSING_NOTE]);
     case "doesNotFit":
-      return await restoreOlderSnapshot(restore, snapshot, attempt.error);
+      return await fallBackToSnapshot(restore, snapshot, attempt.error);
   }
 }
 
@@ -145,7 +155,7 @@ async function restoreSnapshot(restore: Restore, snapshot: RestoreSource, notes:
 }
 
 /** Uses the snapshot in place of a newer backup, which has failed with `shortage`. */
-async function restoreOlderSnapshot(
+async function fallBackToSnapshot(
   restore: Restore,
   snapshot: RestoreSource,
   shortage: OperationError,
@@ -162,16 +172,15 @@ async function restoreOlderSnapshot(
   }
 }
 
-/** Throws UNCONFIRMED unless the user has accepted the warning. */
-async function confirmSnapshot({ provider, input }: Restore, warning: string): Promise<void> {
-  try {
-    input.confirm?.(warning);
-  } catch (unconfirmed) {
-    // The dry run only looks for damage, so its report is not needed. If it finds any, it calls
-    // `input.confirm`, which throws an error that has both warnings.
-    if (input.checksData) await provider.restore({ ...input, isDryRun: true });
-    throw unconfirmed;
-  }
+/**
+ * Throws UNCONFIRMED unless the user has accepted the warning. The answer will also accept any
+ * damage to the snapshot, so the question must name that too.
+ */
+async function confirmSnapshot({ provider, input, warnings }: Restore, warning: string) {
+  warnings.add(warning);
+  // Only the provider can find damage. Its dry run confirms that together with `warning`.
+  if (warnings.mustAsk && input.checksData) await provider.restore({ ...input, isDryRun: true });
+  warnings.confirm();
 }
 
 function describeGap(noun: "backup" | "snapshot", { atMs, gapMs }: RestoreSource): string {

@@ -1,10 +1,11 @@
 /** When a restore warns of skipped snapshots (invariant H15). */
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { IdleSpans } from "../../../admin/history/idle-spans.ts";
 import { maintainVolume } from "../../../admin/history/volume-schedule.ts";
 import { VolumeHistory } from "../../../admin/history/volumes.ts";
 import { restoreFromBackup, restoreLatest } from "../../../admin/restore/restore-source.ts";
+import { RestoreWarnings } from "../../../admin/restore/warnings.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
 import { BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
@@ -32,16 +33,18 @@ async function setUp() {
     const idle = await maintainVolume(site.volumes, realClock, ref, input);
     if (idle) await new IdleSpans(client, "volume").record(ref.id, idle);
   };
-  const warnsAt = async (hour: number) => {
-    const warnings: string[] = [];
-    const input = {
-      ...{ name: "a", path: "", atMs: hour * HOUR_MS, deletesNewer: false, isDryRun: true },
-      confirm: (warning: string) => warnings.push(warning),
-    };
-    await restoreLatest({ context, kind: "volume", provider: history, input });
-    return warnings.length > 0;
+  const prepare = (hour: number, { isDryRun = true, confirm = false, checksData = false } = {}) => {
+    const warnings = new RestoreWarnings({ isDryRun, confirm });
+    const request = { name: "a", path: "", atMs: hour * HOUR_MS, deletesNewer: false };
+    const input = { ...request, isDryRun, checksData, confirm: warnings.confirm };
+    return { context, kind: "volume", provider: history, input, warnings } as const;
   };
-  return { site, context, history, ref, nodes, setHour, runAt, warnsAt };
+  const warnsAt = async (hour: number) => {
+    const restore = prepare(hour);
+    await restoreLatest(restore);
+    return restore.warnings.list().length > 0;
+  };
+  return { site, context, history, ref, nodes, setHour, runAt, prepare, warnsAt };
 }
 
 test("an old snapshot of idle data is not stale, unless the proof is damaged", async () => {
@@ -67,17 +70,26 @@ test.each(["full", "paused"])("a %s schedule makes later times stale", async (st
 });
 
 test("a stale and damaged snapshot gets both warnings before the user is asked", async () => {
-  const { site, context, history, ref, setHour } = await setUp();
+  const { site, ref, setHour, prepare } = await setUp();
   await site.write("a", "X");
   await site.lose(`data.${ref.id}.0.1`);
   setHour(9);
-  const confirm = vi.fn(() => expect.unreachable("unconfirmed"));
-  const request = { name: "a", path: "", atMs: 9 * HOUR_MS, deletesNewer: false, isDryRun: false };
-  const input = { ...request, checksData: true, confirm };
-  const result = restoreLatest({ context, kind: "volume", provider: history, input });
-  await expect(result).rejects.toThrow("unconfirmed");
-  expect(confirm).toHaveBeenCalledTimes(2);
+  const restore = prepare(9, { isDryRun: false, checksData: true });
+  await expect(restoreLatest(restore)).rejects.toMatchObject({ code: "UNCONFIRMED" });
+  expect(restore.warnings.list()).toHaveLength(2);
   expect(await site.read("a")).toBe("Xbc...");
+});
+
+test("a stale snapshot that is intact is restored only after a confirmation", async () => {
+  const { site, setHour, prepare } = await setUp();
+  await site.write("a", "X");
+  setHour(9);
+  const restore = (confirm: boolean) =>
+    restoreLatest(prepare(9, { isDryRun: false, checksData: true, confirm }));
+  await expect(restore(false)).rejects.toMatchObject({ code: "UNCONFIRMED" });
+  expect(await site.read("a")).toBe("Xbc...");
+  await restore(true);
+  expect(await site.read("a")).toBe("abc...");
 });
 
 test("a backup's snapshot does not count as a change", async () => {
@@ -98,12 +110,10 @@ test("the last snapshot of a removed volume is never stale", async () => {
 });
 
 test.each(["apiAdmin", "apiUser", "rgwAdmin"])("the role %s cannot use backups", async (role) => {
-  const { context, history, nodes } = await setUp();
+  const { context, nodes, prepare } = await setUp();
   Object.assign(context.caller, { role });
   // Any use of this plan would fail with another error.
   nodes.set(BACKUP_PLAN_PATH, Uint8Array.of(255));
-  const input = { name: "a", path: "", atMs: 0, deletesNewer: false, isDryRun: true };
-  const restore = { context, kind: "volume", provider: history, input } as const;
-  const result = restoreFromBackup(restore, "", new OperationError("NOT_FOUND", ""));
+  const result = restoreFromBackup(prepare(0), "", new OperationError("NOT_FOUND", ""));
   await expect(result).rejects.toMatchObject({ code: "NOT_FOUND" });
 });
