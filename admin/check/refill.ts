@@ -10,6 +10,7 @@ import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatQuantity, formatTime, sanitize } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Loss } from "../../cluster/coordination/loss-list.ts";
@@ -63,6 +64,12 @@ interface SourceRefill extends Refill {
   onKey(result: KeyResult): void;
 }
 
+/** The versions of each key in the replica (`source`) and in the bucket (`target`). */
+type KeyListing = AsyncIterable<copying.KeyVersions>;
+
+/** The index orders copied versions by `orderTimeMs`, because the replica's times need not increase. */
+type OrderedVersion = ListedVersion & { readonly orderTimeMs: number };
+
 interface SourceResult {
   readonly addedCount: number;
   /** The source could not be read, or one of its versions could not be added. */
@@ -86,8 +93,9 @@ export async function refillBucket(
     throw new OperationError("EXISTS", "a newer bucket has its name");
   const note = (text: string) => context.caller.progress?.printLine(sanitize(`${target}: ${text}`));
   const beforeMs = Math.max(...losses.map(({ recordedMs }) => recordedMs));
-  // The history shows refilled keys as new, so a restore would omit them, or even delete them.
-  // It restarts first, because a repeated refill cannot tell which keys a killed one has added.
+  // The history would show refilled keys as new, so a restore to an earlier time would omit or even
+  // delete them. The history of the lost ranges is therefore restarted. That must happen before the
+  // first version is added: after a crash, a repeated refill cannot tell which keys were added.
   let restarted: Promise<void> | undefined;
   const beforeAdd = (): Promise<void> => {
     restarted ??= restartHistory(bucket, losses);
@@ -180,80 +188,116 @@ async function copyBackups(refill: SourceRefill, repository: Repository): Promis
   return coversLosses ? losses : [];
 }
 
-/**
- * Returns the covered losses. The replica covers a loss only if it has an earlier version in that
- * loss's range: an empty range may mean that the replica is incomplete, or is another bucket's.
- */
+/** Checks the space in one pass over the replica, and copies in a second. Returns the covered losses. */
 async function copyReplica(refill: SourceRefill, replica: ReplicaSource): Promise<Loss[]> {
-  const { context, bucket, losses, beforeMs, note, onKey } = refill;
+  const { context, bucket, note, onKey } = refill;
   const { name } = replica;
   note(`reading ${name}`);
   const job = { ...(await openObjects(context)), note, onBytes() {} };
-  const omit = (_: unknown, problem: string) =>
+  const reportFailure = (problem: string) =>
     onKey({ key: name, outcome: "failed", bytes: 0, problem });
-  const lossesWithVersions = new Set<Loss>();
-  await withStore(context, name, async ({ client }) => {
+  return await withStore(context, name, async ({ client }) => {
     const remote = new S3Source(client, parseRemotePath(name).bucket || bucket.name);
+    const omit = (_: unknown, problem: string) => reportFailure(problem);
     const local = new LocalTarget({ ...job, omit }, bucket, remote);
-    const copier = new copying.Copier(remote, local);
-    const slots = new Semaphore(copying.MAX_CONCURRENT_KEYS);
-    const forEachMissing = (visit: (version: ListedVersion) => unknown) =>
-      forEachConcurrently(copying.mergeListings(remote, local), slots, async (versions) => {
-        const { key } = versions;
-        if (key.startsWith(UNLISTED_PREFIX)) return;
-        const lossesOfKey = losses.filter((loss) => hasKey(loss, key));
-        if (lossesOfKey.length === 0) return;
-        const source = versions.source.filter(({ modifiedAtMs }) => modifiedAtMs < beforeMs);
-        for (const loss of lossesOfKey)
-          if (source.some(({ modifiedAtMs }) => modifiedAtMs < loss.recordedMs))
-            lossesWithVersions.add(loss);
-        if (versions.isTruncated) return omit(key, `${key} has too many versions`);
-        for await (const each of listMissing(bucket, { ...versions, source })) await visit(each);
-      });
+    const listKeys = () => selectLostKeys(refill, copying.mergeListings(remote, local));
     const pool =
       job.storage.findClassPool(getClassSetting(bucket).name) ?? job.storage.stripes.pool;
-    const demand = new Demand();
-    await forEachMissing(({ size }) => demand.add(pool, size));
+
+    const { demand, coveredLosses } = await measureMissing(refill, listKeys(), pool);
     await requireSpace(context, demand);
-    await forEachMissing(async (version) => {
-      const { key, size: bytes } = version;
-      await refill.beforeAdd();
-      const isCopied = await copier.copy(version);
-      if (isCopied) onKey({ key, outcome: "restored", bytes });
-      else omit(key, `${key} has disappeared`);
-    });
+    await copyMissing(refill, listKeys(), new copying.Copier(remote, local), reportFailure);
+    return replica.hasAllObjects ? coveredLosses : [];
   });
-  return replica.hasAllObjects ? [...lossesWithVersions] : [];
 }
 
-/** Yields the replica's versions that the bucket neither has nor is known to have removed. */
-async function* listMissing(bucket: Bucket, { key, source, target }: copying.KeyVersions) {
+/** Yields the keys in the lost ranges, without the replica's versions from after the latest loss. */
+async function* selectLostKeys({ losses, beforeMs }: Refill, keys: KeyListing): KeyListing {
+  for await (const versions of keys) {
+    if (versions.key.startsWith(UNLISTED_PREFIX)) continue;
+    if (!losses.some((loss) => hasKey(loss, versions.key))) continue;
+    const source = versions.source.filter(({ modifiedAtMs }) => modifiedAtMs < beforeMs);
+    yield { ...versions, source };
+  }
+}
+
+/**
+ * Returns the space that the missing versions need, and the losses that the replica covers if it has
+ * all objects. It covers a loss only if it has an earlier version in that loss's range: an empty
+ * range may mean that the replica is incomplete, or is another bucket's.
+ */
+async function measureMissing({ bucket, losses }: Refill, keys: KeyListing, pool: PoolId) {
+  const demand = new Demand();
+  const covered = new Set<Loss>();
+  await forEachConcurrently(keys, new Semaphore(copying.MAX_CONCURRENT_KEYS), async (versions) => {
+    for (const loss of losses) if (hasVersionBefore(versions, loss)) covered.add(loss);
+    // `copyMissing` reports such a key as failed.
+    if (versions.isTruncated) return;
+    for (const { size } of await listMissing(bucket, versions)) demand.add(pool, size);
+  });
+  return { demand, coveredLosses: [...covered] };
+}
+
+/** Whether the key is in the loss's range, and the replica has a version of it from before the loss. */
+function hasVersionBefore({ key, source }: copying.KeyVersions, loss: Loss): boolean {
+  return hasKey(loss, key) && source.some(({ modifiedAtMs }) => modifiedAtMs < loss.recordedMs);
+}
+
+async function copyMissing(
+  refill: SourceRefill,
+  keys: KeyListing,
+  copier: copying.Copier,
+  reportFailure: (problem: string) => void,
+): Promise<void> {
+  await forEachConcurrently(keys, new Semaphore(copying.MAX_CONCURRENT_KEYS), async (versions) => {
+    const { key } = versions;
+    if (versions.isTruncated) return reportFailure(`${key} has too many versions`);
+    for (const version of await listMissing(refill.bucket, versions)) {
+      await refill.beforeAdd();
+      const isCopied = await copier.copy(version);
+      if (isCopied) refill.onKey({ key, outcome: "restored", bytes: version.size });
+      else reportFailure(`${key} has disappeared`);
+    }
+  });
+}
+
+/** Returns the replica's versions that the bucket neither has nor is known to have removed. */
+async function listMissing(bucket: Bucket, { key, source, target }: copying.KeyVersions) {
   const knownEtags = new Map(target.map(({ id, etag }) => [id, etag]));
   for await (const { change } of listChanges(bucket, rangeOfKey(key))) {
     const { version } = change;
     if (version) knownEtags.set(formatVersionId(version), version.summary.etag);
   }
-  if (bucket.versioning === "off") {
-    if (knownEtags.size > 0) return;
-    const current = source.at(-1);
-    if (current === undefined || current.isDeleteMarker) return;
-    yield { ...current, id: "null" };
-    return;
+  if (bucket.versioning !== "off") return matchVersions(source, knownEtags);
+  const current = source.at(-1);
+  if (knownEtags.size > 0 || current === undefined || current.isDeleteMarker) return [];
+  return [{ ...current, id: "null" }];
+}
+
+/**
+ * Pairs the replica's versions of a key with the bucket's, and returns those that remain unpaired.
+ * `knownEtags` has the bucket's versions by ID. Each of them accounts for at most one of the replica.
+ */
+function matchVersions(
+  replicaVersions: readonly ListedVersion[],
+  knownEtags: ReadonlyMap<string, ListedVersion["etag"]>,
+): OrderedVersion[] {
+  const unpaired = new Map(knownEtags);
+  const withUnknownId: ListedVersion[] = [];
+  for (const version of replicaVersions) {
+    if (unpaired.has(version.id)) unpaired.delete(version.id);
+    else withUnknownId.push(version);
   }
-  // Each known version accounts for at most one version of the replica. IDs are matched first.
-  const unmatched: ListedVersion[] = [];
-  for (const version of source) {
-    if (knownEtags.has(version.id)) knownEtags.delete(version.id);
-    else unmatched.push(version);
-  }
+  // Other S3 servers assign their own IDs, so the remaining versions are matched by ETag.
+  const missing: OrderedVersion[] = [];
   let orderTimeMs = 0;
-  for (const version of unmatched) {
+  for (const version of withUnknownId) {
     orderTimeMs = Math.max(orderTimeMs, version.modifiedAtMs);
-    // Other S3 servers assign their own IDs, so the remaining versions are matched by ETag.
-    const twinId = [...knownEtags.keys()].find((id) => knownEtags.get(id) === version.etag);
-    if (twinId === undefined) yield { orderTimeMs, ...version };
-    else knownEtags.delete(twinId);
+    const twinId = unpaired.keys().find((id) => unpaired.get(id) === version.etag);
+    if (twinId === undefined) missing.push({ orderTimeMs, ...version });
+    else unpaired.delete(twinId);
   }
+  return missing;
 }
 
 async function restartHistory({ id: bucket, index }: Bucket, losses: readonly Loss[]) {
