@@ -6,7 +6,7 @@ import { type Loss, readLosses, removeLosses } from "../../cluster/coordination/
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
-import { confirmExposure } from "../history/bucket-restore.ts";
+import { listExposureWarnings } from "../history/bucket-restore.ts";
 import { openIndex } from "../s3/gateway.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { parseTarget } from "../view/history.ts";
@@ -86,12 +86,11 @@ export const refillLosses = defineOperation({
 async function describeRefill(context: OperationContext, targets: Iterable<string>) {
   const { buckets } = await openIndex(context);
   const lines = [REFILL_WARNING];
-  const input = { atMs: 0, confirm: (...warnings: string[]) => void lines.push(...warnings) };
   for (const name of targets) {
     const bucketName = parseBucketName(parseTarget(name).name);
     try {
       const bucket = await buckets.get(bucketName);
-      await confirmExposure(context, input, { source: bucket, target: bucket, atMs: 0 });
+      lines.push(...(await listExposureWarnings(context, bucket.owner, bucket, 0)));
     } catch (error) {
       lines.push(`cannot review the settings of ${name}: ${messageOf(error)}`);
     }

@@ -1,9 +1,6 @@
 /**
  * Restores objects from a bucket's history, or from a backup. This file chooses the destination,
  * asks for confirmation and checks space and quotas. gateway/history/restore.ts writes the keys.
- *
- * The destination is called `target` once it is a bucket. It can be a live bucket, a new one, or
- * the deleted source, which is then "revived": brought back under its name and ID.
  */
 import { posix } from "node:path";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
@@ -39,7 +36,12 @@ import { parseBucketName } from "../view/buckets.ts";
 import { describeExposure } from "../view/exposure.ts";
 import { formatInstant, PATH_HINT } from "../view/history.ts";
 import { describeHandover, EXPOSURE_WARNING } from "./access-warnings.ts";
-import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./provider.ts";
+import {
+  type HistoryTarget,
+  MAX_REPORTED_ITEMS,
+  type RestoredItem,
+  type RestoreInput,
+} from "./provider.ts";
 import { beginRestore } from "./unfinished-restores.ts";
 import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
 
@@ -53,16 +55,30 @@ const KEY_COST_BYTES = 32 << 10;
 const REVIVAL_NOTE =
   "The bucket comes back private, and without lifecycle, website, notification or replication rules.";
 
+/** The state to restore. For a backup or a version, `atMs` differs from the requested time. */
+type Origin = Pick<RestoreRequest, "source" | "atMs" | "version" | "listExternal">;
+
 /** A backup that takes the place of the source bucket's history. */
-interface BackupOrigin extends Pick<RestoreRequest, "source" | "atMs" | "listExternal"> {
+interface BackupOrigin extends Origin {
   /** The source's owner in the backup, which may no longer exist. */
   readonly savedOwner: string;
-  /** Creates the source bucket, if it is missing and is the destination. */
-  create(): Promise<Bucket | undefined>;
+  /**
+   * If the backed-up bucket no longer exists, `source` is only its saved record. If that bucket is
+   * also the destination, this creates and returns it. Otherwise it returns undefined.
+   */
+  recreateSource(): Promise<Bucket | undefined>;
 }
 
+/** The bucket that receives the objects, as it is before the restore. */
+type Destination =
+  | { readonly type: "live"; readonly bucket: Bucket }
+  /** The deleted source. The restore "revives" it: it comes back under its name and ID. */
+  | { readonly type: "deleted"; readonly bucket: Bucket }
+  /** The restore creates the bucket. */
+  | { readonly type: "missing"; readonly bucket?: undefined };
+
 type Gateway = Awaited<ReturnType<typeof openGateway>>;
-/** A request whose `target` may still be deleted, or undefined if it must be created. */
+/** Its `target` is `Destination.bucket`, so only a dry run can use it as it is. */
 type PlannedRequest = Omit<RestoreRequest, "onKey" | "onData">;
 
 /** A confirmed restore that has changed nothing yet. */
@@ -72,7 +88,9 @@ interface PlannedRestore {
   readonly gateway: Gateway;
   readonly input: RestoreInput;
   readonly backup: BackupOrigin | undefined;
-  readonly destination: { readonly name: string; readonly path: string };
+  readonly destination: Destination;
+  /** The name of the destination, and the path in it. */
+  readonly to: HistoryTarget;
   /** The owner of the destination. */
   readonly owner: User | undefined;
   readonly request: PlannedRequest;
@@ -89,21 +107,20 @@ export async function restoreBucket(
   const planned = await planRestore(context, visible, input, backup);
   await admitRestore(planned);
 
-  const { gateway, request, destination } = planned;
+  const { gateway, request, destination, to } = planned;
   const { counts, items, onKey, onData } = tallyKeys(planned, input.isDryRun);
   let undoMs: number | undefined;
   if (input.isDryRun) await new BucketRestore(gateway, { ...request, onKey, onData }).run();
   else undoMs = await writeRestore(planned, { onKey, onData });
 
   const hasChanges = counts.restored + counts.deleted > 0;
-  const isRevival = request.target !== undefined && isDeleted(request.target);
   return {
     ...counts,
     usedMs: request.atMs,
     undoMs: hasChanges ? undoMs : undefined,
-    destination,
+    destination: to,
     items,
-    notes: isRevival ? [REVIVAL_NOTE] : [],
+    notes: destination.type === "deleted" ? [REVIVAL_NOTE] : [],
   };
 }
 
@@ -114,43 +131,55 @@ async function planRestore(
   input: RestoreInput,
   backup: BackupOrigin | undefined,
 ): Promise<PlannedRestore> {
-  const past = backup ?? (await findSource(visible, input));
-  const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
-  const target = await findDestination(visible, past.source, input);
+  const origin: Origin = backup ?? (await findSource(visible, input));
+  const { source, atMs: usedMs } = origin;
+  const to = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
+  const destination = await findDestination(visible, source, input);
+  // A bucket that the restore creates gets the source's owner.
+  const ownerId = destination.type === "missing" ? source.owner : destination.bucket.owner;
   // Read the owner afresh: the admin API's session is long-lived, so its copy of the users is
   // stale.
-  const owner = await findUser(context, (target ?? past.source).owner);
+  const owner = await findUser(context, ownerId);
 
   // The source has no owner if its owner in the backup no longer exists.
-  const sourceOwner = past.source.owner || `${backup?.savedOwner} (removed)`;
-  // The warning is about this `target`, and stays valid if its name changes hands: every write is
-  // bound to the ID of `target`, or of the bucket that this restore creates.
+  const sourceOwner = source.owner || `${backup?.savedOwner} (removed)`;
+  // The warning is about this bucket, and stays valid if its name changes hands: every write is
+  // bound to its ID, or to that of the bucket that this restore creates.
   const handover = describeHandover(
     { target: `s3://${input.name}`, owner: sourceOwner },
-    { target: `s3://${destination.name}`, owner: target?.owner },
+    { target: `s3://${to.name}`, owner: destination.bucket?.owner },
   );
-  const confirm = (...exposure: string[]) => input.confirm?.(...handover, ...exposure);
-  await confirmExposure(context, { ...input, confirm }, { ...past, target });
+  // The user trusts the settings of the requested time, even if the backup is older. A restore by
+  // version ID requests no time, and passes 0.
+  const requestedMs = input.atMs;
+  const sinceMs = requestedMs === 0 ? usedMs : requestedMs;
+  const exposure = await listExposureWarnings(context, ownerId, destination.bucket, sinceMs);
+  input.confirm?.(...handover, ...exposure);
 
   const gateway = await openGateway(context, owner);
-  const usedBuckets = backup === undefined ? [past.source, target] : [target];
-  const request = {
-    ...input,
-    // This must follow `input`: the `atMs` of a version or a backup replaces the requested one.
-    ...past,
-    ...createAdmission(context, visible, usedBuckets),
+  const usedBuckets = backup === undefined ? [source, destination.bucket] : [destination.bucket];
+  const request: PlannedRequest = {
+    source,
+    path: input.path,
+    atMs: usedMs,
+    version: origin.version,
+    listExternal: origin.listExternal,
+    target: destination.bucket,
+    targetPath: to.path,
+    deletesNewer: input.deletesNewer,
+    isDryRun: input.isDryRun,
+    checksData: input.checksData,
     signal: context.caller.signal,
-    target,
-    targetPath: destination.path,
+    ...createAdmission(context, visible, usedBuckets),
   };
   const total = await surveyKeys(gateway, request);
-  return { context, visible, gateway, input, backup, destination, owner, request, total };
+  return { context, visible, gateway, input, backup, destination, to, owner, request, total };
 }
 
 /** Throws if the restore exceeds the free space or a quota. Records a restore from history as unfinished. */
 async function admitRestore(planned: PlannedRestore): Promise<void> {
-  const { context, input, backup, owner, request, total } = planned;
-  const quotas = [owner?.quota, request.target && getBucketQuota(request.target)];
+  const { context, input, backup, destination, owner, request, total } = planned;
+  const quotas = [owner?.quota, destination.bucket && getBucketQuota(destination.bucket)];
   const hasQuota = quotas.some((quota) => quota && !isUnlimited(quota));
   // Without a bound, the restore is always measured, which also checks the quotas.
   const bound = hasQuota ? undefined : await boundCopies(context, total.bytes);
@@ -172,10 +201,12 @@ async function writeRestore(
   planned: PlannedRestore,
   hooks: Pick<RestoreRequest, "onKey" | "onData">,
 ): Promise<number | undefined> {
-  const { context, gateway, request } = planned;
+  const { context, gateway, backup, request } = planned;
   const { signal, progress } = context.caller;
   signal?.throwIfAborted();
-  const { source, target } = await ensureDestination(planned);
+  const recreated = await backup?.recreateSource();
+  const source = recreated ?? request.source;
+  const target = await ensureDestination(planned, recreated);
   const hasHistory = readHistory(target).periodMs > 0;
   const indexTime = hasHistory ? await readIndexTime(gateway, target) : undefined;
   const undoMs = indexTime?.wallMs;
@@ -224,30 +255,35 @@ async function surveyKeys(gateway: Gateway, request: PlannedRequest) {
 
 /** Returns the space that a part of the restore needs. Throws if it would exceed a quota. */
 async function measurePart(planned: PlannedRestore, part: Selection): Promise<Demand> {
-  const { gateway, owner, request } = planned;
+  const { gateway, destination, owner, request } = planned;
   const targetPath = findDestinationPath(part);
   const { demand, onCopy } = tallyCopies(gateway.stripes, targetPath);
   const { onKey } = tallyKeys(planned, true);
   const changes = { path: part.path, targetPath, isDryRun: true, onKey, onCopy };
   const dryRun = new BucketRestore(gateway, { ...request, ...changes });
   await dryRun.run();
-  await checkQuotas(gateway, owner, request.target, dryRun);
+  await checkQuotas(gateway, owner, destination, dryRun);
   return demand;
 }
 
-/** Creates or revives the destination. A bucket that the backup creates also becomes the source. */
+/** Returns the destination as a live bucket. `recreated` is the result of `recreateSource`. */
 async function ensureDestination(
-  planned: PlannedRestore,
-): Promise<{ source: Bucket; target: Bucket }> {
-  const { context, visible, gateway, backup, destination, owner, request } = planned;
+  { context, visible, gateway, destination, to, owner, request }: PlannedRestore,
+  recreated: Bucket | undefined,
+): Promise<Bucket> {
   const { author } = context.caller;
   const bucketsMax = owner?.bucketsMax ?? Infinity;
-  const fields = { ...parseBucketName(destination.name), author, bucketsMax };
-  const created = await backup?.create();
-  let target = request.target ?? created;
-  if (target === undefined) target = await createLike(visible, request.source, fields);
-  if (isDeleted(target)) target = await reviveBucket(gateway, { ...target, author }, bucketsMax);
-  return { source: created ?? request.source, target };
+  switch (destination.type) {
+    case "live":
+      return destination.bucket;
+    case "deleted":
+      return await reviveBucket(gateway, { ...destination.bucket, author }, bucketsMax);
+    case "missing": {
+      if (recreated !== undefined) return recreated;
+      const fields = { ...parseBucketName(to.name), author, bucketsMax };
+      return await createLike(visible, request.source, fields);
+    }
+  }
 }
 
 /**
@@ -305,7 +341,7 @@ export async function boundCopies(context: OperationContext, bytes: number) {
 async function checkQuotas(
   { buckets }: HistoryStore,
   owner: User | undefined,
-  target: Bucket | undefined,
+  destination: Destination,
   { growth }: BucketRestore,
 ) {
   const check = async (holder: string, quota: User["quota"], read: () => Promise<Usage>) => {
@@ -322,28 +358,28 @@ async function checkQuotas(
       throw refuse(`${objects} objects`);
   };
   if (owner) await check(`user ${owner.id}`, owner.quota, () => buckets.totalUsage(owner.id));
-  if (target && !isDeleted(target))
-    await check(`bucket ${target.name}`, getBucketQuota(target), () => buckets.usage(target));
+  if (destination.type !== "live") return;
+  const { bucket } = destination;
+  await check(`bucket ${bucket.name}`, getBucketQuota(bucket), () => buckets.usage(bucket));
 }
 
 /**
- * Asks before objects are restored under settings that an intruder may have made (invariant H18).
- * It lists the changes since `input.atMs`, or since `atMs` if that is 0.
- *
- * `input.confirm` is called even without warnings, because callers wrap it to add their own.
+ * Returns warnings about the settings that an intruder may have made since `sinceMs`, and that would
+ * apply to restored objects (invariant H18). `bucket` is undefined if it has yet to be created, in
+ * which case only its owner's settings count.
  */
-export async function confirmExposure(
+export async function listExposureWarnings(
   context: OperationContext,
-  input: Pick<RestoreInput, "atMs" | "confirm">,
-  { source, target, atMs }: Pick<RestoreRequest, "source" | "target" | "atMs">,
-): Promise<void> {
-  const { owner: id } = target ?? source;
-  const owner = await findUser(context, id);
+  ownerId: string,
+  bucket: Bucket | undefined,
+  sinceMs: number,
+): Promise<string[]> {
+  const owner = await findUser(context, ownerId);
   const changes = [
-    ...(target ? describeExposure(target, owner, input.atMs || atMs) : []),
-    ...(await describeAccountKeys(context, id)),
+    ...(bucket ? describeExposure(bucket, owner, sinceMs) : []),
+    ...(await describeAccountKeys(context, ownerId)),
   ];
-  input.confirm?.(...(changes.length > 0 ? [EXPOSURE_WARNING, ...changes] : []));
+  return changes.length > 0 ? [EXPOSURE_WARNING, ...changes] : [];
 }
 
 /**
@@ -412,11 +448,12 @@ function findDestinationPath({ path, to }: Selection): string {
   return to.path + posix.basename(path);
 }
 
-/**
- * Returns the live destination, the deleted source if it must be revived, or undefined if a bucket
- * must be created. Throws if the caller may not restore to that name (invariant H13).
- */
-async function findDestination(visible: VisibleBuckets, source: Bucket, input: RestoreInput) {
+/** Changes nothing. Throws if the caller may not restore to that name (invariant H13). */
+async function findDestination(
+  visible: VisibleBuckets,
+  source: Bucket,
+  input: RestoreInput,
+): Promise<Destination> {
   const { name } = input.to ?? input;
   const wanted = parseBucketName(name);
   const live = await visible.findHolder(wanted);
@@ -424,14 +461,15 @@ async function findDestination(visible: VisibleBuckets, source: Bucket, input: R
     // Unless the caller has named the destination, it must belong to the source's owner. That holds
     // even for an admin, who can see every bucket.
     const mayReceive = input.to ? visible.has(live) : live.owner === source.owner;
-    if (mayReceive) return live;
+    if (mayReceive) return { type: "live", bucket: live };
     const problem = `bucket ${name} now belongs to another user`;
     throw errorWithHint("EXISTS", problem, "Choose another destination with --to.");
   }
   if (wanted.tenant !== source.tenant) throw usageError(`cannot create ${name} in another tenant`);
-  if (wanted.name === source.name) return isDeleted(source) ? source : undefined;
+  if (wanted.name === source.name)
+    return isDeleted(source) ? { type: "deleted", bucket: source } : { type: "missing" };
   if (!isBucketName(wanted.name)) throw usageError(`invalid bucket name ${JSON.stringify(name)}`);
-  return undefined;
+  return { type: "missing" };
 }
 
 /** Creates a private bucket with the source's owner and history period. */

@@ -64,9 +64,9 @@ export interface RestoreRequest {
   readonly path: string;
   readonly atMs: number;
   /** Restores only this version, which need not have been current. */
-  readonly version?: PastVersion;
+  readonly version?: PastVersion | undefined;
   /** Replaces the history of `source`, for a restore from a backup. */
-  readonly listExternal?: (range: KeyRange) => AsyncGenerator<ExternalVersion>;
+  readonly listExternal?: ((range: KeyRange) => AsyncGenerator<ExternalVersion>) | undefined;
   /** A live bucket. In a dry run, it can also be deleted, or undefined if it does not exist yet. */
   readonly target: Bucket | undefined;
   /** Replaces `path` at the start of each key. */
@@ -74,7 +74,7 @@ export interface RestoreRequest {
   readonly deletesNewer: boolean;
   readonly isDryRun: boolean;
   /** Data may be lost, so even the keys without changes are checked (invariant H17). */
-  readonly checksData?: boolean;
+  readonly checksData?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Called before each key and each listed page. It can delay or end the restore. */
   admitRequest?(): Promise<void>;

@@ -24,8 +24,8 @@ import { Demand, requirePathSpace } from "../../cluster/restore-space.ts";
 import type { OperationContext } from "../../core/context.ts";
 import {
   boundCopies,
-  confirmExposure,
   createTally,
+  listExposureWarnings,
   restoreBucket,
 } from "../../history/bucket-restore.ts";
 import { hasAny, VisibleBuckets } from "../../history/visible-buckets.ts";
@@ -165,7 +165,7 @@ async function restorePath(opened: OpenedBackup, input: BackupRestoreInput, sour
     savedOwner: header.record.owner,
     atMs: summary.createdMs,
     listExternal,
-    async create() {
+    async recreateSource() {
       if (mustCreateSource(opened, input)) created = await createSource(opened, source);
       return created;
     },
@@ -184,8 +184,10 @@ async function rebuildVersions(
   const { isDryRun } = input;
   // Only the original bucket needs this confirmation. A bucket with another ID got its settings
   // from the restore of the cluster's state.
-  if (live?.id === header.record.id)
-    await confirmExposure(context, input, { source: live, target: live, atMs });
+  if (live?.id === header.record.id) {
+    const warnings = await listExposureWarnings(context, live.owner, live, atMs);
+    input.confirm?.(...warnings);
+  }
 
   const { counts, items, ...hooks } = createTally(context, isDryRun, (_, done) => done / size);
   // If the bucket has lost its policy, make the objects private. The policy may have denied what
