@@ -31,8 +31,11 @@ export interface Ticket {
    */
   admit(userId: string | undefined): Promise<void> | undefined;
   /**
-   * Reserves memory that the request needs. Only the first call waits, so that requests cannot
-   * deadlock (invariant R12); it also sets aside `laterBytes` for the calls that are to follow.
+   * Reserves `bytes` of memory that the request needs now. Only the first call waits, so that
+   * requests cannot deadlock (invariant R12). Later calls are refused if there is no room.
+   *
+   * `laterBytes` is the memory that those later calls will need. The first call waits for it too,
+   * and sets it aside for them. It does not count in `heldBytes`, and later calls ignore it.
    */
   reserve(bytes: number, laterBytes?: number): Promise<void>;
   /** Borrows optional memory, for larger chunks. Returns the amount, which may be zero. */

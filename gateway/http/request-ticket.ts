@@ -4,8 +4,12 @@
  * Every request has a ticket, so a request that is admitted at once must cost no further object,
  * promise or timer. The state is therefore a string, and the reservation is created on demand.
  *
- * The request's first reservation is its *floor*. Its account is charged at least that much until the
- * request ends, even while it holds less.
+ * A request has three amounts of memory:
+ *
+ * - The *held* bytes are those that its handler has reserved or borrowed, and not yet released.
+ * - The *floor* is the size of its first reservation, which stays set aside until the request ends.
+ * - The *charge* is what it costs its principal in the memory budget. It is 0 until the floor is
+ *   granted, and then the largest of the held bytes, the floor and the response's unsent bytes.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -43,14 +47,17 @@ export class RequestTicket implements Ticket {
   #principal: string | undefined;
   #bytesPerSecond: number | undefined;
 
-  /** In the state "admitted", the principal whose requests in progress include this one. */
-  #admittedAs = "";
+  /**
+   * In the state "admitted", the principal whose requests in progress include this one. It differs
+   * from `principal` only if a second `admit` has changed that, and has not yet moved the count.
+   */
+  #countedPrincipal = "";
   #releaseFloodSlot: (() => void) | undefined;
 
   heldBytes = 0;
-  /** Set by the first `reserve`. Settles when the reservation is granted or refused. */
-  #reserving: Promise<void> | undefined;
-  /** Undefined until the reservation is granted. Nothing is charged before that. */
+  /** Set by the first `reserve`. Settles when the floor is granted or refused. */
+  #floorGranted: Promise<void> | undefined;
+  /** Undefined until the floor is granted. */
   #reservation: Reservation | undefined;
 
   constructor(admission: Admission, raw: IncomingMessage, request: HttpRequest) {
@@ -69,6 +76,7 @@ export class RequestTicket implements Ticket {
     this.#connection.ticket = this;
   }
 
+  /** The client's address, until `admit` names a user. */
   get principal(): string {
     this.#principal ??= addressPrincipal(this.#request.remoteAddress);
     return this.#principal;
@@ -86,13 +94,14 @@ export class RequestTicket implements Ticket {
 
     if (this.#state === "admitted") this.#undoAdmission();
     this.#state = "admitted";
-    this.#admittedAs = this.principal;
+    this.#countedPrincipal = this.principal;
     work.addRequest(this.principal);
 
     // A delayed request takes neither a flood slot nor a turn: the rate limit already spaces out
     // the starts of its user's requests.
     if (rateDelay !== undefined) return rateDelay;
     if (work.mustYield(this.principal)) return this.#takeFloodSlot();
+    // The connection now has this request's principal, unless its socket had already closed.
     return work.turns.take(this.#connection.principal);
   }
 
@@ -101,6 +110,7 @@ export class RequestTicket implements Ticket {
    * now, so that a flood of those is shared fairly too. Never rejects.
    */
   beforeResponse({ body }: S3Response): Promise<void> | undefined {
+    // Without an admission, the connection may still have the principal of an earlier request.
     if (this.#state === "received") return this.#admission.work.turns.take(this.principal);
     if (isStreamed(body)) return undefined;
     return this.pace(body?.length ?? 0)?.catch(() => {});
@@ -149,7 +159,7 @@ export class RequestTicket implements Ticket {
   }
 
   #undoAdmission(): void {
-    this.#admission.work.removeRequest(this.#admittedAs);
+    this.#admission.work.removeRequest(this.#countedPrincipal);
     this.#releaseFloodSlot?.();
   }
 
@@ -167,28 +177,31 @@ export class RequestTicket implements Ticket {
     return this.#reservation?.floorBytes ?? 0;
   }
 
-  /** The first call sets the floor and may wait for it. Later calls ignore `laterBytes`. */
+  /** The first call sets the floor: `bytes` for now, plus `laterBytes` for the calls that follow. */
   async reserve(bytes: number, laterBytes = 0): Promise<void> {
     const { memory, throttle } = this.#admission;
-    this.#reserving ??= this.#reserveFloor(Math.max(bytes + laterBytes, MIN_TRANSFER_BYTES));
-    await this.#reserving;
+    this.#floorGranted ??= this.#reserveFloor(Math.max(bytes + laterBytes, MIN_TRANSFER_BYTES));
+    await this.#floorGranted;
     // The floor is already charged, so only the part of `bytes` that does not fit in it needs room.
     const unusedFloorBytes = Math.max(0, this.#floorBytes - this.heldBytes);
     const bytesAboveFloor = bytes - unusedFloorBytes;
     if (bytesAboveFloor > 0 && !memory.mayGrow(this.principal, bytesAboveFloor)) {
       throw throttle.refuse("memory");
     }
-    this.#setHeldBytes(this.heldBytes + bytes);
+    this.heldBytes += bytes;
+    this.#updateCharge();
   }
 
   borrow(maxBytes: number): number {
     const bytes = Math.max(0, Math.min(maxBytes, this.spareBytes));
-    this.#setHeldBytes(this.heldBytes + bytes);
+    this.heldBytes += bytes;
+    this.#updateCharge();
     return bytes;
   }
 
   release(bytes: number): void {
-    this.#setHeldBytes(this.heldBytes - bytes);
+    this.heldBytes -= bytes;
+    this.#updateCharge();
   }
 
   async #reserveFloor(floorBytes: number): Promise<void> {
@@ -201,16 +214,17 @@ export class RequestTicket implements Ticket {
     this.#reservation = { account, floorBytes };
     // The request may have ended, or borrowed memory, before the reservation was granted.
     if (this.#state === "ended") this.#dropCharge();
-    else this.#setHeldBytes(this.heldBytes);
+    else this.#updateCharge();
   }
 
-  /** Also updates the charge to the request's account, from its reservation until its end. */
-  #setHeldBytes(bytes: number): void {
-    this.heldBytes = bytes;
-    if (this.#reservation === undefined || this.#state === "ended") return;
+  #updateCharge(): void {
+    if (this.#reservation === undefined) return;
+    // `#releaseMemory` has decided what stays charged.
+    if (this.#state === "ended") return;
     const { account, floorBytes } = this.#reservation;
     // A download releases its last chunk before the client has read it.
-    const chargedBytes = Math.max(bytes, floorBytes, this.#socket.writableLength);
+    const unsentBytes = this.#socket.writableLength;
+    const chargedBytes = Math.max(this.heldBytes, floorBytes, unsentBytes);
     this.#admission.memory.setCharge(account, chargedBytes);
   }
 
