@@ -180,6 +180,9 @@ async function checkProvider(provider: Provider): Promise<void> {
   await check(`cannot use the issuer ${issuer}`, () => fetchDiscovery(provider));
 }
 
+/** See RFC 7518, section 6. An RSA key can be recovered without "d", for example from "p". */
+const PRIVATE_JWK_MEMBERS = ["d", "p", "q", "dp", "dq", "qi", "oth"];
+
 /**
  * Throws unless the JWKS has only valid public keys. Gateways can read the key set, so a private
  * key would let them forge an admin's token.
@@ -189,8 +192,9 @@ function checkPublicKeys(jwks: string): void {
   if (!Array.isArray(keys) || keys.length === 0) throw new Error("it has no keys");
   for (const key of keys) {
     createPublicKey({ key, format: "jwk" });
-    // "d" is the private part of a JWK. `createPublicKey` accepts a private key too.
-    if ("d" in key) throw new Error("it contains a private key");
+    // `createPublicKey` accepts a private key too.
+    if (PRIVATE_JWK_MEMBERS.some((member) => member in key))
+      throw new Error("it contains a private key");
   }
 }
 

@@ -1,4 +1,5 @@
 /** Configuring a provider, and signing in through one that may misbehave (invariant A6). */
+import { generateKeyPairSync } from "node:crypto";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { finishOidcSignIn, startOidcSignIn } from "../../../admin/api/oidc-sign-in.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
@@ -221,4 +222,15 @@ test("an invalid provider changes nothing", async () => {
   for (const name of ["corp", "twin"])
     await expect(put({ name })).rejects.toMatchObject({ code: "EXISTS" });
   expect(await cluster.json("user", "oidc", "ls")).toEqual(before);
+});
+
+test("a key set with any private member of an RSA key is refused", async () => {
+  const { put } = await start();
+  const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+  const { kty, n, e, ...secrets } = privateKey.export({ format: "jwk" });
+  const putKey = (members: object) =>
+    put({ jwks: JSON.stringify({ keys: [{ kty, n, e, ...members }] }), replace: true });
+  for (const [name, value] of Object.entries({ ...secrets, oth: [{ r: secrets.p }] }))
+    await expect(putKey({ [name]: value }), name).rejects.toMatchObject({ code: "INVALID" });
+  await putKey({});
 });
