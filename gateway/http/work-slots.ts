@@ -62,6 +62,11 @@ export class WorkSlots {
   readonly #requestCounts = new Map<string, number>();
   /** The latest request of a principal that was not flooding. */
   readonly #latestOrdinary = { principal: "", atMs: -Infinity };
+  /**
+   * The time of the latest such request of any other principal. A flood that dips below
+   * FLOOD_REQUESTS becomes `#latestOrdinary` itself, and must still yield to that principal.
+   */
+  #otherOrdinaryAtMs = -Infinity;
 
   constructor(clock: Clock, throttle: Throttle) {
     const createBudget = (resource: SlotKind, capacity: number) =>
@@ -87,8 +92,10 @@ export class WorkSlots {
     const count = this.#countRequests(principal) + 1;
     this.#requestCounts.set(principal, count);
     if (count > FLOOD_REQUESTS) return;
-    this.#latestOrdinary.principal = principal;
-    this.#latestOrdinary.atMs = this.#clock.nowMs();
+    const latest = this.#latestOrdinary;
+    if (latest.principal !== principal) this.#otherOrdinaryAtMs = latest.atMs;
+    latest.principal = principal;
+    latest.atMs = this.#clock.nowMs();
   }
 
   removeRequest(principal: string): void {
@@ -100,8 +107,9 @@ export class WorkSlots {
   /** Whether the principal is flooding while another principal, which is not, is active. */
   mustYield(principal: string): boolean {
     if (this.#countRequests(principal) <= FLOOD_REQUESTS) return false;
-    if (this.#latestOrdinary.principal === principal) return false;
-    return this.#clock.nowMs() - this.#latestOrdinary.atMs < FLOOD_LIMIT_MS;
+    const latest = this.#latestOrdinary;
+    const otherAtMs = latest.principal === principal ? this.#otherOrdinaryAtMs : latest.atMs;
+    return this.#clock.nowMs() - otherAtMs < FLOOD_LIMIT_MS;
   }
 
   /**

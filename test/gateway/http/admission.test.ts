@@ -222,6 +222,7 @@ test("a flood is limited only while another user is active", async () => {
   await as("alice").head("/box/large");
   await as("bob").put("/other");
   await as("bob").head("/other");
+  clock.advance(FLOOD_LIMIT_MS);
   const outage = new Latch();
   onTestFinished(() => outage.release());
   const operate = gateway.client.operate.bind(gateway.client);
@@ -283,7 +284,7 @@ test("guessed Keystone tokens delay neither other addresses nor known tokens", a
   fixture.clock.advance(61_000);
   keystone.state = "hanging";
   const waits = vi.spyOn(admission.work.budgets.keystone, "wait");
-  await Promise.all(times(70, (index) => head(`guess${index}`).catch(() => {})));
+  void Promise.all(times(70, (index) => head(`guess${index}`).catch(() => {})));
   await until(() => expect(waits).toHaveBeenCalledTimes(70 - 48));
   await until(() => expect(keystone.requests).toHaveLength(2 + 48));
   keystone.state = "up";
@@ -312,7 +313,7 @@ test("S3 and Swift share a user's request limit, which delays and then refuses",
   const { "x-auth-token": token = "" } = (await requestToken(gateway, "alice")).headers;
   fixture.changeUser("alice", { rateLimit: { requestsPerSecond: 1 } });
   let successCount = 0;
-  await Promise.all(
+  void Promise.all(
     times(20, async (index) => {
       const { status } = await (index % 2
         ? as("alice").head("/box")

@@ -69,6 +69,14 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: GATEWAY, title: "a flood is limited" },
   },
   {
+    name: "admission/flood-hides-other-principal",
+    invariant: "R11: a flood yields even if it has dipped below the threshold meanwhile.",
+    file: "gateway/http/work-slots.ts",
+    find: "this.#otherOrdinaryAtMs = latest.atMs;",
+    replace: "this.#otherOrdinaryAtMs = -Infinity;",
+    killedBy: { test: "test/gateway/http/work-slots.test.ts", title: "dips below the threshold" },
+  },
+  {
     name: "admission/watches-are-first-come",
     invariant: "R11: a principal leaves watch memory for the others.",
     file: "monitor/zookeeper/watch-table.ts",
