@@ -50,11 +50,13 @@ export function followJournal(client: ZooKeeperClient, log: Log): void {
       // Lines that were published before the first call are not copied.
       const isFirstCall = copiedZxid === undefined;
       const hasNewLines = stat !== undefined && stat.mzxid !== copiedZxid;
-      if (hasNewLines && !isFirstCall) {
-        const { data } = await client.getData(ALERT_JOURNAL_PATH);
-        await writeJournal(data).catch(warn);
+      if (isFirstCall || !hasNewLines) {
+        copiedZxid = stat?.mzxid ?? 0;
+        return;
       }
-      copiedZxid = stat?.mzxid ?? 0;
+      const published = await client.getData(ALERT_JOURNAL_PATH);
+      await writeJournal(published.data).catch(warn);
+      copiedZxid = published.stat.mzxid;
     },
     onStatus({ status }) {
       if (status === "closed") reconciler.stop();

@@ -36,8 +36,8 @@ interface Counters {
 
 /**
  * Returns the subjects that a new round must not queue, so that the run ends (invariant P30).
- * `tasks` are still in the queue. A subject is *late* if one of its tasks has lasted into another
- * round of this run.
+ * A subject is *late* if one of its tasks has lasted into another round of this run. Once the tasks
+ * of round 1 and all first backups have left `tasks`, a late subject is not queued again.
  *
  * Late subjects could keep a run going forever. Suppose that round 1 queues A and B:
  *

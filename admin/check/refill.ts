@@ -106,6 +106,8 @@ export async function refillBucket(
   const results: SourceResult[] = [];
   for (const source of chooseRefillSources(readFacts(bucket, from))) {
     if (context.caller.signal?.aborted) break;
+    // The replica is read even if the backups have failed, because the remote may be gone for good.
+    // If it returns, a repeated refill can add a second copy of a version.
     if (source.type === "backups") {
       // Skip the backups if the replica has failed. The first copy of a key stays, so a backup's
       // older copy would keep a repeated refill from adding the replica's newer one.
