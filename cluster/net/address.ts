@@ -5,7 +5,7 @@ const MAX_OCTET = 255;
 
 /** `host:port` or `[v6]:port`. */
 export function parseAddress(address: string): { host: string; port: number } {
-  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:[\]]+)):(\d{1,5})$/.exec(address);
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s\p{Cc}:[\]]+)):(\d{1,5})$/u.exec(address);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port > 65_535) {

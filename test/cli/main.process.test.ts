@@ -70,7 +70,8 @@ function listModules(line: string): string[] {
 }
 
 test.each(["--help", "--version", "stauts"])("kelp %s loads no command", (line) => {
-  expect(listModules(line).length).toBeLessThanOrEqual(15);
+  const others = listModules(line).filter((url) => !/\/node_modules\/@?commander/.test(url));
+  expect(others.length).toBeLessThanOrEqual(12);
 });
 
 test.each([

@@ -50,14 +50,16 @@ function node(...args: readonly string[]): Promise<{ readonly stdout: string }> 
   return run(process.execPath, args, { cwd: directory, env });
 }
 
+/** Runs a test file, and returns the number of passed tests. Rejects if a test fails. */
+async function runVitest(file: string): Promise<number> {
+  const report = join(directory, `${file}.json`);
+  const reporters = ["--reporter=default", "--reporter=json", `--outputFile=${report}`];
+  await node("node_modules/vitest/vitest.mjs", "run", file, ...reporters);
+  return JSON.parse(await readFile(report, "utf8")).numPassedTests;
+}
+
 test("the example for vitest runs", { timeout: TEST_TIMEOUT_MS }, async () => {
-  const { stdout } = await node(
-    "node_modules/vitest/vitest.mjs",
-    "run",
-    "invoices.test.ts",
-    "--reporter=json",
-  );
-  expect(JSON.parse(stdout)).toMatchObject({ success: true, numPassedTests: 2 });
+  expect(await runVitest("invoices.test.ts")).toBe(2);
 });
 
 test("the retry example exposes its bug, and passes with its fix", {
@@ -65,12 +67,10 @@ test("the retry example exposes its bug, and passes with its fix", {
 }, async () => {
   const buggy = await readFile(join(directory, "download.test.ts"), "utf8");
   await writeFile(join(directory, "download-fixed.test.ts"), buggy.replace("// The fix: ", ""));
-  const vitest = (file: string) =>
-    node("node_modules/vitest/vitest.mjs", "run", file, "--reporter=json");
-  await expect(vitest("download.test.ts")).rejects.toMatchObject({
-    stdout: expect.stringContaining("1,2,1,2,3,4,"),
+  await expect(runVitest("download.test.ts")).rejects.toMatchObject({
+    stderr: expect.stringContaining("1,2,1,2,3,4,"),
   });
-  expect(JSON.parse((await vitest("download-fixed.test.ts")).stdout).numPassedTests).toBe(1);
+  expect(await runVitest("download-fixed.test.ts")).toBe(1);
 });
 
 test("the vitest examples type-check", { timeout: TEST_TIMEOUT_MS }, async () => {

@@ -97,6 +97,7 @@ test("terminal output escapes binary data and rejects large objects", async () =
   const target = terminalTarget(output);
   await target.write(chunk("text"));
   await target.write(chunk("\u001b[2J"));
-  expect(String(output.read())).toBe(`text\n00000000  1b 5b 32 4a${" ".repeat(39)}|.[2J|\n`);
+  const written = `${output.read()}${output.read()}`;
+  expect(written).toBe(`text\n00000000  1b 5b 32 4a${" ".repeat(39)}|.[2J|\n`);
   await expect(target.write(chunk("x", 2 << 20))).rejects.toMatchObject({ code: "INVALID" });
 });
