@@ -1,7 +1,7 @@
 /**
- * Reads the certificate of a TLS peer. Node's accessors are unsafe in a daemon:
- * `getPeerX509Certificate` leaks the peer's chain, and `getPeerCertificate` aborts Node 24.16 if a
- * name in that chain is not a string.
+ * Reads the certificate of a TLS peer. Node's accessors have been unsafe in a daemon: in Node 24,
+ * `getPeerX509Certificate` leaked the peer's chain, and `getPeerCertificate` aborted the process if a
+ * name in that chain was not a string.
  */
 import type { X509Certificate } from "node:crypto";
 import { TLSSocket } from "node:tls";

@@ -51,7 +51,9 @@ async function runTests(
   sandbox: Sandbox,
   { test, title }: TestKiller,
 ): Promise<(JsonAssertionResult & { file: string })[]> {
-  const files = await sandbox.runTests(test, title.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
+  // A report joins the names of a suite and its test with a space, but the filter sees " > ".
+  const pattern = title.split(" ").map(RegExp.escape).join(" (?:> )?");
+  const files = await sandbox.runTests(test, pattern);
   return files.flatMap(({ name, assertionResults }) =>
     assertionResults
       .filter(({ status }) => status === "passed" || status === "failed")

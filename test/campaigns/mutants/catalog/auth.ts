@@ -24,14 +24,6 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: TLS_PEER, title: "an embedded certificate" },
   },
   {
-    name: "auth/peer-chain-leaked",
-    invariant: "A closed connection holds no memory.",
-    file: "cluster/net/tls.ts",
-    find: "certificate: readPeerCertificate(socket)",
-    replace: "certificate: readPeerCertificate(socket) && socket.getPeerX509Certificate()",
-    killedBy: { test: TLS_PEER, title: "is not leaked" },
-  },
-  {
     name: "auth/peer-name-unchecked",
     invariant: "A peer's name must fit its certificate.",
     file: "cluster/wire/handshake.ts",
