@@ -35,6 +35,8 @@ export async function openBlockServer(options: ServiceOptions) {
   await connection.client.ready();
   const { volumes } = connection;
   const jobs = connection.createJobRunner(NBD_METRICS_PATH, CATALOG_OBJECT);
+  // A server that cannot open its ports never reaches `announceBlockServer`.
+  shutdown.register({ name: "early jobs", phase: "drain", close: () => jobs.stop() });
   const sweep = new PendingWorkSweep({ volumes, jobs, log });
   shutdown.register({ name: "pending work", phase: "stop accepting", close: () => sweep.stop() });
   const seal = new TextSeal(deriveChapKeys(keyring), machine);

@@ -27,7 +27,7 @@ const MAX_OWN_STALL_MS = 30_000;
 export const UNCHARGED_BYTES = 80 << 10;
 /** A client that transfers less than this is stalled. */
 const MIN_PROGRESS_BYTES = 64 << 10;
-/** Maximum uploads that wait for memory, per principal. Node buffers up to 80 KiB for each. */
+/** Maximum uploads that wait for memory, per principal. Node buffers up to 192 KiB for each. */
 const MAX_WAITING_BODIES = 256;
 
 /** A request's first reservation. The account is charged at least `floorBytes` until the request ends. */

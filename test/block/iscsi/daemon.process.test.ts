@@ -70,3 +70,13 @@ test("servers list each other's portals, and hand over on SIGTERM without fencin
   const objects = await cluster.openObjects(await cluster.connect("key"));
   expect((await objects.ready()).blocklist.size).toBe(0);
 });
+
+test("a server whose NBD port is in use exits, so that it can be restarted", async () => {
+  const cluster = await SecureCluster.start();
+  onTestFinished(() => cluster.close());
+  const access = ["--coordinator", cluster.coordinator, "--key-file", cluster.pathOf("key")];
+  const args = ["nbd", "run", "--listen", cluster.controller.address, ...access];
+  const child = spawn(process.execPath, [KELP_SCRIPT, ...args], { stdio: "ignore" });
+  onTestFinished(() => void child.kill());
+  await expect.poll(() => child.exitCode, POLL).toBe(1);
+});
