@@ -131,7 +131,7 @@ const KILLER_SEED_SECONDS = 4;
 /** The events of the year that kill mutants take longer. */
 const YEAR_EVENT_SECONDS = 30;
 const YEAR_SEEDS = 20;
-const SECONDS_PER_DAY = 2;
+const SECONDS_PER_DAY = 3;
 
 /** Each campaign's suite name, which starts with its stage, and its arguments. */
 const SAMPLED_CAMPAIGNS = {
