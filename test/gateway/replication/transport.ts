@@ -14,11 +14,8 @@ export function transportTo(gateway: SwiftGateway): S3Transport {
       for await (const chunk of body) chunks.push(chunk);
       signal.throwIfAborted();
       const request = httpRequest(method, `http://s3.test${path}`, headers);
-      const incoming = {
-        ...REQUEST_IDS,
-        request,
-        body: Readable.from(chunks, { objectMode: false }),
-      };
+      // In object mode, no version of Node joins chunks, which would change a simulation's events.
+      const incoming = { ...REQUEST_IDS, request, body: Readable.from(chunks) };
       const response = await bufferResponse(await respond(gateway, incoming));
       return Object.assign(Readable.from(method === "HEAD" ? [] : [response.bytes]), {
         statusCode: response.status,
