@@ -6,7 +6,7 @@ import { EXIT_FAILED } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
+import { adjustNodeDefaults } from "../../cluster/runtime/node-defaults.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -48,7 +48,7 @@ async function run(settings: RunnerSettings, signal: AbortSignal): Promise<void>
   }
 }
 
-protectTlsClients();
+adjustNodeDefaults();
 const stop = new AbortController();
 for (const event of ["disconnect", "SIGTERM", "SIGINT"]) {
   process.on(event, () => {

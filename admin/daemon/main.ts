@@ -7,7 +7,7 @@ import type { Socket } from "node:net";
 import { openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { EXIT_FAILED } from "../../cluster/base/error.ts";
-import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
+import { adjustNodeDefaults } from "../../cluster/runtime/node-defaults.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { type AdminContext, openContext } from "../api/context.ts";
 import { createAdminApp } from "../api/server.ts";
@@ -61,7 +61,7 @@ function drainAndExit(): void {
   void Promise.resolve(context?.volumes.drain()).finally(() => process.exit());
 }
 
-protectTlsClients();
+adjustNodeDefaults();
 process.on("message", (message: ToChild, socket) => messages.emit(message.type, message, socket));
 process.on("disconnect", drainAndExit);
 process.on("SIGTERM", drainAndExit);

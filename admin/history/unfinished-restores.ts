@@ -22,7 +22,11 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import {
+  type NodeContents,
+  readNode,
+  updateNode,
+} from "../../cluster/zookeeper/recipe/update-node.ts";
 import { type PathRestore, requirePathSpace, toFolder } from "../cluster/restore-space.ts";
 import type { OperationContext } from "../core/context.ts";
 import { formatTarget } from "../view/history.ts";
@@ -40,31 +44,29 @@ const entry = record({ subject: str, path: str, usedMs: f64, untilMs: f64 });
 type Entry = TypeOf<typeof entry>;
 const unfinishedRestores = versioned(1, list(entry, { max: MAX_UNFINISHED_RESTORES }));
 
-/** Returns undefined if the record is damaged. */
+/**
+ * The subject of the entry that stands in for a damaged record. That record may have listed any
+ * state up to `usedMs`, its last write. All of those count as needed until its entries would have
+ * lapsed. Later states do not, which bounds the history.
+ */
+const UNKNOWN_SUBJECT = "fs:";
+const isUnknown = ({ subject }: Entry) => subject === UNKNOWN_SUBJECT;
+
+/** Returns undefined if damage to the record may have hidden a restore. */
 export async function listUnfinishedRestores(client: ZooKeeperClient) {
-  return decodeEntries(client, (await readNode(client, UNFINISHED_RESTORES_PATH))?.data);
+  const entries = decodeEntries(client, await readNode(client, UNFINISHED_RESTORES_PATH));
+  return entries.some(isUnknown) ? undefined : entries;
 }
 
-/**
- * Returns a test for whether an unfinished restore may need the state that `subject` had at a time.
- *
- * A damaged record may have listed any state from before its last write. All of those count as
- * needed until its entries would have lapsed. Later states do not, which bounds the history.
- */
+/** Returns a test for whether an unfinished restore may need the state that `subject` had at a time. */
 export async function readNeededStates(
   client: ZooKeeperClient,
   subject: string,
 ): Promise<(atMs: number) => boolean> {
-  const node = await readNode(client, UNFINISHED_RESTORES_PATH);
-  if (node === undefined) return () => false;
-  const entries = decodeEntries(client, node.data);
-  if (entries !== undefined) {
-    const own = entries.filter((each) => each.subject === subject);
-    return (atMs) => own.some(({ usedMs }) => usedMs === atMs);
-  }
-  const writtenMs = node.stat.mtime + MAX_CLOCK_SKEW_MS;
-  const hasLapsed = client.clock.wallMs() >= writtenMs + ABANDON_MS;
-  return (atMs) => !hasLapsed && atMs <= writtenMs;
+  const entries = decodeEntries(client, await readNode(client, UNFINISHED_RESTORES_PATH));
+  const own = entries.filter((each) => each.subject === subject);
+  const unknownUntilMs = entries.find(isUnknown)?.usedMs ?? -Infinity;
+  return (atMs) => atMs <= unknownUntilMs || own.some(({ usedMs }) => usedMs === atMs);
 }
 
 /**
@@ -122,24 +124,31 @@ export function endRestores(client: ZooKeeperClient, subject: string, path: stri
 /** Appends a slash, so that `a` does not cover `ab`, and truncates a long path. */
 const toStoredPath = (path: string) => toWellFormed(toFolder(path).slice(0, MAX_PATH_LENGTH));
 
-/** Omits lapsed entries. Returns undefined if the record is damaged. */
-function decodeEntries({ clock }: ZooKeeperClient, data: Uint8Array | undefined) {
-  const entries = data ? tryDecode(unfinishedRestores, data) : [];
-  return entries?.filter(({ untilMs }) => untilMs > clock.wallMs());
+/** Omits lapsed entries. */
+function decodeEntries({ clock }: ZooKeeperClient, node: NodeContents | undefined): Entry[] {
+  if (node === undefined) return [];
+  const writtenMs = node.stat.mtime + MAX_CLOCK_SKEW_MS;
+  const entries = tryDecode(unfinishedRestores, node.data) ?? [
+    { subject: UNKNOWN_SUBJECT, path: "", usedMs: writtenMs, untilMs: writtenMs + ABANDON_MS },
+  ];
+  return entries.filter(({ untilMs }) => untilMs > clock.wallMs());
+}
+
+/** Changes the list. `change` returns undefined to write nothing. */
+function update(client: ZooKeeperClient, change: (entries: Entry[]) => Entry[] | undefined) {
+  return updateNode(client, UNFINISHED_RESTORES_PATH, (_, node) => {
+    const entries = change(decodeEntries(client, node));
+    if (entries === undefined) return undefined;
+    const ranked = entries.toSorted((left, right) => rankEntry(left) - rankEntry(right));
+    return encode(unfinishedRestores, ranked.slice(-MAX_UNFINISHED_RESTORES));
+  });
 }
 
 /**
- * Changes the list, in which a damaged record counts as empty. `change` returns undefined to write
- * nothing.
+ * A full list evicts the lowest rank first. Any user can add entries for buckets, and must not
+ * displace those that protect a snapshot.
  */
-function update(client: ZooKeeperClient, change: (entries: Entry[]) => Entry[] | undefined) {
-  // A full list evicts the entries of file systems last. Any user can add entries for buckets, and
-  // must not displace those that protect a snapshot.
-  const rank = ({ subject }: Entry) => Number(subject.startsWith("fs:"));
-  return updateNode(client, UNFINISHED_RESTORES_PATH, (data) => {
-    const entries = change(decodeEntries(client, data) ?? []);
-    if (entries === undefined) return undefined;
-    const ranked = entries.toSorted((left, right) => rank(left) - rank(right));
-    return encode(unfinishedRestores, ranked.slice(-MAX_UNFINISHED_RESTORES));
-  });
+function rankEntry(entry: Entry): number {
+  if (isUnknown(entry)) return 2;
+  return entry.subject.startsWith("fs:") ? 1 : 0;
 }

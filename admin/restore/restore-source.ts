@@ -31,6 +31,8 @@ import type { RestoreWarnings } from "./warnings.ts";
 
 const SHORTAGE_NOTE = "The newer backup does not fit in the cluster; see --from-backup.";
 const MISSING_NOTE = "The newer backup has disappeared from the remote; see kelp backup ls.";
+const MISSING_ERROR =
+  "the backup has disappeared from the remote; see kelp backup ls, and repeat the restore to use an older state";
 
 export interface Restore {
   readonly context: OperationContext;
@@ -50,8 +52,7 @@ interface BackupLookup {
 
 type BackupAttempt =
   | { readonly type: "restored"; readonly report: RestoreReport }
-  | { readonly type: "missing" }
-  | { readonly type: "doesNotFit"; readonly error: OperationError };
+  | { readonly type: "missing" | "doesNotFit"; readonly error: OperationError };
 
 /**
  * Restores the latest state up to the requested time. If the history does not reach that time, or
@@ -99,14 +100,11 @@ export async function restoreLatest(restore: Restore): Promise<RestoreReport> {
     return await restoreSnapshot(restore, snapshot, lookup.note === undefined ? [] : [lookup.note]);
 
   const attempt = await tryNewerBackup(restore, newerBackup, snapshot);
-  switch (attempt.type) {
-    case "restored":
-      return attempt.report;
-    case "missing":
-      return await restoreSnapshot(restore, snapshot, [MISSING_NOTE]);
-    case "doesNotFit":
-      return await fallBackToSnapshot(restore, snapshot, attempt.error);
-  }
+  if (attempt.type === "restored") return attempt.report;
+  // A user who has accepted a stale backup has not accepted an even older state.
+  if (newerBackup.isStale) throw attempt.error;
+  if (attempt.type === "missing") return await restoreSnapshot(restore, snapshot, [MISSING_NOTE]);
+  return await fallBackToSnapshot(restore, snapshot, attempt.error);
 }
 
 async function lookUpBackup({ context, kind, input }: Restore): Promise<BackupLookup> {
@@ -134,11 +132,10 @@ async function tryNewerBackup(
   const warnings = backup.isStale ? [describeGap("backup", backup)] : [];
   try {
     const report = await restorePath(context, kind, input, warnings);
-    return report === undefined ? { type: "missing" } : { type: "restored", report };
+    if (report !== undefined) return { type: "restored", report };
+    return { type: "missing", error: new OperationError("FAILED", MISSING_ERROR) };
   } catch (error) {
     if (!isOperationError(error) || error.reason !== "DOES_NOT_FIT") throw error;
-    // A user who has accepted a stale backup has not accepted an even older state.
-    if (backup.isStale) throw error;
     return { type: "doesNotFit", error };
   }
 }

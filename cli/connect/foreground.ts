@@ -6,8 +6,8 @@ import type { Log } from "../../cluster/base/log.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/address.ts";
-import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
 import type { Machine } from "../../cluster/runtime/machine.ts";
+import { adjustNodeDefaults } from "../../cluster/runtime/node-defaults.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
@@ -59,7 +59,7 @@ export async function runInForeground(
   start: (foreground: Foreground, announce: (readyLine: string) => void) => Promise<void>,
 ): Promise<void> {
   const log = createLog({ name, level });
-  protectTlsClients();
+  adjustNodeDefaults();
   const shutdown = new Shutdown(log);
   exitOnSignals({ shutdown, process, clock: realClock, log });
   // A daemon started with an IPC channel, as by `kelp up`, must not outlive its parent.
@@ -80,9 +80,11 @@ export async function runInForeground(
     await shutdown.close().catch(() => {});
     // A disconnect listener keeps the IPC channel, and so the process, alive.
     process.off("disconnect", orphaned);
-    // An error message that waits for a blocked pipe would prevent the exit (invariant R15).
-    const isStuck = () => process.exitCode && process.stderr.writableLength > 0;
-    setTimeout(() => isStuck() && process.exit(), EXIT_TIMEOUT_MS).unref();
+    // A timer that was never registered for the shutdown would also prevent the exit, as would an
+    // error message that waits for a blocked pipe (invariant R15). The caller sets the exit code.
+    setTimeout(() => {
+      if (process.exitCode) process.exit();
+    }, EXIT_TIMEOUT_MS).unref();
     log.flush();
     throw error;
   }

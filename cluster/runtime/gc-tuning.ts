@@ -35,8 +35,6 @@ let isTuned = false;
 export function tuneGarbageCollector(target = DEFAULT_HEAP_TARGET): void {
   if (isTuned) return;
   isTuned = true;
-  // A small buffer keeps its whole pool alive. The memory limits allow for 8 KiB, not Node's 64.
-  Buffer.poolSize = 8 << 10;
   // Buffers that are freed synchronously are reused by the allocator. With concurrent sweeping, new
   // buffers fault in fresh pages instead.
   setFlagsFromString("--no-concurrent-array-buffer-sweeping");

@@ -5,7 +5,7 @@
 import { Command } from "@commander-js/extra-typings";
 import type { SupervisorOptions } from "../../../agent/supervisor/supervisor.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { protectTlsClients } from "../../../cluster/net/peer-certificate.ts";
+import { adjustNodeDefaults } from "../../../cluster/runtime/node-defaults.ts";
 import { createLog } from "../../../cluster/runtime/pino-log.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
@@ -30,7 +30,7 @@ export function createInProcessLauncher(
       if (line.startsWith('{"level":"error"')) process.stderr.write(line);
     };
     const log = createLog({ name, level: "info", destination: { write } });
-    protectTlsClients();
+    adjustNodeDefaults();
     const shutdown = new Shutdown(log);
     let state: "running" | "stopping" | "stopped" = "running";
     const fail = (error: unknown): void => {

@@ -3,6 +3,8 @@ import type { ZooKeeperClient } from "../client/client.ts";
 import { isZooKeeperError } from "../protocol/errors.ts";
 import { ignoreError, withRetries } from "./retry.ts";
 
+export type NodeContents = Awaited<ReturnType<ZooKeeperClient["getData"]>>;
+
 /** Returns undefined if the znode does not exist. */
 export function readNode(client: ZooKeeperClient, path: string) {
   return withRetries(client, async () => {
@@ -20,12 +22,13 @@ export function updateNode(
   path: string,
   change: (
     data: Uint8Array | undefined,
+    node: NodeContents | undefined,
   ) => Uint8Array | null | undefined | Promise<Uint8Array | null | undefined>,
 ): Promise<void> {
   return withRetries(client, async () => {
     for (;;) {
       const node = await readNode(client, path);
-      const data = await change(node?.data);
+      const data = await change(node?.data, node);
       if (data === undefined) return;
       try {
         if (data === null) {

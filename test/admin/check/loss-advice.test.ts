@@ -192,15 +192,15 @@ test("the printed restore ends the loss of a volume's map", async () => {
   expect(await exitCodeOf("check")).toBe(0);
 });
 
-/** The only backup of the volume follows a loss. To a restore, it is a day old, and the snapshot older. */
-async function startWithStaleBackup() {
+/** The only backup of the volume follows a loss. To a restore, it is `ageMs` old, and the snapshot older. */
+async function startWithBackup(ageMs: number) {
   const { cluster, run, json } = await start();
   await run("pool create volumes 1 --size 1 --yes");
   await run("volume create disk --size 1M");
   await addLoss(cluster.client, { target: "volume:disk", message: "lost", recordedMs: 0 });
   await run("backup enable vault/backups --no-lock --yes");
   await run("backup run");
-  const nowMs = Date.now() + DAY_MS;
+  const nowMs = Date.now() + ageMs;
   const point = { id: "disk", atMs: 1, nowMs, periodMs: 7 * DAY_MS, isCurrent: false };
   const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };
   const report = { ...counts, usedMs: point.atMs, items: [], notes: [] };
@@ -214,7 +214,7 @@ async function startWithStaleBackup() {
 }
 
 test("a stale backup from after a loss gets both warnings before the user is asked", async () => {
-  const { json, restore } = await startWithStaleBackup();
+  const { json, restore } = await startWithBackup(DAY_MS);
   const { warnings } = await json(`${restore} --dry-run`);
   expect(warnings).toHaveLength(2);
   const { exitCode, err } = await attempt(restore);
@@ -246,13 +246,24 @@ test("a restore asks before it overwrites a volume from a suspect backup", async
   expect(download).toHaveBeenCalled();
 });
 
-test("a restore warns if the newer backup disappears after the lookup", async () => {
-  const { json, restore } = await startWithStaleBackup();
+function removeBackupAfterLookup(): void {
   const { readNewest } = Series.prototype;
   const spy = vi.spyOn(Series.prototype, "readNewest");
   spy.mockImplementationOnce(readNewest).mockResolvedValue({ damaged: [] });
+}
+
+test("a restore warns if the newer backup disappears after the lookup", async () => {
+  const { json, restore } = await startWithBackup(60_000);
+  removeBackupAfterLookup();
   const { warnings } = await json(`${restore} --dry-run`);
   expect(warnings).toEqual([expect.stringContaining("kelp backup ls")]);
+});
+
+test("consent to a stale backup does not restore an older snapshot if that backup disappears", async () => {
+  const { restore } = await startWithBackup(DAY_MS);
+  removeBackupAfterLookup();
+  expect(await exitCodeOf(`${restore} --yes`)).toBe(1);
+  expect(VolumeHistory.prototype.restore).not.toHaveBeenCalled();
 });
 
 test("a rebuilt catalog is reported until it is accepted", async () => {

@@ -47,10 +47,22 @@ test("a failed start closes registered resources and rethrows", async () => {
   expect(listeners("disconnect")).toEqual(before.get("disconnect"));
 });
 
-test("the process exits after a failed start despite an open IPC channel", async () => {
+test("a daemon's small buffers do not retain more than 8 KiB each", async () => {
   const source = `
     import { runInForeground } from ${JSON.stringify(compiledPath("cli/connect/foreground.js"))};
-    const start = async () => { throw new Error("disk full"); };
+    await runInForeground(${JSON.stringify(DAEMON)}, async () => {});
+    const buffers = Array.from({ length: 1000 }, () => Buffer.allocUnsafe(100));
+    process.exit(buffers.at(-1).buffer.byteLength >> 10);`;
+  expect(await once(spawnModule(source), "exit")).toEqual([8, null]);
+});
+
+test("the process exits after a failed start despite an open IPC channel and a timer", async () => {
+  const source = `
+    import { runInForeground } from ${JSON.stringify(compiledPath("cli/connect/foreground.js"))};
+    const start = async () => {
+      setInterval(() => {}, 1000);
+      throw new Error("disk full");
+    };
     await runInForeground(${JSON.stringify(DAEMON)}, start).catch(() => { process.exitCode = 7; });`;
   expect(await once(spawnModule(source), "exit")).toEqual([7, null]);
 });
