@@ -36,7 +36,7 @@ export abstract class FileReader {
   }
 
   getAttributes(ino: number): Promise<Inode> {
-    return this.query((transaction) => requireInode(transaction, ino));
+    return this.query((transaction) => this.present(requireInode(transaction, ino)));
   }
 
   /**
@@ -55,7 +55,10 @@ export abstract class FileReader {
   }
 
   lookup(caller: Caller, location: Location): Promise<Pick<Slot, "directory" | "inode">> {
-    return this.query((transaction) => findSlot(transaction, caller, location));
+    return this.query((transaction) => {
+      const { directory, inode } = findSlot(transaction, caller, location);
+      return { directory, inode: inode && this.present(inode) };
+    });
   }
 
   list(caller: Caller, ino: number, options: ListOptions): Promise<Listing> {
@@ -111,6 +114,11 @@ export abstract class FileReader {
   /** Encloses every operation. `callCount` is 0 for one that only prepares a call. */
   protected abstract track<T>(execute: () => Promise<T>, callCount?: number): Promise<T>;
 
+  /** Returns a stored inode as clients see it. Call this in the transaction that read the inode. */
+  protected present(inode: Inode): Inode {
+    return inode;
+  }
+
   protected query<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
     return this.track(() => this.#store.transact(body));
   }
@@ -126,9 +134,10 @@ export abstract class FileReader {
     const slots = new Semaphore(MAX_CONCURRENT_LOADS);
     await forEachConcurrently(entries.entries(), slots, async ([position, entry]) => {
       try {
-        const inode = await this.#store.transact((transaction) =>
-          findInode(transaction, entry.ino),
-        );
+        const inode = await this.#store.transact((transaction) => {
+          const stored = findInode(transaction, entry.ino);
+          return stored && this.present(stored);
+        });
         entries[position] = { inode, ...entry };
       } catch (error) {
         // A damaged inode is listed without attributes, so that its siblings remain accessible.
@@ -148,14 +157,15 @@ export abstract class FileReader {
       const extents = ranges.map(({ index, offset, length }) =>
         findExtent(transaction, inode, index, offset + length),
       );
-      return { inode, length, ranges, extents };
+      const isEnd = offset + length >= inode.size;
+      return { inode: this.present(inode), length, isEnd, ranges, extents };
     };
-    const { inode, length, ranges, extents } = await this.#store.transact(locate);
+    const { inode, length, isEnd, ranges, extents } = await this.#store.transact(locate);
     const reads = ranges.map((part, position) => this.objects.read(ino, extents[position], part));
     if (length > 0 && length < inode.size) this.objects.readAhead(ino, { offset, length });
     try {
       const parts = (await waitForAll(reads)).flat();
-      return { inode, parts, length, isEnd: offset + length >= inode.size };
+      return { inode, parts, length, isEnd };
     } catch (error) {
       if (!(error instanceof DamageError)) throw error;
       // A write may have replaced an object with a copy, after which the original can be deleted.

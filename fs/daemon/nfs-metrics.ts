@@ -58,6 +58,10 @@ export const NFS_SERVER_METRICS = {
     name: "nfs_in_flight_bytes",
     help: "Memory reserved for calls in flight and for unsent replies.",
   }),
+  buffered: gauge({
+    name: "nfs_buffered_bytes",
+    help: "Memory taken by writes that have been answered as UNSTABLE and are not durable yet.",
+  }),
   failures: counter({
     name: "nfs_file_system_failures_total",
     help: "Times that the server lost a file system, for example by fencing, or could not open one.",
@@ -99,7 +103,7 @@ export function addNfsMetrics(
 ): { readonly observe: CallObserver; readonly onTenureFailure: () => void } {
   const names = new Map(PROCEDURES.map((name) => [name, name]));
   const tally = tallyRequests(metrics, NFS_REQUEST_METRICS, "procedure", names);
-  const { active, connections, memory, failures, up, usedBytes, files, ...counts } =
+  const { active, connections, memory, buffered, failures, up, usedBytes, files, ...counts } =
     metrics.add(NFS_SERVER_METRICS);
   const readEach = (
     metric: typeof up,
@@ -121,6 +125,7 @@ export function addNfsMetrics(
   active.read((set) => set(Number(state.isActive), { group: state.group }));
   connections.read((set) => set(state.serving?.server.connectionCount ?? 0));
   memory.read((set) => set(state.serving?.server.budget.used ?? 0));
+  buffered.read((set) => set(state.serving?.exports.bufferedBytes ?? 0));
   readEach(up, "lowest", ({ hasFailed }) => Number(!hasFailed && findTable() !== undefined));
   readEach(usedBytes, "highest", ({ usage }) => usage?.usedBytes);
   readEach(files, "highest", ({ usage }) => usage?.inodeCount);

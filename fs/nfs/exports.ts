@@ -35,8 +35,6 @@ export interface Export {
   readonly secret: Uint8Array;
   /** Read for every call, so that changes apply to open connections (invariant F5). */
   readonly options: ExportOptions;
-  /** Any 64-bit value. It may be constant, because every write is durable before its reply. */
-  readonly writeVerifier: bigint;
   /** Waits while the file system is being taken over. Rejects with STALE if it is removed. */
   fileSystem(access?: "read" | "modify"): FileSystem | Promise<FileSystem>;
   capacity(): Capacity | Promise<Capacity>;

@@ -1,12 +1,19 @@
 /** The NFSv3 procedures. The file system checks names and permissions. */
-import { concatBytes } from "../../cluster/base/bytes.ts";
-import { MAX_FILE_SIZE, MAX_LINKS, MAX_NAME_SIZE, type NewFile } from "../core/types.ts";
+import { concatBytes, sizeOf } from "../../cluster/base/bytes.ts";
+import { FileSystem } from "../core/file-system.ts";
+import {
+  type Caller,
+  MAX_FILE_SIZE,
+  MAX_LINKS,
+  MAX_NAME_SIZE,
+  type NewFile,
+} from "../core/types.ts";
 import { createService, type Service } from "../rpc/service.ts";
 import { paddingOf } from "../rpc/xdr.ts";
 import { grantedAccess } from "./access.ts";
 import { attributesOf, type Context, createHandler, type Operation, wccOf } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
-import { checkNewName, lookupName } from "./file-tree.ts";
+import { checkNewName, type FileTree, lookupName } from "./file-tree.ts";
 import { fileSystemIdOf } from "./handles.ts";
 import {
   ALL_ACCESS,
@@ -35,6 +42,30 @@ type Implementation<N extends NfsProcedure> = Operation<NfsArgs<N>, NfsResult<N>
 export const readCost = ({ count }: { count: number }) => Math.min(count, MAX_TRANSFER_SIZE);
 export const listingCost = ({ count }: { count: number }) =>
   LISTING_COST_FACTOR * Math.min(count, MAX_LISTING_SIZE);
+
+/** Executes the WRITE of either version. A reply other than UNSTABLE means that it is durable. */
+export async function writeFile(
+  files: FileSystem,
+  caller: Caller,
+  ino: number,
+  { offset, data, stability }: Pick<NfsArgs<"write">, "offset" | "data" | "stability">,
+) {
+  const bytes = concatBytes(...data).subarray(0, MAX_TRANSFER_SIZE);
+  const { value, file, verifier } = await (stability === "UNSTABLE"
+    ? files.writeUnstable(caller, ino, offset, bytes)
+    : files.write(caller, ino, offset, bytes));
+  const result = {
+    count: value,
+    stability: verifier === undefined ? "FILE_SYNC" : "UNSTABLE",
+    verifier: verifier ?? files.writeVerifier,
+  } as const;
+  return { result, file };
+}
+
+/** Executes the COMMIT of either version, for the whole file. A snapshot has nothing to flush. */
+export async function commitFile(files: FileSystem, tree: FileTree, ino: number): Promise<bigint> {
+  return tree instanceof FileSystem ? await tree.commit(ino) : files.writeVerifier;
+}
 
 export function createNfsService(exports: ExportTable): Service {
   return createService(NFS, {
@@ -108,24 +139,17 @@ const read: Implementation<"read"> = async (context, { offset, count }) => {
 };
 
 const write: Implementation<"write"> = async (context, args) => {
-  const { exported, files, caller, ino } = context;
-  const data = concatBytes(...args.data);
-  if (data.length !== args.count) return { status: "INVAL" };
-  const outcome = await files.write(caller, ino, args.offset, data.subarray(0, MAX_TRANSFER_SIZE));
-  return {
-    status: "OK",
-    wcc: wccOf(context, outcome.file),
-    count: outcome.value,
-    stability: "FILE_SYNC",
-    verifier: exported.writeVerifier,
-  };
+  const { files, caller, ino } = context;
+  if (sizeOf(args.data) !== args.count) return { status: "INVAL" };
+  const { result, file } = await writeFile(files, caller, ino, args);
+  return { status: "OK", wcc: wccOf(context, file), ...result };
 };
 
-/** Every WRITE is durable before its reply, so there is nothing to flush. */
 const commit: Implementation<"commit"> = async (context) => {
+  const { files, tree, ino } = context;
+  const verifier = await commitFile(files, tree, ino);
   const attributes = await readAttributes(context);
-  const wcc = { before: attributes, after: attributes };
-  return { status: "OK", wcc, verifier: context.exported.writeVerifier };
+  return { status: "OK", wcc: { before: attributes, after: attributes }, verifier };
 };
 
 async function createFile(context: Context, name: string, newFile: NewFile) {

@@ -5,8 +5,7 @@
  * removed from the client list can still give up its locks.
  */
 
-import { concatBytes } from "../../cluster/base/bytes.ts";
-import { MAX_TRANSFER_SIZE } from "../nfs/procedures.ts";
+import { commitFile, MAX_TRANSFER_SIZE, writeFile } from "../nfs/procedures.ts";
 import type { Client } from "../state/client.ts";
 import type { Implementations } from "./context.ts";
 import { accessOf, checkIsFile, open } from "./open.ts";
@@ -43,20 +42,20 @@ export const FILE_OPERATIONS = {
     return { isEnd, data: parts };
   },
 
-  async write(context, { stateid, offset, data }) {
-    const verifier = context.authorize("modify").writeVerifier;
-    const bytes = concatBytes(...data).subarray(0, MAX_TRANSFER_SIZE);
-    const { value, file } = await context.changeData("write", stateid, (files, caller, ino) =>
-      files.write(caller, ino, offset, bytes),
+  async write(context, args) {
+    const { result, file } = await context.changeData("write", args.stateid, (files, caller, ino) =>
+      writeFile(files, caller, ino, args),
     );
     context.inode = file?.after;
-    return { count: value, stability: "FILE_SYNC", verifier };
+    return result;
   },
 
-  /** Every WRITE is durable before its reply, so there is nothing to flush. */
   async commit(context) {
     checkIsFile(await context.readInode());
-    return { verifier: context.authorize("read").writeVerifier };
+    const files = await context.authorize("read").fileSystem("read");
+    const verifier = await context.query((tree, _, ino) => commitFile(files, tree, ino));
+    context.inode = undefined;
+    return { verifier };
   },
 
   async seek(context, { stateid, offset, content }) {

@@ -13,6 +13,7 @@ import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, hasSameSettings, LEASE_MS } from "../catalog/record.ts";
+import { createWriteBudget } from "../core/write-buffer.ts";
 import type { ExportTable } from "../nfs/exports.ts";
 import { StateTable } from "../state/state-table.ts";
 import { FileError } from "../store/errors.ts";
@@ -67,6 +68,7 @@ export class CatalogExports implements ExportTable {
     this.#context = {
       ...context,
       budget: new StoreBudget(),
+      writeBudget: createWriteBudget(),
       cloneSlots: new Semaphore(MAX_CONCURRENT_CLONES),
       awaitsVisit: (served) => this.#unvisited.has(served),
       failures: new Map(),
@@ -94,6 +96,11 @@ export class CatalogExports implements ExportTable {
 
   listDisconnectedOsds(): string[] {
     return this.#tenure?.client.current.client.listDisconnectedOsds() ?? [];
+  }
+
+  /** The memory that buffered writes take. */
+  get bufferedBytes(): number {
+    return this.#context.writeBudget.used;
   }
 
   /** Whether the catalog has been read within the duration of a lease. */

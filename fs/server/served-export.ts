@@ -45,7 +45,6 @@ export class ServedExport implements Export {
   readonly name: string;
   readonly id: string;
   readonly secret: Uint8Array;
-  readonly writeVerifier: bigint;
   readonly #context: ExportContext;
   readonly #changed = new Waiters();
   readonly #backoff = new Backoff();
@@ -64,7 +63,6 @@ export class ServedExport implements Export {
     this.name = record.name;
     this.id = record.id;
     this.secret = Uint8Array.from(record.secret);
-    this.writeVerifier = BigInt(record.createdMs);
     this.#context = context;
     this.#record = record;
     this.#options = effectiveSettingsOf(record);

@@ -43,6 +43,8 @@ export function fillClone(files: FileSystem, origin: Origin): Promise<void> {
 
 export async function restorePath(files: FileSystem, options: RestoreOptions): Promise<void> {
   const { origin, fileSystem, path, toPath, deletesNewer, controller } = options;
+  // The comparison with the snapshot reads only stored extents and changes.
+  await files.flush();
   const view = await files.snapshots.openOrigin(origin);
   try {
     const isInPlace = origin.id === fileSystem && path === toPath;

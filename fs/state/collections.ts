@@ -45,6 +45,10 @@ export class HostBudget {
     this.#limits = limits;
   }
 
+  get used(): number {
+    return this.#used;
+  }
+
   /** Returns the limit that `amount` would exceed, if any. */
   findShortage(host: string, amount: number, mayUseReserve = false): "host" | "server" | undefined {
     const { max, maxPerHost, reservePerHost } = this.#limits;

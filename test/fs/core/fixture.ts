@@ -1,9 +1,11 @@
 /** A file system on an in-memory cluster that runs the real OSD operation planner. */
 
+import { randomBytes } from "node:crypto";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { FileSystem } from "../../../fs/core/file-system.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
 import type { Caller, FileSystemOptions } from "../../../fs/core/types.ts";
+import { createWriteBudget } from "../../../fs/core/write-buffer.ts";
 import { commitRepair, readHead, readShardList } from "../../../fs/store/journal.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { INODES_PER_SHARD, type Layout } from "../../../fs/store/schema.ts";
@@ -37,12 +39,15 @@ export class MemoryStorage {
       log: SILENT_LOG,
       cache: new PageCache(),
       readAhead: new ReadAheadBudget(),
+      writeBudget: createWriteBudget(),
+      randomBytes,
       isRetained: () => false,
       inodeGeneration: 7,
       budget: new StoreBudget(),
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),
       isFull: () => this.cluster.isFull,
+      isDataPoolFull: () => false,
       waitForLease: () => undefined,
       onFailure: () => {},
       onDamage: (message) => this.damage.push(message),

@@ -15,7 +15,6 @@ export class MemoryExport implements Export {
   readonly name: string;
   readonly id: string;
   readonly secret = utf8("secret");
-  readonly writeVerifier = 7n;
   readonly storage = new MemoryStorage();
   readonly objects = new FakeClient(this.storage.cluster);
   options: ExportOptions = { clients: ["127.0.0.0/8"], isReadOnly: false, squashesRoot: false };

@@ -28,7 +28,7 @@ test("READ and WRITE transfer up to 1 MiB at any offset", async () => {
   const args = { handle, offset, count: data.length, stability: "UNSTABLE", data: [data] } as const;
   expect(await client.call("write", args)).toMatchObject({
     count: MAX_TRANSFER_SIZE,
-    stability: "FILE_SYNC",
+    stability: "UNSTABLE",
     verifier: (await client.call("commit", args)).verifier,
     wcc: { after: { size: offset + MAX_TRANSFER_SIZE } },
   });
