@@ -28,13 +28,7 @@ import {
   updateInode,
 } from "./inodes.ts";
 import { checkDataAccess, modeAfterWrite } from "./permissions.ts";
-import {
-  type Caller,
-  type FileSystemOptions,
-  type InodeChange,
-  MAX_FILE_SIZE,
-  SUPERUSER,
-} from "./types.ts";
+import { type Caller, type FileSystemOptions, MAX_FILE_SIZE, SUPERUSER } from "./types.ts";
 import { findRuns, joinRun, type Piece, type Run, splitWrite } from "./write-runs.ts";
 
 /** An incomplete object waits this long for more data, and a stalled one for its next attempt. */
@@ -56,6 +50,13 @@ export interface WriteBufferOptions
     Pick<FileDataOptions, "store" | "modify"> {
   readonly data: FileData;
   readonly report: (error: unknown) => void;
+}
+
+export interface WriteRequest {
+  readonly offset: number;
+  readonly data: Uint8Array;
+  /** Declines a write that starts within the stored data. */
+  readonly onlyAppends: boolean;
 }
 
 interface BufferedWrite {
@@ -87,8 +88,8 @@ interface BufferedFile {
   readonly ino: number;
   readonly objects: Map<number, BufferedObject>;
   readonly flushEnded: Waiters;
-  /** The inode as the reply to the latest write showed it. */
-  latest: Inode;
+  /** The size and times after the latest write. */
+  latest: Pick<Inode, "size" | "mtimeNs" | "ctimeNs" | "change">;
   /** The last journal record that may have changed the inode, other than by a flush. */
   sequence: number;
   /** The sum of the objects' `end`. */
@@ -146,6 +147,10 @@ export class WriteBuffer {
     return { ...this.withTimes(inode), size, usedBytes: Math.max(inode.usedBytes, estimate) };
   }
 
+  hasFile(ino: number): boolean {
+    return this.#files.has(ino);
+  }
+
   /** Whether the call is a retransmission of a write that is still buffered. */
   hasCall({ callId }: Caller, ino: number, range: ByteRange): boolean {
     if (callId === undefined) return false;
@@ -163,7 +168,7 @@ export class WriteBuffer {
   }
 
   /** Returns undefined if the caller has to store the write itself. */
-  async add(caller: Caller, ino: number, offset: number, data: Uint8Array) {
+  async add(caller: Caller, ino: number, { offset, data, onlyAppends }: WriteRequest) {
     const { writeBudget, modify } = this.#options;
     const range = { offset, length: data.length };
     const host = caller.callId?.slice(0, CLIENT_ID_SIZE) ?? "";
@@ -176,13 +181,19 @@ export class WriteBuffer {
     return await modify(caller, (context) => {
       const inode = requireInode(context.transaction, ino);
       checkDataAccess(caller, inode, "write");
-      if (!hasRoom() || !this.#mayBuffer(caller, inode, range)) return undefined;
+      const isWanted = !onlyAppends || offset >= inode.size;
+      if (!isWanted || !hasRoom() || !this.#mayBuffer(caller, inode, range)) {
+        // The caller reads the inode again, and waits for the journal then.
+        context.transaction.readSequence = 0;
+        return undefined;
+      }
       const { callId } = caller;
       const write = { callId, host, length: data.length, uncommittedCount: pieces.length };
+      const before = this.present(inode);
       const file = this.#touchFile(context, inode, offset + data.length);
-      for (const piece of pieces) this.#addPiece(file.buffered, { write, ...piece });
-      const change: InodeChange = { before: file.before, after: this.present(inode) };
-      return { value: data.length, file: change, verifier: this.verifier };
+      for (const piece of pieces) this.#addPiece(file, { write, ...piece });
+      const after = this.present(inode);
+      return { value: data.length, file: { before, after }, verifier: this.verifier };
     });
   }
 
@@ -227,9 +238,8 @@ export class WriteBuffer {
     return !isDataPoolFull() && this.fitsQuota(range);
   }
 
-  #touchFile({ transaction, nowNs }: CallContext, inode: Inode, end: number) {
-    const before = this.present(inode);
-    const buffered = this.#files.get(inode.ino) ?? {
+  #touchFile({ transaction, nowNs }: CallContext, inode: Inode, end: number): BufferedFile {
+    const file = this.#files.get(inode.ino) ?? {
       ino: inode.ino,
       objects: new Map(),
       flushEnded: new Waiters(),
@@ -239,12 +249,12 @@ export class WriteBuffer {
       isStalled: false,
     };
     // A flush reveals nothing new, so the reply waits only for other changes (invariant F1).
-    if (changeOf(inode) > changeOf(buffered.latest)) buffered.sequence = transaction.readSequence;
-    transaction.readSequence = buffered.sequence;
-    const size = Math.max(before.size, end);
-    buffered.latest = touchInode(before, { size, mtimeNs: nowNs }, nowNs);
-    this.#files.set(inode.ino, buffered);
-    return { buffered, before };
+    if (changeOf(inode) > changeOf(file.latest)) file.sequence = transaction.readSequence;
+    transaction.readSequence = file.sequence;
+    const size = Math.max(file.latest.size, end);
+    file.latest = touchInode(this.withTimes(inode), { size, mtimeNs: nowNs }, nowNs);
+    this.#files.set(inode.ino, file);
+    return file;
   }
 
   #addPiece(file: BufferedFile, piece: BufferedPiece): void {

@@ -53,7 +53,7 @@ export async function writeFile(
   const bytes = concatBytes(...data).subarray(0, MAX_TRANSFER_SIZE);
   const { value, file, verifier } = await (stability === "UNSTABLE"
     ? files.writeUnstable(caller, ino, offset, bytes)
-    : files.write(caller, ino, offset, bytes));
+    : files.writeStable(caller, ino, offset, bytes));
   const result = {
     count: value,
     stability: verifier === undefined ? "FILE_SYNC" : "UNSTABLE",

@@ -153,6 +153,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Entries per directory | ${count("fs/core/types.ts", "MAX_DIRECTORY_ENTRIES")} |
 | Extended attributes per file | ${count("fs/core/types.ts", "MAX_XATTRS")}, with ${bytes("fs/core/types.ts", "MAX_XATTR_SIZE")} per value and ${bytes("fs/core/types.ts", "MAX_XATTR_BYTES")} in total |
 | Read or write | ${bytes("fs/nfs/procedures.ts", "MAX_TRANSFER_SIZE")} |
+| Memory for \`UNSTABLE\` writes | ${bytes("fs/core/write-buffer.ts", "WRITE_MEMORY.maxPerHost")} per host and ${bytes("fs/core/write-buffer.ts", "WRITE_MEMORY.max")} per server; then writes wait for the disks |
 | Connections per server | ${count("fs/rpc/server.ts", "MAX_CONNECTIONS - UNAUTHORIZED_RESERVE")} |
 | NFSv4.1 clients | ${count("fs/state/client-records.ts", "MAX_CLIENTS")} |
 | Opens, lock owners and locked ranges | ${count("fs/state/client-table.ts", "MAX_ENTRIES_PER_CLIENT")} per client, ${count("fs/state/client-table.ts", "ENTRY_LIMITS.maxPerHost")} per host and ${count("fs/state/client-table.ts", "ENTRY_LIMITS.max")} per server |

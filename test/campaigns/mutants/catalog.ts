@@ -83,6 +83,7 @@ import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
 import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
 import { WORKER_MUTANTS } from "./catalog/workers.ts";
+import { WRITE_BUFFER_MUTANTS } from "./catalog/write-buffer.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -168,6 +169,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...VOLUME_HISTORY_MUTANTS,
   ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
+  ...WRITE_BUFFER_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...FS_FORK_MUTANTS,
   ...FS_SNAPSHOT_MUTANTS,

@@ -34,6 +34,13 @@ test("a removed tree returns to a full cluster, without reading or writing data"
   await f.audit();
 });
 
+test("a restore undoes a write that is still buffered", async () => {
+  const snapshot = await f.take();
+  await f.fs.writeUnstable(ROOT, A, 0, Buffer.from("buffered"));
+  await f.restore(snapshot);
+  await f.audit();
+});
+
 test("restored data counts as history again once its file is removed", async () => {
   await f.take();
   await f.write(0);
