@@ -179,6 +179,15 @@ describe("flushing", () => {
     expect(await read()).toBe("0123456789abcdef");
   });
 
+  test("a stable write waits for the flush if its original has been buffered", async () => {
+    const [caller, data] = [call(), Buffer.alloc(OBJECT_SIZE, "b")];
+    const original = fs.writeUnstable(caller, ino, 0, data);
+    expect((await fs.writeStable(caller, ino, 0, data)).verifier).toBeUndefined();
+    await original;
+    await crash();
+    expect(await read()).toHaveLength(OBJECT_SIZE);
+  });
+
   test("a joined stable write reports the failure of its flush", async () => {
     await buffer("a");
     dataFault = "full";
