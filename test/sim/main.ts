@@ -26,6 +26,7 @@ import { erasureInMemory } from "./erasure/erasure.ts";
 import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { fileLocks, fileLocksOnCluster } from "./fs/locks.ts";
 import { fileSystemSnapshots } from "./fs/snapshots.ts";
+import { fileWrites, fileWritesOnCluster } from "./fs/writes.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { history, historyOnCluster } from "./gateway/history/history.ts";
@@ -71,6 +72,8 @@ const SCENARIOS: readonly Scenario[] = [
   fileSystemSnapshots(),
   fileLocks(),
   fileLocksOnCluster(),
+  fileWrites(),
+  fileWritesOnCluster(),
   backup(),
   ...YEAR_SCENARIOS,
 ];

@@ -9,6 +9,7 @@ import { runSeeds } from "./engine/seeds.ts";
 import { erasureInMemory } from "./erasure/erasure.ts";
 import { fileSystemsInMemory } from "./fs/file-systems.ts";
 import { fileSystemSnapshots } from "./fs/snapshots.ts";
+import { fileWrites } from "./fs/writes.ts";
 import { gatewayInMemory } from "./gateway/gateway.ts";
 import { history } from "./gateway/history/history.ts";
 import { listings } from "./listings/listings.ts";
@@ -31,6 +32,7 @@ test.each([
   { scenario: volumeHistory(), seed: 1, faultMs: 60_000 },
   { scenario: fileSystemsInMemory(), seed: 1, faultMs: 15_000 },
   { scenario: fileSystemSnapshots(), seed: 1, faultMs: 15_000 },
+  { scenario: fileWrites(), seed: 1, faultMs: 10_000 },
 ])(
   "the scenario $scenario.name passes seed $seed",
   async ({ scenario, seed, faultMs }) => {

@@ -51,7 +51,7 @@ const FAULT_MS = 3_500;
 const FLAPS = 4;
 const REBOOT_MS = 300;
 const FILE_CHANGES: readonly CallKind[] = ["create", "write", "rename", "unlink"];
-const FULL_RATIO = 0.97;
+export const FULL_RATIO = 0.97;
 /** Key prefixes of object heads and omap entries. */
 const OBJECT_PREFIXES = [concatBytes(META, utf8("o")), concatBytes(META, utf8("r"))];
 const SCRUBBED_PREFIXES = [...OBJECT_PREFIXES, EXTENTS];

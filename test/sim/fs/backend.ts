@@ -1,12 +1,13 @@
 /** Connects simulated NFS servers to the clusters of the volume scenarios. */
 import { epoch } from "../../../cluster/base/ids.ts";
-import { randomBytes } from "../../../cluster/base/prng.ts";
+import { randomBytes, randomChance } from "../../../cluster/base/prng.ts";
 import { type FileSystemEnvironment, FS_SERVICE } from "../../../fs/catalog/environment.ts";
 import { FileSystemConnection } from "../../../fs/connect/connect.ts";
 import { CatalogExports } from "../../../fs/server/export-table.ts";
 import { GroupMember } from "../../../fs/server/group-member.ts";
 import type { ServerContext } from "../../../fs/server/tenure.ts";
 import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
+import { FULL_RATIO } from "../cluster/osd-nemesis.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
@@ -33,6 +34,8 @@ export interface Connection {
 
 export interface FileBackend extends Omit<Backend, "open"> {
   connect(env: SimEnv<never>, newId: () => string): Promise<Connection>;
+  /** Leaves no room for data, until the next `heal`. */
+  fill(): void;
 }
 
 /** Runs the production connection and election. */
@@ -50,6 +53,10 @@ export class FullFileCluster extends FullCluster implements FileBackend {
       environment,
       join: (context) => new GroupMember({ ...options, ...context, endpoint: env.name, listen }),
     };
+  }
+
+  fill(): void {
+    for (const osd of this.osds.keys()) osd.usedRatio = FULL_RATIO;
   }
 }
 
@@ -80,6 +87,10 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
       readFreeBytes: async () => undefined,
     };
     return { environment, join: (context) => this.#join(env, context) };
+  }
+
+  fill(): void {
+    this.setFull({ data: true, omap: randomChance(this.#simulation.prng, 0.5) });
   }
 
   override startFaults(servers: readonly SimNode[]): void {

@@ -42,19 +42,24 @@ export class DataModel {
       const { ino, from, until, data } = read;
       const initial = { ...read, calledAt: 0, returnedAt: 0, pattern: ZEROS, isCertain: true };
       const changes = [initial, ...this.changes.filter((change) => mayAffect(change, read))];
+      const edges = changes.flatMap((change) => [change.from, change.until]);
       for (let offset = from; offset < until;) {
-        const edges = changes.flatMap((change) => [change.from, change.until]);
         const end = Math.min(...edges.filter((edge) => edge > offset));
         const patterns = listCurrentPatterns(changes, offset, read.calledAt);
         for (; offset < end; offset++) {
           const byte = data[offset - from];
-          if (patterns.some((pattern) => patternByte(pattern, offset) === byte)) continue;
+          if (matchesAny(patterns, offset, byte)) continue;
           return `call ${read.calledAt} read ${byte} at offset ${offset} of inode ${ino}, expected the pattern of call ${patterns.join(" or ")}`;
         }
       }
     }
     return undefined;
   }
+}
+
+function matchesAny(patterns: readonly number[], offset: number, byte: number | undefined) {
+  for (const pattern of patterns) if (patternByte(pattern, offset) === byte) return true;
+  return false;
 }
 
 function mayAffect(change: Change, { ino, from, until, returnedAt }: Read): boolean {

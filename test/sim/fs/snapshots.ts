@@ -85,7 +85,7 @@ async function run(world: World): Promise<void> {
   await expectEmpty(copy);
 }
 
-async function expireSnapshots(mount: Mount): Promise<void> {
+export async function expireSnapshots(mount: Mount): Promise<void> {
   // A delayed copy of a request can have created a deleted snapshot again.
   for (const { id } of await call(mount, (fs) => fs.snapshots.list()))
     await call(mount, (fs) => fs.snapshots.delete(id));
@@ -133,7 +133,10 @@ async function runRestores(mount: Mount, snapshot: Snapshot, copy: Mount): Promi
 }
 
 /** Retries after an injected read error. The transport reports every other I/O error. */
-async function call<T>({ transport }: Mount, body: (fs: FileSystem) => Promise<T>): Promise<T> {
+export async function call<T>(
+  { transport }: Mount,
+  body: (fs: FileSystem) => Promise<T>,
+): Promise<T> {
   for (;;) {
     const reply = await transport.send(body);
     if (!(reply instanceof FileError)) return reply;
@@ -142,7 +145,7 @@ async function call<T>({ transport }: Mount, body: (fs: FileSystem) => Promise<T
 }
 
 /** Returns undefined if the cluster is full. */
-async function takeSnapshot({ snapshots }: FileSystem, name: string) {
+export async function takeSnapshot({ snapshots }: FileSystem, name: string) {
   try {
     return await snapshots.create(name);
   } catch (error) {

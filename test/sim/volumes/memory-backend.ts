@@ -12,7 +12,7 @@ import type { FencingEnvironment } from "../../../client/fencing.ts";
 import type { OperationResult } from "../../../client/pg-queue.ts";
 import { createCatalog } from "../../../client/record-catalog.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
-import { ClusterError } from "../../../cluster/base/error.ts";
+import { ClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { type Epoch, epoch, fenceableName, type PeerName } from "../../../cluster/base/ids.ts";
 import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { ObjectStep, OperationFailure } from "../../../cluster/message/osd-op.ts";
@@ -51,6 +51,8 @@ export interface Request {
   deliver(responseDelayMs?: number): void;
   /** Responds without executing the request. */
   refuse(code: OperationFailure): void;
+  /** Fails the request as the client does if it knows that the PG will be unavailable for a while. */
+  refuseFor(durationMs: number): void;
   /** Fails the request in the client. It can still be delivered. */
   timeOut(): void;
 }
@@ -207,6 +209,8 @@ export class MemoryBackend implements Backend {
                 void Promise.resolve(execute()).then((result) => respond(result, delayMs));
               }),
             refuse: (code) => respond(failWith(code)),
+            refuseFor: (durationMs) =>
+              reject(new PgUnavailableError("the PG is down", () => sleep(clock, durationMs))),
             timeOut: () => reject(new ClusterError("TIMEOUT", "the outcome is unknown")),
           });
         }),
