@@ -51,6 +51,7 @@ import { MOVE_MUTANTS } from "./catalog/moves.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
 import { NFS_MUTANTS } from "./catalog/nfs.ts";
 import { NFS_STATE_MUTANTS } from "./catalog/nfs-state.ts";
+import { NFS_WRITE_MUTANTS } from "./catalog/nfs-writes.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OLD_STORE_MUTANTS } from "./catalog/old-stores.ts";
@@ -107,6 +108,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ISCSI_MUTANTS,
   ...NFS_MUTANTS,
   ...NFS_STATE_MUTANTS,
+  ...NFS_WRITE_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...BUCKET_HISTORY_MUTANTS,
   ...COLLECTOR_MUTANTS,

@@ -5,16 +5,14 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { spawnKelp } from "../../harness/cluster/daemon.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import type { Guest } from "./guest.ts";
-import { bootLinux, describeWithLinux } from "./linux-guest.ts";
+import { describeWithLinux } from "./linux-guest.ts";
+import { exportToGuest, GUEST, SERVER, VERSION_3 } from "./nfs-export.ts";
 
-const GUEST = 61;
-const SERVER = 254;
 const CREATE_TREE = `mkdir -p tree/a/b && cd tree && echo old >a/file && ln a/file a/b/link &&
   ln -s a/file symlink && mkfifo fifo && chown 12:34 a/file && chmod 2750 a/b &&
   dd if=/dev/urandom of=sparse bs=4K count=1 seek=512 && truncate -s 4M sparse &&
@@ -54,20 +52,10 @@ describeWithLinux("snapshots and extended attributes", () => {
   async function setUp(name: string) {
     const net = new NetHosts(0);
     onTestFinished(net.remove);
-    const startServer = async () => {
-      const args = ["nfs", "run", "--group", name, "--listen", `${net.ipOf(SERVER)}:2049`];
-      const server = spawnKelp(args, { env: { ...process.env, KELP_DIR: cluster.directory } });
-      onTestFinished(() => server.kill());
-      await server.waitForLine(/2049/);
-      return server;
-    };
     const create = readGuide(net, "Create the file system").replace("office", name);
     await cluster.kelp(...create.split(" ").slice(1), "--group", name);
-    const [server, guest] = await Promise.all([startServer(), bootLinux(net, GUEST, 512)]);
     const snapshot = (snapshot: string) => cluster.kelp("fs", "snapshot", `${name}@${snapshot}`);
-    const mount = (options: string) =>
-      guest.run(`umount -q /mnt; mount -t nfs -o ${options} ${net.ipOf(SERVER)}:/${name} /mnt`);
-    return { net, server, startServer, guest, snapshot, mount };
+    return { net, snapshot, ...(await exportToGuest(cluster, net, name)) };
   }
 
   test("a tree is identical in .snapshot after rm -rf, over both versions", async () => {
@@ -89,7 +77,7 @@ describeWithLinux("snapshots and extended attributes", () => {
     for (const path of [".snapshot/first/tree", "restored"])
       expect(await runIn(path, DUMP_XATTRS)).toBe(xattrs);
 
-    for (const options of ["vers=4.2", "vers=3,proto=tcp,port=2049,mountport=2049,nolock"]) {
+    for (const options of ["vers=4.2", VERSION_3]) {
       await mount(options);
       expect(await runIn(".snapshot/first/tree", DESCRIBE_TREE)).toBe(tree);
       await expect(runIn(".snapshot/first/tree", "rm -f sparse")).rejects.toThrow("Read-only");

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { fileSystems, fileSystemsInMemory } from "./file-systems.ts";
 import { fileSystemSnapshots } from "./snapshots.ts";
+import { fileWrites } from "./writes.ts";
 
 const SCALE = IS_LONG_RUN ? 20 : 1;
 const OUTCOMES = [
@@ -15,6 +16,16 @@ const OUTCOMES = [
   "NOSPC",
   "DQUOT",
   "large",
+];
+const WRITE_OUTCOMES = [
+  "unstable writes",
+  "resends",
+  "dropped writes",
+  "NOSPC",
+  "DQUOT",
+  "snapshots",
+  "writes kept through a planned stop",
+  "writes kept through an idle period",
 ];
 
 describe("file system simulations", () => {
@@ -33,6 +44,12 @@ describe("file system simulations", () => {
   test("the fs-snapshots scenario forks extents in writes and in restores", async () => {
     const summaries = await runSeeds(fileSystemSnapshots, seedsUpTo(4 * SCALE));
     for (const outcome of ["forking writes", "restored extents"])
+      expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
+  });
+
+  test("the fs-writes scenario loses, resends and refuses uncommitted writes", async () => {
+    const summaries = await runSeeds(fileWrites, seedsUpTo(8 * SCALE));
+    for (const outcome of WRITE_OUTCOMES)
       expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
   });
 

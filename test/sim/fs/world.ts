@@ -191,7 +191,11 @@ export class Server {
       warn: (message, fields = {}) => {
         log.warn(message, fields);
         const { error } = fields;
-        if (error instanceof Error && !isExpected(error)) this.#world.simulation.reportCrash(error);
+        // A full pool or a quota can refuse a write that has already been answered.
+        if (error instanceof FileError && (error.code === "NOSPC" || error.code === "DQUOT"))
+          this.#world.count("dropped writes");
+        else if (error instanceof Error && !isExpected(error))
+          this.#world.simulation.reportCrash(error);
       },
     };
   }

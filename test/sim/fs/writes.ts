@@ -90,7 +90,8 @@ async function run(world: World): Promise<void> {
   await runWithFaults(site);
   await setQuota(site, 0);
   await world.sleep(SETTLE_MS);
-  await expectErrorWhenFull(site);
+  // A server that has dropped a write may answer later ones only when they are stable.
+  await stopServers(world);
   await expectStoredBy(site, "a planned stop", async () => {
     await world.sleep(randomInt(world.simulation.prng, 20));
     await stopServers(world);
@@ -102,6 +103,7 @@ async function run(world: World): Promise<void> {
     for (const { node } of world.servers) node.start();
   });
   await expectKeptTime(site);
+  await expectErrorWhenFull(site);
   await audit(site);
 }
 
@@ -209,6 +211,7 @@ async function expectStoredBy(
   for (const change of descriptors.flatMap(({ file }) => file.oracle.changes)) {
     if (!change.isCertain && change.verifier === undefined)
       reportViolation(`write ${change.pattern} failed during ${description}`);
+    if (!change.isCertain) world.count(`writes kept through ${description}`);
     change.isCertain = true;
   }
   // A write that has reached the next server is pending there.

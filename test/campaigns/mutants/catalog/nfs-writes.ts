@@ -1,0 +1,28 @@
+import type { Mutant } from "../mutant.ts";
+
+export const NFS_WRITE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "nfs-writes/verifier-survives-failover",
+    invariant: "F26: a client learns that a failover has lost its uncommitted writes.",
+    file: "fs/core/write-buffer.ts",
+    find: "Buffer.from(this.#options.randomBytes(8))",
+    replace: "Buffer.from(this.#lastLoss ? this.#options.randomBytes(8) : new Uint8Array(8))",
+    killedBy: { scenario: "fs-writes", seed: 1 },
+  },
+  {
+    name: "nfs-writes/planned-stop-without-flush",
+    invariant: "F26: a planned stop stores the buffered writes.",
+    file: "fs/core/file-system.ts",
+    find: "    await this.#buffer.close();\n",
+    replace: "",
+    killedBy: { scenario: "fs-writes", seed: 1 },
+  },
+  {
+    name: "nfs-writes/flush-only-on-demand",
+    invariant: "F26: a buffered write is stored within seconds, even without a COMMIT.",
+    file: "fs/core/write-buffer.ts",
+    find: "clock.after(delayMs, start)",
+    replace: "clock.after(100 * delayMs, start)",
+    killedBy: { scenario: "fs-writes", seed: 1 },
+  },
+];
