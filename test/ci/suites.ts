@@ -124,7 +124,7 @@ const SCENARIOS = {
   "fs-memory": { first: 101, sample: 4, full: 100, seedSeconds: 6 },
   "fs-locks": { first: 101, sample: 2, full: 500, seedSeconds: 2 },
   "fs-writes": { first: 101, sample: 6, full: 500, seedSeconds: 1 },
-  "fs-writes-cluster": { first: 1, sample: 0, full: 50, seedSeconds: 15 },
+  "fs-writes-cluster": { first: 1, sample: 0, full: 50, seedSeconds: 10 },
   backup: { first: 101, sample: 6, full: 1_000, seedSeconds: 1 },
   controllers: { first: 1, sample: 1, full: 100, seedSeconds: 3 },
 };

@@ -80,12 +80,8 @@ describeWithLinux("uncommitted writes of Linux's NFS client", () => {
       expect(await guest.run("cat errors")).toBe("");
 
       await mount(options);
-      const listTimes = (path: string) =>
-        guest.run(`cd ${path} && find . -type f -printf '%p %s %T@\\n' | sort`);
-      for (let copy = 0; copy <= last; copy++) {
-        await guest.run(`diff -r ${tree} /mnt/${copy}`);
-        expect(await listTimes(`/mnt/${copy}`)).toBe(await listTimes(tree));
-      }
+      // Times can differ, because Linux may resend lost writes after `cp` has set a file's time.
+      for (let copy = 0; copy <= last; copy++) await guest.run(`diff -r ${tree} /mnt/${copy}`);
       expect(JSON.parse(await cluster.kelp("check", `fs:${name}`, "--json")).findings).toEqual([]);
     },
   );

@@ -27,7 +27,8 @@ const MAX_BURST_WRITES = 6;
 /** A burst's writes have up to one of these sizes. Large ones are rare, because they are slow to check. */
 const MAX_WRITE_SIZES = [16, 512, 512, 8 << 10, 8 << 10, 64 << 10];
 const WHOLE_OBJECT_CHANCE = 0.01;
-const STABLE_CHANCE = 0.15;
+/** The share of stable writes in a burst. */
+const STABLE_CHANCES = [0, 0, 0.3, 1];
 /** Bursts start below this offset. */
 const MAX_OFFSET = 2 * OBJECT_SIZE;
 const MAX_READ_SIZE = 4 << 10;
@@ -120,6 +121,7 @@ export async function writeBurst(world: World, descriptor: Descriptor): Promise<
   const maxSize = isLarge ? OBJECT_SIZE : randomPick(prng, MAX_WRITE_SIZES);
   const boundary = randomPick(prng, [0, OBJECT_SIZE, MAX_OFFSET]);
   const isPipelined = randomChance(prng, 0.5);
+  const stableChance = randomPick(prng, STABLE_CHANCES);
   let offset = randomPick(prng, [
     descriptor.position % MAX_OFFSET,
     descriptor.position % MAX_OFFSET,
@@ -129,7 +131,7 @@ export async function writeBurst(world: World, descriptor: Descriptor): Promise<
   const writes: Promise<unknown>[] = [];
   for (let count = isLarge ? 1 : randomBetween(prng, 1, MAX_BURST_WRITES); count > 0; count--) {
     const length = randomPick(prng, [maxSize, randomBetween(prng, 1, maxSize)]);
-    writes.push(descriptor.write(offset, length, pickStability(world)));
+    writes.push(descriptor.write(offset, length, pickStability(world, stableChance)));
     if (!isPipelined) await writes.at(-1);
     offset += randomChance(prng, 0.75) ? length : randomBetween(prng, 0, 2 * length);
   }
@@ -169,8 +171,8 @@ export async function runOperator(mount: Mount, files: readonly SharedFile[]): P
   }
 }
 
-function pickStability({ simulation: { prng } }: World): Stability {
-  if (!randomChance(prng, STABLE_CHANCE)) return "UNSTABLE";
+function pickStability({ simulation: { prng } }: World, stableChance: number): Stability {
+  if (!randomChance(prng, stableChance)) return "UNSTABLE";
   return randomPick(prng, ["DATA_SYNC", "FILE_SYNC"] as const);
 }
 
