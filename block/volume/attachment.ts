@@ -355,6 +355,7 @@ export class Attachment {
     this.#tenure = tenure;
     this.#changed.wakeAll();
     const shouldStop = () => this.#tenure !== tenure;
+    const { advanceIntents } = tenure.writer;
     const maintenance = runMaintenance({
       clock,
       cache: this.#context.cache,
@@ -365,11 +366,13 @@ export class Attachment {
       reportIfMissing(this.#environment, this.spec.name, error);
       log.warn(`cannot finish the pending work of volume ${this.spec.name}`, { error });
     });
+    void maintenance.then(() => advanceIntents.start(this.#environment));
     await Promise.all([sleep(clock, MIN_HOLD_MS), tenure.lock.requested.released]);
     this.#tenure = undefined;
     this.#idle = new Latch();
     if (this.#runningCount > 0) await this.#idle.released;
     await maintenance;
+    await advanceIntents.stop();
   }
 
   /** Adopts a newer record. A missing entry means that another process has ended the attachment. */

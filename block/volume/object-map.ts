@@ -15,6 +15,7 @@ import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { type ForkAddress, inFork, readForks } from "../../client/forks.ts";
 import { isMissing, REQUIRE_OBJECT, restoreObject } from "../../client/required-object.ts";
 import { EMPTY_BYTES, readU32BE, successorOf } from "../../cluster/base/bytes.ts";
+import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -135,22 +136,24 @@ export class ObjectMap {
   }
 
   async readPage(number: number): Promise<MapPage> {
-    const versions = new Map<number, Version[]>();
-    const intents: ObjectId[] = [];
+    const all: OmapEntry[] = [];
     for (let from = EMPTY_BYTES; ;) {
       const range = { from, until: WRITER_RECORD_KEY, limit: MAX_OMAP_ENTRIES };
       const { entries, isComplete } = await this.query(number, { type: "getRange", ...range });
-      for (const entry of entries) {
-        const version = decodeEntry(entry);
-        const { index } = version;
-        if (entry.key[0] === INTENT_TAG) intents.push(version);
-        else if (versions.has(index)) versions.get(index)?.push(version);
-        else versions.set(index, [version]);
-      }
+      for (const entry of entries) all.push(entry);
       const last = entries.at(-1);
-      if (isComplete || last === undefined) return { number, versions, intents };
+      if (isComplete || last === undefined) return decodePage(number, all);
       from = successorOf(last.key);
     }
+  }
+
+  /** Reads the entries of some objects of one page. Returns undefined if there are too many. */
+  async readRange(from: number, until: number): Promise<MapPage | undefined> {
+    const number = pageOf(from);
+    const read = (tag: number) => this.query(number, rangeStep(tag, from, until));
+    const [versions, intents] = await waitForAll([read(VERSION_TAG), read(INTENT_TAG)]);
+    if (!versions.isComplete || !intents.isComplete) return undefined;
+    return decodePage(number, [...versions.entries, ...intents.entries]);
   }
 
   /**
@@ -268,8 +271,12 @@ export function* batchPages(from: number, until: number): Generator<number[]> {
 }
 
 export function versionsStep(index: number): ObjectStep {
-  const from = encodeKey(VERSION_TAG, { index, layer: 0 });
-  const until = encodeKey(VERSION_TAG, { index: index + 1, layer: 0 });
+  return rangeStep(VERSION_TAG, index, index + 1);
+}
+
+function rangeStep(tag: number, fromIndex: number, untilIndex: number): ObjectStep {
+  const from = encodeKey(tag, { index: fromIndex, layer: 0 });
+  const until = encodeKey(tag, { index: untilIndex, layer: 0 });
   return { type: "getRange", from, until, limit: MAX_OMAP_ENTRIES };
 }
 
@@ -309,6 +316,19 @@ export function encodeKey(tag: number, { index, layer }: ObjectId): Uint8Array {
   key.writeUInt32BE(index, 1);
   key.writeUInt32BE(layer, 5);
   return key;
+}
+
+function decodePage(number: number, entries: readonly OmapEntry[]): MapPage {
+  const versions = new Map<number, Version[]>();
+  const intents: ObjectId[] = [];
+  for (const entry of entries) {
+    const version = decodeEntry(entry);
+    const { index } = version;
+    if (entry.key[0] === INTENT_TAG) intents.push(version);
+    else if (versions.has(index)) versions.get(index)?.push(version);
+    else versions.set(index, [version]);
+  }
+  return { number, versions, intents };
 }
 
 export function decodeEntry({ key, value }: OmapEntry): ObjectId & Version {

@@ -57,6 +57,20 @@ export class ObjectLocks {
       release();
     }
   }
+
+  /** Takes all of the locks at once, and holds none of them while it waits. */
+  async runAll(indexes: readonly number[], body: () => Promise<void>): Promise<void> {
+    while (indexes.some((index) => this.#held.has(index)))
+      await Promise.all(indexes.map((index) => this.#held.get(index)));
+    const { released, release } = new Latch();
+    for (const index of indexes) this.#held.set(index, released);
+    try {
+      await body();
+    } finally {
+      for (const index of indexes) this.#held.delete(index);
+      release();
+    }
+  }
 }
 
 export class VolumeReader {

@@ -1,7 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
+import { ObjectMap } from "../../../block/volume/object-map.ts";
 import { parseSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
-import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
+import { DATA_POOL, FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { joinParts, MemoryCluster } from "./memory-cluster.ts";
 
 const OBJECT = 4096;
@@ -53,6 +54,33 @@ test("a new version keeps none of a crashed writer's bytes", async () => {
   await cluster.objects.operate(address, [{ type: "writeFull", length: 5 }], Buffer.from("stale"));
   await disk.write(100, Buffer.from("new"));
   expect(await readAll(volumes, "a")).toBe("new");
+});
+
+test("an advance intent is recorded again if its page may have reverted", async () => {
+  const cluster = new MemoryCluster();
+  const client = new FakeClient(cluster.objects);
+  const volumes = cluster.connect("server", client);
+  const volume = await volumes.create("a", { size: 8 * OBJECT, objectSize: OBJECT });
+  const disk = await attach(volumes, "a");
+  const observer = cluster.createEnvironment("test", new FakeClient(cluster.objects)).client;
+  const map = new ObjectMap(observer, { ...volume, pages: undefined });
+  const listIntents = async () => (await map.readPage(0)).intents.map(({ index }) => index);
+  const write = (index: number) => disk.write(index * OBJECT, Buffer.alloc(OBJECT, "x"));
+  await write(0);
+  const page = map.pageAddress(0).object;
+  const revert = cluster.objects.saveObject(DATA_POOL, page);
+  await write(1);
+  await write(2);
+  await expect.poll(listIntents).toContain(3);
+  revert();
+  cluster.objects.lost.add(page);
+  const paused = client.pauseAfter(1);
+  const writing = write(3);
+  await paused;
+  const intents = await listIntents();
+  client.resume();
+  await writing;
+  expect(intents).toEqual([3]);
 });
 
 test("a volume that grows after a shrink reads as zeros there", async () => {

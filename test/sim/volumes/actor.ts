@@ -24,11 +24,14 @@ import { type Change, Model, SnapshotModel, type Source } from "./model.ts";
 
 /** Four blocks, so that the forks of an object share some. */
 export const OBJECT_SIZE = 16_384;
+/** Long enough for sequential writes to use advance intents. It ends just before a hot object. */
+export const STREAM_RANGE: ByteRange = { offset: 1_018 * OBJECT_SIZE, length: 5 * OBJECT_SIZE };
 /** The only ranges that are written. They span three pages of the object map, and a boundary. */
 export const HOT_RANGES: readonly ByteRange[] = [
   { offset: 0, length: 3 * OBJECT_SIZE },
   { offset: 1_023 * OBJECT_SIZE, length: 2 * OBJECT_SIZE },
   { offset: 2_049 * OBJECT_SIZE, length: OBJECT_SIZE },
+  STREAM_RANGE,
 ];
 export const MAX_SIZE = 2_050 * OBJECT_SIZE;
 const HOT_SECTORS = HOT_RANGES.flatMap(({ offset, length }) =>

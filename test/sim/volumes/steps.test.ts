@@ -1,6 +1,7 @@
 /** Interrupts each multi-step operation at every one of its mutations. */
 import { describe, expect, test } from "vitest";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
+import { waitForAll } from "../../../cluster/base/concurrency.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { type Actor, type Disk, MAX_SIZE, OBJECT_SIZE } from "./actor.ts";
 import { readAllViews } from "./audit.ts";
@@ -44,6 +45,14 @@ async function setUp(actor: Actor): Promise<Fixture> {
 
 const OPERATIONS: Record<string, (actor: Actor, fixture: Fixture) => Promise<unknown>> = {
   "a first write": (actor) => withDisk(actor, "a", (disk) => disk.write(objects(1_023))),
+  "sequential first writes": (actor) =>
+    withDisk(actor, "a", async (disk) => {
+      for (const index of [1_018, 1_019, 1_020, 1_021]) await disk.write(objects(index));
+    }),
+  "joined first writes": (actor) =>
+    withDisk(actor, "a", (disk) =>
+      waitForAll([0, 0.25, 0.5].map((part) => disk.write(objects(1_018 + part, 0.25)))),
+    ),
   "a copy-up and an overwrite": (actor) => withDisk(actor, "a", (disk) => disk.write(objects(1.5))),
   "a discard": (actor) => withDisk(actor, "a", (disk) => disk.discard(objects(1, 2))),
   "zeroing a clone": (actor) => withDisk(actor, "b", (disk) => disk.writeZeroes(objects(0, 1.5))),

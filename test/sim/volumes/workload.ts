@@ -7,6 +7,7 @@ import {
   type VolumeRecord,
 } from "../../../block/volume/record.ts";
 import type { ByteRange } from "../../../client/striping.ts";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { PgUnavailableError } from "../../../cluster/base/error.ts";
 import {
   type Prng,
@@ -15,8 +16,9 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { sleepRandom } from "../engine/process.ts";
-import { type Actor, type Disk, isExpected, MAX_SIZE, OBJECT_SIZE } from "./actor.ts";
+import { type Actor, type Disk, isExpected, MAX_SIZE, OBJECT_SIZE, STREAM_RANGE } from "./actor.ts";
 
 /** Some sizes end within an object, or at the end of a map page. */
 const SIZES = [
@@ -89,11 +91,22 @@ function runRequest(prng: Prng, disk: Disk): Promise<unknown> {
   const range = pickRange(prng, randomPick(prng, disk.listRanges()));
   const draw = randomInt(prng, 100);
   if (disk.attachment.isReadOnly || draw < 40) return disk.read(range);
+  if (draw < 45 && disk.attachment.size > STREAM_RANGE.offset) return writeStream(prng, disk);
   if (draw < 84) return disk.write(range);
   if (draw < 91) return disk.writeZeroes(range);
   if (draw < 98) return disk.discard(range);
   const tail = { offset: range.offset, length: disk.attachment.size - range.offset };
   return draw < 99 ? disk.discard(tail) : disk.writeZeroes(tail);
+}
+
+/** Writes whole or quarter objects in order, and may stop early to leave intents unused. */
+async function writeStream(prng: Prng, disk: Disk): Promise<void> {
+  if (randomChance(prng, 0.5)) await disk.discard(STREAM_RANGE);
+  const length = randomPick(prng, [OBJECT_SIZE, OBJECT_SIZE, OBJECT_SIZE / 4]);
+  const count = randomBetween(prng, (3 * OBJECT_SIZE) / length, STREAM_RANGE.length / length);
+  const offsets = Array.from({ length: count }, (_, step) => STREAM_RANGE.offset + step * length);
+  const slots = new Semaphore(randomBetween(prng, 1, MAX_QUEUE_DEPTH));
+  await forEachConcurrently(offsets, slots, (offset) => disk.write({ offset, length }));
 }
 
 function pickRange(prng: Prng, { offset, length }: ByteRange): ByteRange {

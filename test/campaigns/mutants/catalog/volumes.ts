@@ -1,6 +1,10 @@
 import type { Mutant } from "../mutant.ts";
 
 const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.test.ts", title });
+const firstWrites = (title: string) => ({
+  test: "test/sim/invariants/volumes-first-writes.test.ts",
+  title,
+});
 const afterLoss = (title: string) => ({ test: "test/block/check/checker.test.ts", title });
 const withClones = (title: string) => ({ test: "test/block/volume/clones.test.ts", title });
 
@@ -133,6 +137,86 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     find: '{ type: "writeFull", length: 0 } as const',
     replace: '{ type: "create", isExclusive: false } as const',
     killedBy: { test: "test/block/volume/volumes.test.ts", title: "a crashed writer" },
+  },
+  {
+    name: "volumes/advance-intent-without-lock",
+    invariant: "B36: An advance intent is recorded under its object's lock.",
+    file: "block/volume/advance-intents.ts",
+    find: "locks.runAll(candidates,",
+    replace: "locks.runAll([],",
+    killedBy: firstWrites("waits for the operation that records"),
+  },
+  {
+    name: "volumes/advance-intent-beside-version",
+    invariant: "B36: An object with a version in the top layer gets no advance intent.",
+    file: "block/volume/advance-intents.ts",
+    find: "!hasVersion && !hasIntent",
+    replace: "!hasIntent || (hasVersion === true && index < 0)",
+    killedBy: firstWrites("an entry in the top layer"),
+  },
+  {
+    name: "volumes/orphans-intent-withdrawn",
+    invariant: "B36: The intent of an existing object is not withdrawn.",
+    file: "block/volume/advance-intents.ts",
+    find: "intent.index === index",
+    replace: "intent.index === -index",
+    killedBy: firstWrites("an entry in the top layer"),
+  },
+  {
+    name: "volumes/advance-intent-outdated",
+    invariant: "B36: Another change to an object withdraws its advance intent.",
+    file: "block/volume/writer.ts",
+    find: "await this.advanceIntents.withdraw(pageOf(index), [index]);",
+    replace: "",
+    killedBy: firstWrites("a fork withdraws"),
+  },
+  {
+    name: "volumes/advance-intent-forgets-versions",
+    invariant: "B36: An advance intent keeps the versions that its write replaces.",
+    file: "block/volume/advance-intents.ts",
+    find: "stored.versions.get(index) ?? []",
+    replace: "[]",
+    killedBy: firstWrites("deletes the version that it replaces"),
+  },
+  {
+    name: "volumes/advance-intent-during-collection",
+    invariant: "B36: No advance intent exists during maintenance.",
+    file: "block/volume/attachment.ts",
+    find: "void maintenance.then(",
+    replace: "void Promise.resolve().then(",
+    killedBy: firstWrites("while garbage collection"),
+  },
+  {
+    name: "volumes/advance-intent-outlives-lock",
+    invariant: "B36: Unused intents are withdrawn before the lock is released.",
+    file: "block/volume/attachment.ts",
+    find: "await advanceIntents.stop();",
+    replace: "",
+    killedBy: firstWrites("no unused intent is left"),
+  },
+  {
+    name: "volumes/advance-intent-after-revert",
+    invariant: "B36: An advance intent in a page that may have reverted is not used.",
+    file: "block/volume/advance-intents.ts",
+    find: "this.#isSuspect(pageOf(index)) ? undefined : versions",
+    replace: "versions",
+    killedBy: { test: "test/block/volume/volumes.test.ts", title: "may have reverted" },
+  },
+  {
+    name: "volumes/joined-write-answered-early",
+    invariant: "B1: A joined write is acknowledged only when it is durable.",
+    file: "block/volume/writer.ts",
+    find: "return previous.done;",
+    replace: "return Promise.resolve();",
+    killedBy: firstWrites("answered only with its request"),
+  },
+  {
+    name: "volumes/joined-across-gap",
+    invariant: "B1: Only adjacent writes are joined.",
+    file: "block/volume/writer.ts",
+    find: "second.step.offset !== offset + length",
+    replace: "second.step.offset < offset + length",
+    killedBy: firstWrites("only adjacent first writes"),
   },
   {
     name: "volumes/lost-catalog-recreated",
