@@ -9,6 +9,7 @@ import {
   MAX_UNUSED_INTENTS,
 } from "../../../block/volume/advance-intents.ts";
 import { encodeIntent, ObjectMap, PAGE_OBJECTS } from "../../../block/volume/object-map.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { joinParts } from "../../block/volume/memory-cluster.ts";
 import { MAX_SIZE, OBJECT_SIZE } from "../volumes/actor.ts";
 import type { MemoryBackend, Request } from "../volumes/memory-backend.ts";
@@ -227,17 +228,22 @@ describe("B36: advance intents", () => {
   test(
     "a write waits for the operation that records its intent",
     withVolume(async ({ node, other, volume, write, writeEach, readByte }, { backend, sleep }) => {
-      await write(10, 1, 3 * OBJECT_SIZE);
-      // Overwrites send nothing to the page, so its next mutation records the advance intents.
+      let setsSeveralEntries = false;
       let held: Request | undefined;
+      backend.onRequest = (steps) => {
+        setsSeveralEntries = steps.some(
+          (step) => step.type === "setOmapValues" && step.entries.length > 1,
+        );
+        return undefined;
+      };
       backend.route = (request) => {
-        if (held || !request.isMutation || !request.object.startsWith("map.")) request.deliver();
-        else held = request;
+        if (setsSeveralEntries && held === undefined) held = request;
+        else request.deliver();
       };
       await writeEach([10, 11, 12]);
       const writing = write(13, 7);
       await sleep(SETTLE_MS);
-      held?.deliver();
+      assertDefined(held, "the request with the advance intents").deliver();
       await writing;
       await sleep(SETTLE_MS);
       node.crash("silence");
