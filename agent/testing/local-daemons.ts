@@ -7,7 +7,7 @@ import { Latch } from "../../cluster/base/waiters.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
-import { REAL_MACHINE } from "../../cluster/runtime/real-machine.ts";
+import { createSharedMachine } from "../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { runGateway } from "../../gateway/daemon/gateway-process.ts";
 import type { Gateway } from "../../gateway/s3/handlers/gateway.ts";
@@ -71,6 +71,7 @@ const SETTINGS = [{ who: "controller", name: "markdown-count-max", text: "1000" 
 
 export class LocalDaemons {
   readonly #storage: ClusterStorage;
+  readonly #machine = createSharedMachine();
   readonly #cluster: InProcessCluster;
   readonly #osds = new Map<OsdId, InProcessDaemon<StartedOsd>>();
   readonly #failures: unknown[] = [];
@@ -83,7 +84,7 @@ export class LocalDaemons {
       keyring: storage.keyring,
       sessionTimeoutMs: SESSION_MS,
       host: LOOPBACK,
-      machineOf: () => REAL_MACHINE,
+      machineOf: () => this.#machine,
       onFailure: this.#recordFailure,
     });
   }
@@ -100,7 +101,7 @@ export class LocalDaemons {
     const user = await bootstrapCluster(client, {
       id: layout.cluster,
       keyring,
-      random: REAL_MACHINE,
+      random: this.#machine,
       isLocal: true,
       settings: SETTINGS,
       key: presets?.key,
@@ -212,7 +213,7 @@ export class LocalDaemons {
   async #createPools(client: ZooKeeperClient): Promise<void> {
     const { keyring } = this.#storage;
     if ((await readRecordedPools(client)) !== undefined) return;
-    await withControllerClient({ machine: REAL_MACHINE, client, keyring }, async (controller) => {
+    await withControllerClient({ machine: this.#machine, client, keyring }, async (controller) => {
       const creating = Object.values(GATEWAY_POOL_NAMES).map((name) =>
         controller.request({
           type: "command",

@@ -1,6 +1,6 @@
 /**
- * Byte stream abstraction: TCP in production (tcp.ts), simulated in tests. All higher layers use
- * the network only through these interfaces.
+ * Byte stream abstraction: TCP (tcp.ts) or memory (in-process-network.ts) in production, simulated
+ * in tests. All higher layers use the network only through these interfaces.
  */
 import type { TlsPolicy, TlsSession } from "./tls.ts";
 

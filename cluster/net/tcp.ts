@@ -24,6 +24,7 @@ import {
   connectTls,
   decodeRefusal,
   describePeer,
+  dialsPlaintext,
   encodeRefusal,
   HANDSHAKE_RECORD,
   type TlsPolicy,
@@ -51,7 +52,7 @@ export const tcpNetwork: StreamNetwork = {
 
   async connect(address, signal, policy) {
     const { host, port } = parseAddress(address);
-    if (policy === undefined || (policy.allowsPlaintext(host) && !policy.prefersTls?.())) {
+    if (policy === undefined || dialsPlaintext(policy, host)) {
       const reader = new SocketReader();
       const socket = connect({ host, port, lookup, noDelay: true, onread: reader });
       socket.pause(); // Resumed by `start`.

@@ -85,6 +85,10 @@ export interface TlsPolicy {
   watch(principal: Principal, close: (reason: string) => void): () => void;
 }
 
+export function dialsPlaintext(policy: TlsPolicy, host: string): boolean {
+  return policy.allowsPlaintext(host) && !policy.prefersTls?.();
+}
+
 const contexts = new WeakMap<TlsIdentity, SecureContext>();
 
 /** The caller must pass the socket to `describePeer` before it sends or trusts any data. */

@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 import { performance } from "node:perf_hooks";
+import { withInProcessStreams } from "../net/in-process-network.ts";
 import { LOCAL_SOCKET_PROTOCOLS } from "../net/local-socket.ts";
 import { tcpNetwork } from "../net/tcp.ts";
 import type { Machine, System } from "./machine.ts";
@@ -21,6 +22,11 @@ export const REAL_MACHINE: Machine = {
     createLoadGauge,
   },
 };
+
+/** Returns a machine for several daemons in this process, which then connect to each other in memory. */
+export function createSharedMachine(): Machine {
+  return { ...REAL_MACHINE, network: withInProcessStreams(tcpNetwork, realClock) };
+}
 
 function createLoadGauge(): ReturnType<System["createLoadGauge"]> {
   const measureMachine = createMachineGauge();

@@ -1,13 +1,14 @@
 /**
  * `kelp up --single`: runs daemons inside the supervisor's process, from their usual command lines.
- * They share one Node runtime and one copy of the code, which saves memory and startup time.
+ * They share one Node runtime and one copy of the code, which saves memory and startup time, and
+ * need no sockets to reach each other.
  */
 import { Command } from "@commander-js/extra-typings";
 import type { SupervisorOptions } from "../../../agent/supervisor/supervisor.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { protectTlsClients } from "../../../cluster/net/peer-certificate.ts";
 import { createLog } from "../../../cluster/runtime/pino-log.ts";
-import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
+import { createSharedMachine } from "../../../cluster/runtime/real-machine.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { DaemonRunner } from "../../connect/foreground.ts";
 import { registerRun as gateway } from "../gateway/gateway-run.ts";
@@ -22,6 +23,7 @@ export function createInProcessLauncher(
   version: string,
   exit: (error: unknown) => void,
 ): SupervisorOptions["launch"] {
+  const machine = createSharedMachine();
   return ({ name, args: [verb = "", ...args] }, { onReady, onLog, onExit }) => {
     const registerRun = RUN_COMMANDS.get(verb);
     if (registerRun === undefined) return undefined;
@@ -44,8 +46,7 @@ export function createInProcessLauncher(
       state = "stopped";
       onExit(reason);
     };
-    const runDaemon: DaemonRunner = (_, start) =>
-      start({ machine: REAL_MACHINE, log, shutdown, fail }, onReady);
+    const runDaemon: DaemonRunner = (_, start) => start({ machine, log, shutdown, fail }, onReady);
     const command = new Command(verb);
     registerRun(command, version, runDaemon);
     command.parseAsync(args, { from: "user" }).catch((error) => state === "running" && fail(error));

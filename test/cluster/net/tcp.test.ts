@@ -3,12 +3,15 @@ import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Waiters } from "../../../cluster/base/waiters.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/address.ts";
+import { withInProcessStreams } from "../../../cluster/net/in-process-network.ts";
 import {
   type ByteStream,
   CONNECTION_REFUSED,
   isConnectionRefused,
+  type StreamNetwork,
 } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 
 const NEVER_ABORTED = new AbortController().signal;
@@ -47,13 +50,13 @@ class Endpoint {
 }
 
 /** The connection and the listener are closed after the test. */
-async function connectPair() {
+async function connectPair(network: StreamNetwork) {
   let accept: (stream: ByteStream) => void = () => {};
   const acceptedStream = new Promise<ByteStream>((resolve) => {
     accept = resolve;
   });
-  const listener = await tcpNetwork.listen("127.0.0.1:0", (stream) => accept(stream));
-  const client = new Endpoint(await tcpNetwork.connect(listener.address, NEVER_ABORTED));
+  const listener = await network.listen("127.0.0.1:0", (stream) => accept(stream));
+  const client = new Endpoint(await network.connect(listener.address, NEVER_ABORTED));
   const server = new Endpoint(await acceptedStream);
   onTestFinished(async () => {
     client.stream.destroy();
@@ -63,20 +66,61 @@ async function connectPair() {
   return { client, server, listener };
 }
 
-test("delivers bytes in order", async () => {
-  const { client, server } = await connectPair();
-  client.stream.write([utf8("one "), utf8("two "), utf8("three")]);
-  await server.until((end) => end.received.length >= 13);
-  server.stream.write([utf8("four")]);
-  await client.until((end) => end.received.length >= 4);
-  expect([server.received, client.received]).toEqual(["one two three", "four"]);
+describe.each([
+  ["TCP", tcpNetwork],
+  ["in-process streams", withInProcessStreams(tcpNetwork, realClock)],
+])("%s", (_, network) => {
+  test("delivers bytes in order", async () => {
+    const { client, server } = await connectPair(network);
+    client.stream.write([utf8("one "), utf8("two "), utf8("three")]);
+    await server.until((end) => end.received.length >= 13);
+    server.stream.write([utf8("four")]);
+    await client.until((end) => end.received.length >= 4);
+    expect([server.received, client.received]).toEqual(["one two three", "four"]);
+  });
+
+  test("end flushes pending data, then closes both sides", async () => {
+    const { client, server } = await connectPair(network);
+    client.stream.write([utf8("last words")]);
+    client.stream.end();
+    await server.until((end) => end.closeReason !== undefined);
+    await client.until((end) => end.closeReason !== undefined);
+    expect(server.received).toBe("last words");
+  });
+
+  test("a reader receives what was written before destroy", async () => {
+    const { client, server } = await connectPair(network);
+    server.stream.write([utf8("refused")]);
+    server.stream.destroy();
+    await client.until((end) => end.closeReason !== undefined);
+    expect(client.received).toBe("refused");
+  });
+
+  test("a paused reader makes the writer's queue grow; resuming drains it", async () => {
+    const { client, server } = await connectPair(network);
+    server.stream.pause();
+    const block = new Uint8Array(1 << 20).fill(97);
+    while (client.stream.queuedBytes === 0) client.stream.write([block]);
+    expect(server.received.length).toBeLessThan(1 << 20);
+    server.stream.resume();
+    await client.until((end) => end.drainCount > 0);
+    expect(client.stream.queuedBytes).toBe(0);
+  });
+
+  test("closing a listener keeps existing connections open", async () => {
+    const { client, server, listener } = await connectPair(network);
+    await listener.close();
+    await expectRejection(network.connect(listener.address, NEVER_ABORTED), "UNREACHABLE");
+    client.stream.write([utf8("still here")]);
+    await server.until((end) => end.received === "still here");
+  });
 });
 
 test.each([
   ["client", "server"],
   ["server", "client"],
 ] as const)("the %s reads directly into receiveBuffer", async (to, from) => {
-  const { [to]: receiver, [from]: sender } = await connectPair();
+  const { [to]: receiver, [from]: sender } = await connectPair(tcpNetwork);
   const buffer = new Uint8Array(8);
   receiver.buffer = buffer;
   sender.stream.write([utf8("a ")]); // The stream first calls receiveBuffer after this chunk.
@@ -90,34 +134,6 @@ test.each([
   sender.stream.write([utf8("four")]);
   await receiver.until((end) => end.received === "a one two 3 four");
   expect(decodeUtf8(buffer)).toBe("3 e two ");
-});
-
-test("end flushes pending data, then closes both sides", async () => {
-  const { client, server } = await connectPair();
-  client.stream.write([utf8("last words")]);
-  client.stream.end();
-  await server.until((end) => end.closeReason !== undefined);
-  await client.until((end) => end.closeReason !== undefined);
-  expect(server.received).toBe("last words");
-});
-
-test("a paused reader makes the writer's queue grow; resuming drains it", async () => {
-  const { client, server } = await connectPair();
-  server.stream.pause();
-  const block = new Uint8Array(1 << 20).fill(97);
-  while (client.stream.queuedBytes === 0) client.stream.write([block]);
-  expect(server.received.length).toBeLessThan(1 << 20);
-  server.stream.resume();
-  await client.until((end) => end.drainCount > 0);
-  expect(client.stream.queuedBytes).toBe(0);
-});
-
-test("closing a listener keeps existing connections open", async () => {
-  const { client, server, listener } = await connectPair();
-  await listener.close();
-  await expectRejection(tcpNetwork.connect(listener.address, NEVER_ABORTED), "UNREACHABLE");
-  client.stream.write([utf8("still here")]);
-  await server.until((end) => end.received === "still here");
 });
 
 test("listening on a port in use fails with the address in the message", async () => {

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { withInProcessStreams } from "../../../cluster/net/in-process-network.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { cachedXxh64, freshXxh64, xxh64 } from "../../../cluster/wire/checksum.ts";
@@ -30,9 +31,12 @@ async function expectReuseAfterSend(transfer: (parts: Uint8Array[]) => Promise<U
   expect(expected.equals(received)).toBe(true);
 }
 
-test("a connection recycles a response only after sending it", async () => {
+test.each([
+  ["over TCP", tcpNetwork],
+  ["within a process", withInProcessStreams(tcpNetwork, realClock)],
+])("a connection recycles a response only after sending it %s", async (_, network) => {
   const fixture = new MessengerFixture();
-  const real = { network: tcpNetwork, clock: realClock };
+  const real = { network, clock: realClock };
   const [a, b] = [fixture.member(A, {}, real), fixture.member(B, {}, real)];
   onTestFinished(() => a.messenger.close(0).then(() => b.messenger.close(0)));
   a.messenger.route(B, await b.messenger.listen("127.0.0.1:0"));

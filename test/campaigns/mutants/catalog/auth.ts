@@ -283,4 +283,15 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     replace: "certificate && authorityKey ?",
     killedBy: { test: "test/cluster/auth/tls-policy.test.ts", title: "without a certificate" },
   },
+  {
+    name: "auth/skips-tls-within-process",
+    invariant: "S1: a port that requires TLS accepts no stream in memory.",
+    file: "cluster/net/in-process-network.ts",
+    find: "|| requiresTls ||",
+    replace: "|| (requiresTls && dialsTls) ||",
+    killedBy: {
+      test: "test/cluster/net/in-process-network.test.ts",
+      title: "only TLS needs a socket",
+    },
+  },
 ];

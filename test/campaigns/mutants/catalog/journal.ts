@@ -133,6 +133,17 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "journal/recycles-uncopied-response",
+    invariant: "R19: within a process, a response is recycled only after the peer has copied it.",
+    file: "cluster/net/in-process-network.ts",
+    find: "chunks.length - 1 ? onSent : undefined",
+    replace: "chunks.length - 1 ? void onSent?.() : undefined",
+    killedBy: {
+      test: "test/cluster/wire/payload-pool.test.ts",
+      title: "a connection recycles a response only after sending it",
+    },
+  },
+  {
     name: "journal/recycles-unsent-stripe",
     invariant: "R19: a stripe is recycled only after it has been sent.",
     file: "gateway/http/server.ts",
