@@ -42,8 +42,8 @@ export interface BlobStore {
   /** Sorts blobs into disk order, in runs whose concurrent reads share one system call. */
   planReads?(numbers: readonly number[]): Promise<number[][]>;
   /**
-   * Resolves when all the blobs are durable. Their bytes must not change until then. Calls may
-   * overlap, and journal replay may write a blob again with the same bytes.
+   * Resolves when all the blobs are durable. Their bytes must not change until then, and are not
+   * used afterwards. Calls may overlap, and journal replay may write a blob again with the same bytes.
    */
   write(blobs: readonly NumberedBlob[]): Promise<void>;
   /** Resolves when the deletes are durable. Ignores blobs that do not exist. */

@@ -28,6 +28,7 @@ import {
 } from "../../cluster/message/object-version.ts";
 import type { Failure } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
+import { recyclePayload, sharePayload } from "../../cluster/wire/payload-pool.ts";
 import type { ListedObject, ObjectHead, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
@@ -346,6 +347,8 @@ class RunningOperation {
   async #waitForRecovery(): Promise<"full" | "unfound" | "lost" | undefined> {
     const { host, backend, recovery, interval } = this.#context;
     const retry = this.#isMutation ? this.#request : undefined;
+    // Recovery may push fragments of the payload, and a push can outlast this operation.
+    sharePayload(this.#request.payload);
     while (!this.#isRecovered()) {
       const { map } = host;
       const outcome = await recovery.recover(this.#object, { retry });
@@ -542,6 +545,8 @@ class RunningOperation {
     if (lost !== undefined) recovery.unfound.delete(operation.object);
     release();
     await committed;
+    // The store has written the payload, and every peer has received it (invariant R19).
+    recyclePayload(this.#request.payload);
     if (this.#isUnfound()) return this.#askToRetry();
     return {
       message: { type: "operationResult", version: change.exists ? version : undefined, results },

@@ -5,10 +5,12 @@
  * accepts pushes. It acknowledges only durable state. This corresponds to Ceph's ReplicaActive
  * state.
  */
+
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { isSameVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
+import { recyclePayload } from "../../cluster/wire/payload-pool.ts";
 import type { OpenObject } from "../store/object-store.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
@@ -221,6 +223,7 @@ export class Replica {
       .then(
         () => {
           this.#host.recordCommit(payload.byteLength, this.#host.clock.nowMs() - nowMs);
+          recyclePayload(payload); // The store has written it (invariant R19).
           this.#durableNumber = Math.max(this.#durableNumber, number);
           // Pipelined writes to one damaged object count once.
           const isFirst = (this.#corrupt.get(name)?.number ?? number) >= entry.version.number;

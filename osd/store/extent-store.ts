@@ -7,6 +7,7 @@
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { CHECKSUM_BLOCK_SIZE, cacheChecksum, freshXxh64 } from "../../cluster/wire/checksum.ts";
+import { sharePayload } from "../../cluster/wire/payload-pool.ts";
 import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
 import type { WritePacer } from "./cleaner.ts";
 import {
@@ -51,7 +52,7 @@ export class ExtentStore {
    */
   async read(extent: Extent, bypassCache = false): Promise<Uint8Array | undefined> {
     await extent.pendingRead;
-    if (extent.bytes !== undefined && !bypassCache) return extent.bytes;
+    if (extent.bytes !== undefined && !bypassCache) return shareWithReader(extent.bytes);
     // Retry once, because corruption on the read path may be transient.
     const bytes = (await this.#readOnce(extent)) ?? (await this.#readOnce(extent));
     if (bytes === undefined) return undefined;
@@ -164,7 +165,7 @@ export class ExtentStore {
     const { extent } = source;
     if (length === source.length && length > MAX_CACHED_BYTES) {
       await extent.pendingRead;
-      if (extent.bytes !== undefined) return extent.bytes.subarray(0, length);
+      if (extent.bytes !== undefined) return shareWithReader(extent.bytes).subarray(0, length);
       const bytes = await this.#blobs.read(extent.number).catch(asMissing);
       // A truncated object still has the whole extent, and the checksum covers all of it.
       if (bytes?.length === length && cacheChecksum(bytes, extent.checksum)) return bytes;
@@ -176,6 +177,12 @@ export class ExtentStore {
     const bytes = await this.#blobs.read(number).catch(asMissing);
     return bytes !== undefined && freshXxh64(bytes) === checksum ? bytes : undefined;
   }
+}
+
+/** An unwritten extent is a view of a write's payload, which the reader may outlast (invariant R19). */
+function shareWithReader(bytes: Uint8Array): Uint8Array {
+  sharePayload(bytes);
+  return bytes;
 }
 
 /** Treats an I/O error as corruption, so that the object is repaired from a peer. */

@@ -5,7 +5,9 @@
  * for the keys of a range delete to be read. Transactions with the same sequencer still reach the
  * log in submission order; those of different sequencers are not ordered.
  */
+
 import type { Write } from "../../cluster/kv/store.ts";
+import { sharePayload } from "../../cluster/wire/payload-pool.ts";
 import type { DeferredDeletes } from "./deferred-deletes.ts";
 import type { ExtentStore } from "./extent-store.ts";
 import type { Extent } from "./object-data.ts";
@@ -99,6 +101,8 @@ export class Sequencers {
     const previous = this.#tails.get(sequencer);
     const admitted = this.#throttle.acquire(context.bytes);
     const journaled = shouldJournalExtents(context) ? context.extents : NO_EXTENTS;
+    // A journaled extent stays in memory after the commit, until it is applied (invariant R19).
+    for (const { bytes } of journaled) if (bytes !== undefined) sharePayload(bytes);
     const isReady = journaled === context.extents && pendingRangeDeletes.length === 0;
     if (isReady && previous === undefined && admitted === undefined) {
       return this.#commit(context, journaled, []);

@@ -3,11 +3,13 @@
  * TransContext. Each change takes effect on the in-memory objects as it is added, and the context
  * accumulates the writes that will persist it.
  */
+
 import { assert } from "../../cluster/base/assert.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { decodeMark, encodeMark, MARKS_BY_XATTR } from "../../cluster/message/object-mark.ts";
 import { MAX_OPERATION_BYTES } from "../../cluster/message/osd-op.ts";
+import { sharePayload } from "../../cluster/wire/payload-pool.ts";
 import { coversAllKeys, type ObjectChange } from "../types/object-change.ts";
 import { type DeferredDeletes, type DeleteList, putDeleteList } from "./deferred-deletes.ts";
 import { encodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
@@ -224,6 +226,8 @@ export class TransactionContext {
     const { version, size, omapBytes } = change;
     const allocateExtent = () => this.#allocator.allocateExtent();
     const changed = changeData(base?.data ?? NO_DATA, change, payload, allocateExtent);
+    // Inline data may be a view of the payload, and stays in the cache (invariant R19).
+    if ("inline" in changed.data) sharePayload(payload);
     if (this.#partChecksumPools?.has(pool)) changed.newExtents.forEach(addPartChecksums);
     this.extents.push(...changed.newExtents);
     this.partialExtentWrites.push(...changed.partialWrites);

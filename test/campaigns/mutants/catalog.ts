@@ -11,6 +11,7 @@ import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
+import { BUFFER_MUTANTS } from "./catalog/buffers.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
@@ -148,6 +149,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RECOVERY_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...CHECKSUMMED_STORE_MUTANTS,
+  ...BUFFER_MUTANTS,
   ...SHARING_MUTANTS,
   ...SITE_MUTANTS,
   ...REPLICATOR_MUTANTS,
