@@ -26,6 +26,17 @@ export const MAX_CLOCK_SKEW_MS = 60_000;
 /** Timer lateness above which the process is considered to have stalled (invariant R6). */
 export const STALL_THRESHOLD_MS = 200;
 
+/**
+ * Periodic work that is due on a multiple of this time shares one wakeup. The real clock's beats
+ * are the same in all processes of a host, and timers with slack prefer them.
+ */
+export const BEAT_MS = 1_024;
+
+/** Returns the first beat after `nowMs`. Unlike `nowMs + BEAT_MS`, it does not drift. */
+export function nextBeatMs(nowMs: number): number {
+  return (Math.floor(nowMs / BEAT_MS) + 1) * BEAT_MS;
+}
+
 export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => clock.after(delayMs, resolve));
 }

@@ -4,7 +4,7 @@ import { isClusterError } from "../base/error.ts";
 import { isConnectionRefused, type StreamNetwork } from "../net/stream.ts";
 
 /** Maximum response size. Normal responses are a few hundred bytes. */
-const MAX_RESPONSE_SIZE = 64 << 10;
+export const MAX_RESPONSE_SIZE = 64 << 10;
 
 export type FourLetterResponse =
   { readonly text: string; readonly closeReason?: string } | { readonly problem: string };

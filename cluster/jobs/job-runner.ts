@@ -158,7 +158,8 @@ export class ScheduledJob {
       this.#abort.abort(ABORT_REASON);
     } else if (this.#running === undefined && this.#dueAtMs < Infinity) {
       const delayMs = Math.max(0, this.#dueAtMs - clock.nowMs());
-      const slackMs = this.#job.isPunctual ? 0 : delayMs / 4;
+      // With a third, a job that runs every two seconds or less often finds its way to a beat.
+      const slackMs = this.#job.isPunctual ? 0 : delayMs / 3;
       this.#timer = clock.after(delayMs, () => this.#startRun(), slackMs);
     } else if (this.#running !== undefined && !this.#job.isLongRunning) {
       const delayMs = Math.max(0, this.#startedAtMs + DEFAULT_GRACE_MS - clock.nowMs());

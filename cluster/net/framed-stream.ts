@@ -10,7 +10,7 @@
  */
 
 import { AdaptiveTimeout } from "../base/adaptive-timeout.ts";
-import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../base/clock.ts";
+import { BEAT_MS, type Clock, nextBeatMs, STALL_THRESHOLD_MS, type Timer } from "../base/clock.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import {
   encodeFrame,
@@ -26,8 +26,7 @@ export const KEEPALIVE_MS = 2_100;
 export const IDLE_TIMEOUT_MS = 5_000;
 const MAX_IDLE_TIMEOUT_MS = 20_000;
 /** Timer slack, so that an idle process checks all its connections in one wakeup. */
-const SLACK_MS = 500;
-const PING_AFTER_MS = KEEPALIVE_MS - SLACK_MS;
+const SLACK_MS = KEEPALIVE_MS - 2 * BEAT_MS;
 /**
  * Flush early at these thresholds. Otherwise the receiver would be idle while the sender processes
  * a long run of requests.
@@ -74,7 +73,7 @@ export class FramedStream {
     this.#lastSentAtMs = clock.nowMs();
     this.#lastReceivedAtMs = clock.nowMs();
     this.#lastProgressAtMs = clock.nowMs();
-    this.#keepaliveTimer = this.#scheduleKeepalive(PING_AFTER_MS);
+    this.#keepaliveTimer = this.#scheduleKeepalive(pingDueMs(clock.nowMs()) - clock.nowMs());
   }
 
   /** Separate from the constructor, because callbacks may need a reference to this object. */
@@ -217,11 +216,17 @@ export class FramedStream {
       this.close(`the peer ${verb} nothing for ${timeoutMs} ms`);
       return;
     }
-    const untilPingMs = this.#lastSentAtMs + PING_AFTER_MS - nowMs;
-    if (untilPingMs <= 0 && this.queuedBytes === 0) this.write(PING);
-    const delayMs = Math.min(untilPingMs > 0 ? untilPingMs : PING_AFTER_MS, timeoutMs - silentMs);
+    const isPingDue = nowMs >= pingDueMs(this.#lastSentAtMs);
+    if (isPingDue && this.queuedBytes === 0) this.write(PING);
+    const untilPingMs = pingDueMs(isPingDue ? nowMs : this.#lastSentAtMs) - nowMs;
+    const delayMs = Math.min(untilPingMs, timeoutMs - silentMs);
     this.#keepaliveTimer = this.#scheduleKeepalive(Math.ceil(delayMs));
   }
+}
+
+/** A keepalive is due on the second beat after the last output. */
+function pingDueMs(sentAtMs: number): number {
+  return nextBeatMs(sentAtMs) + BEAT_MS;
 }
 
 const PING = encodeFrame({ flags: 0, correlation: 0, timeoutMs: 0 }, () => TRANSPORT_FRAMES.PING);

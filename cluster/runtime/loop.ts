@@ -46,6 +46,11 @@ export interface LoopOptions<State, Event, Effect> {
   readonly tickSlackMs?: number;
   /** Returns the state's next deadline, at which a tick must fire without timer slack. */
   readonly deadlineMs?: (state: State) => number;
+  /**
+   * Returns the time before which the state needs no tick, other than at its deadline. The timer
+   * then waits longer, but a due tick still precedes every event.
+   */
+  readonly idleUntilMs?: (state: State) => number;
 }
 
 interface Batch<Effect> {
@@ -66,6 +71,8 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   #tickDueAtMs = 0;
   /** The latest time at which the tick timer should fire, including slack. */
   #tickLatestAtMs = 0;
+  /** The state's `idleUntilMs` when the tick timer was set. */
+  #timerIdleUntilMs = Number.NEGATIVE_INFINITY;
   #tickTimer: Timer | undefined;
   readonly #capacityWaiters: { resolve(): void; reject(error: ClusterError): void }[] = [];
 
@@ -121,6 +128,7 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
     this.#isRoundScheduled = false;
     if (this.#status !== "running") return;
     const immediate: Effect[] = [];
+    const previousDueAtMs = this.#tickDueAtMs;
     for (let count = 0; count < MAX_EVENTS_PER_ROUND && !this.#isPendingFull; count++) {
       const nowMs = this.#options.clock.nowMs();
       if (nowMs >= this.#tickDueAtMs) this.#stepTick(nowMs, immediate);
@@ -129,7 +137,7 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
       this.#stepEvent(event, nowMs, immediate);
     }
     this.#submitBatch(immediate);
-    if (this.#deadlineMs() < this.#tickLatestAtMs) this.#setTickTimer();
+    if (this.#isTimerOutdated(this.#tickDueAtMs !== previousDueAtMs)) this.#setTickTimer();
     for (const effect of immediate) this.#perform(effect);
     this.#wakeCapacityWaiters();
     if (this.#queue.size > 0) this.#scheduleRound();
@@ -138,7 +146,9 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
   #stepTick(nowMs: number, immediate: Effect[]): void {
     // A delay within the timer's slack is not a stall.
     const isLate = nowMs - this.#tickLatestAtMs > STALL_THRESHOLD_MS;
-    const lateMs = isLate ? nowMs - this.#tickDueAtMs : 0;
+    // Neither is the time for which the state was idle.
+    const idleUntilMs = Math.min(this.#timerIdleUntilMs, this.#tickLatestAtMs);
+    const lateMs = isLate ? nowMs - Math.max(this.#tickDueAtMs, idleUntilMs) : 0;
     this.#scheduleTick(nowMs);
     this.#stepEvent({ type: "tick", lateMs }, nowMs, immediate);
   }
@@ -216,18 +226,35 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
     this.#setTickTimer();
   }
 
+  /** The timer moves forward at once, but is postponed only once per tick, which is cheaper. */
+  #isTimerOutdated(hasTicked: boolean): boolean {
+    if (this.#deadlineMs() < this.#tickLatestAtMs) return true;
+    const idleUntilMs = this.#idleUntilMs();
+    return hasTicked
+      ? idleUntilMs !== this.#timerIdleUntilMs
+      : idleUntilMs < this.#timerIdleUntilMs;
+  }
+
   /** The timer only schedules a round. The round checks whether a tick is due. */
   #setTickTimer(): void {
     const { clock, tickSlackMs = TICK_SLACK_MS } = this.#options;
     const deadlineMs = this.#deadlineMs();
-    const isUrgent = deadlineMs < this.#tickDueAtMs + tickSlackMs;
+    this.#timerIdleUntilMs = this.#idleUntilMs();
+    const wantedAtMs = Math.max(this.#tickDueAtMs, this.#timerIdleUntilMs);
+    const isUrgent = deadlineMs < wantedAtMs + tickSlackMs;
     const slackMs = isUrgent ? 0 : tickSlackMs;
     this.#tickDueAtMs = Math.min(this.#tickDueAtMs, deadlineMs);
-    const atMs = isUrgent ? deadlineMs : this.#tickDueAtMs;
+    const atMs = isUrgent ? deadlineMs : wantedAtMs;
     this.#tickLatestAtMs = atMs + slackMs;
     this.#tickTimer?.cancel();
+    if (atMs === Number.POSITIVE_INFINITY) return;
     const delayMs = Math.max(0, atMs - clock.nowMs());
     this.#tickTimer = clock.after(delayMs, () => this.#scheduleRound(), slackMs);
+  }
+
+  #idleUntilMs(): number {
+    const { state, idleUntilMs } = this.#options;
+    return idleUntilMs?.(state) ?? Number.NEGATIVE_INFINITY;
   }
 
   /** Returns the state's deadline, or Infinity if it has none or it has passed. */

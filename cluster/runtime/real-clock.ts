@@ -1,16 +1,17 @@
 /** The production Clock. */
-import type { Clock } from "../base/clock.ts";
+import { BEAT_MS, type Clock } from "../base/clock.ts";
 
 /** Longest setTimeout delay. Node treats a longer one as 1 ms. */
 const MAX_TIMER_DELAY_MS = 2 ** 31 - 1;
-/** Timers with slack are aligned to multiples of a power of two, up to this one. */
-const MAX_ALIGNMENT_MS = 1_024;
+/** A beat precedes an aligned time by this much, so that rounding cannot make its timer miss that. */
+const BEAT_LEAD_MS = 4;
 
 /** Offset to the system's monotonic clock, so that processes on one host align their wakeups. */
 const SYSTEM_OFFSET_MS = Number(process.hrtime.bigint() / 1_000n) / 1_000 - performance.now();
+const BEAT_OFFSET_MS = (Math.round(SYSTEM_OFFSET_MS) + BEAT_LEAD_MS) % BEAT_MS;
 
 export const realClock: Clock = {
-  nowMs: () => performance.now(),
+  nowMs: () => performance.now() + BEAT_OFFSET_MS,
   wallMs: () => Date.now(),
   after(delayMs, callback, slackMs = 0) {
     const dueAtMs = alignDeadline(performance.now() + delayMs, slackMs);
@@ -38,7 +39,7 @@ export const realClock: Clock = {
 function alignDeadline(earliestAtMs: number, slackMs: number): number {
   if (slackMs === 0) return earliestAtMs;
   const systemMs = earliestAtMs + SYSTEM_OFFSET_MS;
-  for (let alignmentMs = MAX_ALIGNMENT_MS; alignmentMs > 1; alignmentMs /= 2) {
+  for (let alignmentMs = BEAT_MS; alignmentMs > 1; alignmentMs /= 2) {
     const extraMs = Math.ceil(systemMs / alignmentMs) * alignmentMs - systemMs;
     if (extraMs <= slackMs) return earliestAtMs + extraMs;
   }

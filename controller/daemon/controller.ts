@@ -120,6 +120,8 @@ export class Controller {
       fail: options.fail,
       queueCapacity: QUEUE_CAPACITY,
       tickSlackMs: LONG_TICK_SLACK_MS,
+      // A standby has nothing to do on a tick.
+      idleUntilMs: ({ leader }) => (leader === undefined ? Infinity : -Infinity),
     });
     this.#loop.start();
     this.#election = new LeaderElection({

@@ -203,6 +203,7 @@ function startLeaderJobs(
   controller.submit({ type: "monitorPollStarted" });
   // The first poll releases the first health report, which must have the losses (invariant L30).
   const damageRead = new Latch();
+  const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
   const quorum = new QuorumWatch({
     get servers() {
       // Apache ZooKeeper's server lines name its plaintext ports, which a TLS client cannot use.
@@ -212,10 +213,10 @@ function startLeaderJobs(
     },
     network: coordinatorNetwork(machine.network, keyring),
     clock: machine.clock,
+    mayKeepOpen: () => map()?.features.has("release-0-4") === true,
     onStatus: (monitors) =>
       void damageRead.released.then(() => controller.submit({ type: "monitorsPolled", monitors })),
   });
-  const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
   const publish = createAlertPublisher(context, context.name);
   // Less trusted daemons write the jobs' input, so not even an assertion may end the controller.
   const jobs = new JobRunner({ ...context, clock: machine.clock, label: context.name, publish });

@@ -1,21 +1,20 @@
 /** The controller's observers of the quorum, the daemons' builds and the services' damage lists. */
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
-import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../cluster/base/clock.ts";
+import { STALL_THRESHOLD_MS, type Timer } from "../../cluster/base/clock.ts";
 import { surveyBuilds } from "../../cluster/coordination/build-survey.ts";
 import {
   decodeDamageList,
   MAX_DAMAGE_TEXT_LENGTH,
 } from "../../cluster/coordination/damage-list.ts";
-import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
 import { readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { CoordinatorSession } from "../../cluster/coordination/monitor-list.ts";
 import { damagePath, LOSSES_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { StatusPoll, type StatusPollOptions } from "../../cluster/coordination/status-poll.ts";
 import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { DaemonBuild } from "../../cluster/map/build.ts";
 import { FEATURES } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { MonitorStatus } from "../../cluster/message/query.ts";
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import type { Machine } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
@@ -33,17 +32,17 @@ const MAX_POLL_TIMEOUT_MS = 12_000;
 const LEADER_MODES = ["leader", "standalone"];
 const QUORUM_MODES = [...LEADER_MODES, "follower", "observer"];
 
-export interface QuorumWatchOptions {
+export interface QuorumWatchOptions extends StatusPollOptions {
   /** The `host:port` of each server. It is read again for every poll. */
   readonly servers: readonly string[];
-  readonly network: StreamNetwork;
-  readonly clock: Clock;
   readonly onStatus: (monitors: readonly MonitorStatus[]) => void;
 }
 
 export class QuorumWatch {
   readonly #options: QuorumWatchOptions;
   readonly #timeout = new AdaptiveTimeout(POLL_TIMEOUT_MS, MAX_POLL_TIMEOUT_MS);
+  readonly #polls = new Map<string, StatusPoll>();
+  /** Undefined while a poll is running. */
   #timer: Timer | undefined;
   #isStopped = false;
   #wasLastPollDiscarded = false;
@@ -56,13 +55,26 @@ export class QuorumWatch {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
+    // A poll that is running closes the connections when it ends.
+    if (this.#timer !== undefined) this.#closePolls({ except: [] });
+  }
+
+  #closePolls({ except }: { readonly except: readonly string[] }): void {
+    for (const [server, poll] of this.#polls) {
+      if (except.includes(server)) continue;
+      poll.close();
+      this.#polls.delete(server);
+    }
   }
 
   async #poll(dueMs: number): Promise<void> {
     const { servers, clock, onStatus } = this.#options;
+    this.#timer = undefined;
     const startMs = clock.nowMs();
     const timeoutMs = this.#timeout.currentMs(startMs);
-    const monitors = await Promise.all(servers.map((server) => this.#query(server, timeoutMs)));
+    const queries = [...new Set(servers)].map((server) => this.#query(server, timeoutMs));
+    const monitors = await Promise.all(queries);
+    this.#closePolls({ except: this.#isStopped ? [] : servers });
     if (this.#isStopped) return;
     const endMs = clock.nowMs();
     // If this process was paused (for example, the machine slept), its queries time out, and
@@ -72,18 +84,22 @@ export class QuorumWatch {
     if (lateMs > STALL_THRESHOLD_MS) this.#timeout.observe(endMs - startMs, endMs);
     this.#wasLastPollDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasLastPollDiscarded;
     if (!this.#wasLastPollDiscarded) onStatus(monitors);
-    // Each query costs a TLS handshake, so slow monitors are also polled less often.
+    // A query can cost a TLS handshake, so slow monitors are also polled less often.
     const backoff = this.#timeout.currentMs(endMs) / POLL_TIMEOUT_MS;
     const intervalMs = Math.min(POLL_INTERVAL_MS * backoff ** 2, MAX_POLL_INTERVAL_MS);
     this.#timer = clock.after(intervalMs, () => void this.#poll(endMs + intervalMs));
   }
 
   async #query(server: string, timeoutMs: number): Promise<MonitorStatus> {
-    const { network, clock } = this.#options;
+    const { clock } = this.#options;
+    const poll = this.#polls.getOrInsertComputed(
+      server,
+      () => new StatusPoll(server, this.#options),
+    );
     const startMs = clock.nowMs();
-    const response = await sendFourLetterWord(server, "srvr", { network, clock, timeoutMs });
-    if ("text" in response) this.#timeout.observe(clock.nowMs() - startMs, clock.nowMs());
-    const mode = "text" in response ? (/^Mode: (\w+)/m.exec(response.text)?.[1] ?? "") : "";
+    const response = await poll.query(timeoutMs);
+    if (response !== undefined) this.#timeout.observe(clock.nowMs() - startMs, clock.nowMs());
+    const mode = /^Mode: (\w+)/m.exec(response ?? "")?.[1] ?? "";
     return {
       name: server,
       isInQuorum: QUORUM_MODES.includes(mode),

@@ -17,8 +17,10 @@
  *   the stream drains, so a client that keeps up generates few events.
  */
 
+import { equalBytes } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { POLL_REQUEST } from "../../cluster/coordination/status-poll.ts";
 import {
   type AdmissionObserver,
   addressPrincipal,
@@ -59,6 +61,12 @@ export const PROVISIONAL_TIMEOUT_MS = 5_000;
 /** Maximum provisional connections. At the limit, the address with the most loses its oldest. */
 const MAX_PROVISIONAL = 256;
 
+/**
+ * Bounds the output of a client without a session. It also makes the controller prove about once a
+ * minute that the port still accepts connections.
+ */
+export const MAX_POLLS_PER_CONNECTION = 30;
+
 export interface ClientPortOptions {
   readonly network: StreamNetwork;
   readonly clock: Clock;
@@ -98,6 +106,8 @@ interface Connection {
   readonly decoder: PacketDecoder;
   /** The first packet has arrived, so later bytes cannot be a four-letter command. */
   isInitialized: boolean;
+  /** The number of `srvr` commands after which the connection has stayed open. */
+  pollCount: number;
   /** Further input is discarded. */
   ignoresInput: boolean;
   isPausedByCore: boolean;
@@ -204,6 +214,7 @@ export class ClientPort {
       stream,
       decoder: new PacketDecoder(this.#options.juteMaxBuffer),
       isInitialized: false,
+      pollCount: 0,
       ignoresInput: false,
       isPausedByCore: false,
       isPausedByQueue: false,
@@ -330,6 +341,7 @@ export class ClientPort {
 
   #receive(connection: Connection, chunk: Uint8Array): void {
     if (connection.ignoresInput) return;
+    if (!connection.isInitialized && this.#tryStatusPoll(connection, chunk)) return;
     const { decoder } = connection;
     const packets: Uint8Array[] = [];
     try {
@@ -366,6 +378,19 @@ export class ClientPort {
     if (stream.tls === undefined) return;
     const identities = certifiedIdentities(stream.tls, this.#options.x509);
     this.#submit({ type: "clientCertified", client: id, identities });
+  }
+
+  /**
+   * Submits a `srvr` command that keeps the connection open, and returns true, if the chunk is one
+   * (see status-poll.ts). One that is split or exceeds the limit is an ordinary command.
+   */
+  #tryStatusPoll(connection: Connection, chunk: Uint8Array): boolean {
+    if (connection.pollCount === MAX_POLLS_PER_CONNECTION) return false;
+    if (!equalBytes(chunk, POLL_REQUEST)) return false;
+    connection.pollCount += 1;
+    const command = { command: "srvr", info: this.#options.serverInfo("srvr"), keepsOpen: true };
+    this.#submit({ type: "fourLetterCommand", client: connection.id, ...command });
+    return true;
   }
 
   /** Submits a four-letter command, and returns true, if the first four bytes are one. */

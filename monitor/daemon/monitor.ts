@@ -47,6 +47,8 @@ import { type MembersOptions, verifyMembers } from "./stored-members.ts";
 const QUEUE_CAPACITY = 65_536;
 /** How long a tick may be delayed. Heartbeats wake the loop every 100 ms anyway. */
 const TICK_SLACK_MS = 128;
+/** Just above the gap between two heartbeats, which the leader sends on its ticks. */
+const FOLLOWER_IDLE_MS = 140;
 const DELETE_BATCH_SIZE = 1_000;
 /**
  * Lower bound on the quorum lease, which is otherwise a third of the minimum session timeout. A
@@ -117,6 +119,11 @@ export class Monitor {
       // Fire the election timer precisely: tick slack would align the candidates and split the
       // vote.
       deadlineMs: ({ replica }) => replica.consensus.electionDueAtMs,
+      // The leader's heartbeats bring a follower its ticks.
+      idleUntilMs: ({ replica: { consensus } }) =>
+        consensus.role.type === "follower"
+          ? consensus.leaderContactAtMs + FOLLOWER_IDLE_MS
+          : -Infinity,
     });
   }
 

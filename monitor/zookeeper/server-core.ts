@@ -13,6 +13,8 @@
  * (output.ts), watches (watch-table.ts) and identities (credentials.ts).
  */
 
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { POLL_TERMINATOR } from "../../cluster/coordination/status-poll.ts";
 import { Ledger } from "../../cluster/net/ledger.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import type { Identity } from "../tree/batch.ts";
@@ -83,6 +85,8 @@ export type ServerEvent =
       readonly client: number;
       readonly command: string;
       readonly info: ServerInfo;
+      /** The response ends with POLL_TERMINATOR, and the client may send another command. */
+      readonly keepsOpen?: boolean;
     }
   | { readonly type: "clientClosed"; readonly client: number }
   /** `queuedBytes` of the client's output remain unsent. */
@@ -188,7 +192,7 @@ function onPackets(
 
 function onFourLetterCommand(
   state: ServerState,
-  { client: id, command, info }: Extract<ServerEvent, { type: "fourLetterCommand" }>,
+  { client: id, command, info, keepsOpen }: Extract<ServerEvent, { type: "fourLetterCommand" }>,
   nowMs: number,
 ): void {
   const client = state.clients.get(id);
@@ -197,7 +201,10 @@ function onFourLetterCommand(
   state.counts.packetsReceived += 1;
   const output = runFourLetterCommand(state, command, info, nowMs);
   if (output.byteLength > 0) writeRaw(state, client, output);
-  endClient(state, client, `four-letter command ${command} completed`, "debug");
+  if (keepsOpen) {
+    writeRaw(state, client, utf8(POLL_TERMINATOR));
+    client.lastActivityAtMs = nowMs;
+  } else endClient(state, client, `four-letter command ${command} completed`, "debug");
 }
 
 function onClosed(state: ServerState, id: number): void {

@@ -41,6 +41,7 @@ import {
   type HeartbeatEffect,
   type HeartbeatEvent,
   type HeartbeatState,
+  idleUntilMs,
   REPORT_REPEAT_MS,
   stepHeartbeats,
   unreachableDurationMs,
@@ -139,6 +140,7 @@ export class OsdMembership {
       fail,
       queueCapacity: QUEUE_CAPACITY,
       tickSlackMs: LONG_TICK_SLACK_MS,
+      idleUntilMs,
     });
     this.#heartbeats.start();
     this.#registration = registerDaemon({

@@ -5,13 +5,14 @@
  * peer's data port. It reports a failure of either path to the controller, repeats the report while
  * the failure lasts, and withdraws it afterwards. The controller decides which OSD to mark down.
  */
+import { BEAT_MS, nextBeatMs } from "../../cluster/base/clock.ts";
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { FailureKind } from "../../cluster/message/osd-report.ts";
 import { IDLE_TIMEOUT_MS } from "../../cluster/net/framed-stream.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 
-export const PING_MS = 1_000;
+export const PING_MS = BEAT_MS;
 /**
  * Interval between failure reports. The controller acts on a broken link only after several
  * reports.
@@ -177,9 +178,23 @@ function tick(state: HeartbeatState, lateMs: number, nowMs: number): HeartbeatEf
     }
   }
   if (nowMs < state.nextPingAtMs) return effects;
-  state.nextPingAtMs = nowMs + PING_MS;
+  state.nextPingAtMs = nextBeatMs(nowMs);
   for (const peer of state.peers.keys()) effects.push({ type: "ping", peer, sentAtMs: nowMs });
   return effects;
+}
+
+/**
+ * Returns the time before which a tick would do nothing. Ticks resume when a peer has been silent
+ * for half of the grace period, so that a stall of this process is noticed in time (invariant R6).
+ */
+export function idleUntilMs({ peers, graceMs, nextPingAtMs }: HeartbeatState): number {
+  let untilMs = nextPingAtMs;
+  for (const peer of peers.values()) {
+    const suspectAtMs = peer.lastAckedPingAtMs + graceMs / 2;
+    if (detectFailure(peer, graceMs, suspectAtMs) !== undefined) return Number.NEGATIVE_INFINITY;
+    untilMs = Math.min(untilMs, suspectAtMs);
+  }
+  return untilMs;
 }
 
 /**

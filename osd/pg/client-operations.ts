@@ -41,8 +41,8 @@ import { confirmVersion } from "./recovery/version-vote.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
 import { type MissingObject, objectsWithin } from "./state/missing-set.ts";
 
-/** Polling period while waiting for a read lease. */
-const LEASE_POLL_MS = 10;
+/** Pause after a request for read leases that did not yield all of them. */
+const LEASE_RETRY_MS = 10;
 /**
  * Time from the start of an interval during which operations on unfound objects wait instead of
  * failing with UNFOUND, because the OSD that has the object may only be restarting.
@@ -222,9 +222,10 @@ function nextCursor(listed: readonly ListEntry[], limit: number): Position | und
  * was not stale (invariant O2).
  */
 async function waitForLease(context: ActiveContext): Promise<void> {
+  const { host, interval } = context;
   while (!hasLease(context)) {
-    context.host.renewLeases(listReplicas(context));
-    await context.interval.sleep(LEASE_POLL_MS);
+    await interval.waitFor(host.renewLeases(listReplicas(context)));
+    if (!hasLease(context)) await interval.sleep(LEASE_RETRY_MS);
   }
 }
 

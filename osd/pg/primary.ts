@@ -265,6 +265,7 @@ export class Primary {
       breaksTies: command === "repair",
       isReportOnly: command === "deep-scrub-no-repair",
     });
+    this.#waiting.wakeAll();
     return `PG ${name} will be scrubbed as soon as it is clean`;
   }
 

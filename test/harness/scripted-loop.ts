@@ -166,6 +166,7 @@ interface ScriptedLoopOptions {
   readonly tickEffects?: Script["effects"];
   readonly tickSlackMs?: number;
   readonly deadlineMs?: () => number;
+  readonly idleUntilMs?: () => number;
 }
 
 export type ScriptedLoop = ReturnType<typeof scriptedLoop>;

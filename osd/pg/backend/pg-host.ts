@@ -86,7 +86,8 @@ export interface PgHost {
   leaseUntilMs(members: readonly OsdId[], since: Epoch): number;
   /** Local time until which this OSD has granted `osd` a read lease. */
   grantedUntilMs(osd: OsdId): number;
-  renewLeases(members: readonly OsdId[]): void;
+  /** Resolves when every member has responded or timed out. Never rejects. */
+  renewLeases(members: readonly OsdId[]): Promise<void>;
   /** Waits for a turn of background work, or rejects with the signal's reason. See `runInTurn`. */
   admit(kind: BackgroundKind, signal?: AbortSignal): Promise<Turn>;
   /** Counts bytes against `scrub-bandwidth-max`. */

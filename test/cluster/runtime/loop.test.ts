@@ -359,6 +359,45 @@ describe("ticks", () => {
     expect(clock.latestMs).toBe(80 + 128);
   });
 
+  test("wait while the state is idle, but still precede an event", () => {
+    const { run, clock, takeTrace } = startedLoop({ idleUntilMs: () => 1_000 });
+    elapse(clock, 500);
+    expect(takeTrace()).toEqual([]);
+    expect(run(script("a"))).toEqual(["tick 0 @500", "a @500"]);
+    elapse(clock, 500);
+    expect(takeTrace()).toEqual(["tick 0 @1000"]);
+  });
+
+  test("resume when an event ends the idle period, and stop when one starts it", () => {
+    let idleUntilMs = Infinity;
+    const { run, clock, takeTrace } = startedLoop({
+      idleUntilMs: () => idleUntilMs,
+      onStep(name) {
+        if (name === "busy") idleUntilMs = -Infinity;
+        if (name === "idle") idleUntilMs = Infinity;
+      },
+    });
+    expect(clock.timerCount).toBe(0);
+    run(script("busy"));
+    elapse(clock, 50);
+    expect(takeTrace()).toEqual(["tick 0 @50"]);
+    clock.advance(50);
+    run(script("idle"));
+    expect(clock.timerCount).toBe(0);
+  });
+
+  test("fire at a deadline within an idle period", () => {
+    const { clock, takeTrace } = startedLoop({ idleUntilMs: () => 1_000, deadlineMs: () => 400 });
+    elapse(clock, 400);
+    expect(takeTrace()).toEqual(["tick 0 @400"]);
+  });
+
+  test("count a stall from the end of an idle period", () => {
+    const { clock, takeTrace } = startedLoop({ idleUntilMs: () => 1_000 });
+    elapse(clock, 4_000);
+    expect(takeTrace()).toEqual(["tick 3000 @4000"]);
+  });
+
   test("fire every 50 ms on an idle loop", () => {
     const { clock, takeTrace } = startedLoop();
     for (let ms = 0; ms < 200; ms++) elapse(clock, 1);

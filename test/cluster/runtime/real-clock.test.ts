@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { sleep } from "../../../cluster/base/clock.ts";
+import { BEAT_MS, nextBeatMs, sleep } from "../../../cluster/base/clock.ts";
 import { afterMicrotasks } from "../../../cluster/runtime/after-microtasks.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 
@@ -45,6 +45,16 @@ describe("timers", () => {
     expect(Math.max(...firedAtMs)).toBeLessThanOrEqual(156);
     // Two wakeups if the first timer's aligned time is before the last timer is due.
     expect(new Set(firedAtMs).size).toBeLessThanOrEqual(2);
+  });
+
+  test("a timer for a beat fires with the timers that have the most slack", () => {
+    vi.advanceTimersByTime(nextBeatMs(realClock.nowMs()) + 100 - realClock.nowMs());
+    const firedAtMs: number[] = [];
+    const record = () => firedAtMs.push(realClock.nowMs());
+    realClock.after(nextBeatMs(realClock.nowMs()) - realClock.nowMs(), record, 50);
+    realClock.after(1, record, BEAT_MS);
+    for (let ms = 0; ms < BEAT_MS; ms++) vi.advanceTimersByTime(1);
+    expect(firedAtMs).toEqual([firedAtMs[0], firedAtMs[0]]);
   });
 
   test("an infinite delay never fires", () => {

@@ -6,6 +6,7 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { QuorumWatch } from "../../../controller/daemon/watches.ts";
 import { FakeFourLetterServer } from "../../cli/commands/monitor/fake-four-letter-server.ts";
 
+const mayKeepOpen = () => true;
 const open: { stop(): unknown }[] = [];
 afterEach(async () => {
   for (const one of open.splice(0).toReversed()) await one.stop();
@@ -20,7 +21,13 @@ async function server(response: string): Promise<string> {
 function firstPoll(servers: readonly string[]): Promise<readonly MonitorStatus[]> {
   return new Promise((resolve) => {
     open.push(
-      new QuorumWatch({ servers, network: tcpNetwork, clock: realClock, onStatus: resolve }),
+      new QuorumWatch({
+        servers,
+        network: tcpNetwork,
+        clock: realClock,
+        mayKeepOpen,
+        onStatus: resolve,
+      }),
     );
   });
 }
@@ -66,7 +73,15 @@ test("discards the first poll after the process was paused, but not the next one
   };
   const servers = [await server("This ZooKeeper instance is not currently serving requests\n")];
   let reports = 0;
-  open.push(new QuorumWatch({ servers, network: tcpNetwork, clock, onStatus: () => reports++ }));
+  open.push(
+    new QuorumWatch({
+      servers,
+      network: tcpNetwork,
+      clock,
+      mayKeepOpen,
+      onStatus: () => reports++,
+    }),
+  );
   /** Waits until the query's timeout has been replaced by the timer for the next poll. */
   const finishPoll = async (): Promise<void> => {
     const [timeout] = timers;

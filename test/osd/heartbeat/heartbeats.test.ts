@@ -6,6 +6,7 @@ import {
   type HeartbeatEffect,
   type HeartbeatEvent,
   heartbeatPeers,
+  idleUntilMs,
   MAX_PG_PEERS,
   PING_MS,
   PINGING_HOSTS,
@@ -71,6 +72,38 @@ class Fixture {
 
 const silent = (osd: number) => ({ type: "reportFailure", osd, upFrom: 1, kind: "silent" });
 
+describe("idle periods", () => {
+  test("last until the next ping while all peers respond", () => {
+    const fixture = new Fixture();
+    fixture.run(3 * PING_MS + TICK_MS, [1, 2]);
+    expect(idleUntilMs(fixture.state)).toBe(4 * PING_MS);
+  });
+
+  test("end when a peer has been silent for half of the grace period", () => {
+    const fixture = new Fixture();
+    fixture.run(GRACE_MS / 2, [1]);
+    expect(idleUntilMs(fixture.state)).toBe(GRACE_MS / 2);
+  });
+
+  test.each<[string, number[], PongOverrides]>([
+    ["a silent peer", [1], {}],
+    ["a silent data port", [1, 2], { lastDataReceivedAtMs: 0 }],
+    ["a peer that cannot reach this OSD", [1, 2], { unreachableMs: GRACE_MS }],
+  ])("delay no report of %s", (_, responding, pong) => {
+    const fixture = new Fixture();
+    let reportCount = 0;
+    // A grace period that ends between two pings.
+    fixture.step({ type: "graceChanged", graceMs: GRACE_MS + PING_MS / 2 });
+    while (fixture.nowMs < 2 * GRACE_MS) {
+      const isIdle = fixture.nowMs < idleUntilMs(fixture.state);
+      const effects = fixture.run(TICK_MS, responding, pong);
+      if (isIdle) expect(effects).toEqual([]);
+      reportCount += effects.length;
+    }
+    expect(reportCount).toBeGreaterThan(0);
+  });
+});
+
 describe("heartbeats", () => {
   test("are sent to every peer once a second", () => {
     const fixture = new Fixture();
@@ -81,6 +114,14 @@ describe("heartbeats", () => {
     fixture.nowMs = PING_MS - 1;
     expect(fixture.step({ type: "tick", lateMs: 0 })).toEqual([]);
     fixture.nowMs = PING_MS;
+    expect(fixture.step({ type: "tick", lateMs: 0 })).toHaveLength(2);
+  });
+
+  test("return to the beat after a late tick", () => {
+    const fixture = new Fixture();
+    fixture.nowMs = PING_MS + 300;
+    fixture.step({ type: "tick", lateMs: 0 });
+    fixture.nowMs = 2 * PING_MS;
     expect(fixture.step({ type: "tick", lateMs: 0 })).toHaveLength(2);
   });
 
@@ -99,11 +140,7 @@ describe("heartbeats", () => {
   test("withdraw the report once when the peer responds again", () => {
     const fixture = new Fixture();
     fixture.run(GRACE_MS + PING_MS, [1]);
-    // The report is repeated in the tick that sends the first answered ping.
-    expect(fixture.run(3 * PING_MS, [1, 2])).toMatchObject([
-      silent(2),
-      { type: "reportAlive", osd: 2, upFrom: 1 },
-    ]);
+    expect(fixture.run(3 * PING_MS, [1, 2])).toEqual([{ type: "reportAlive", osd: 2, upFrom: 1 }]);
   });
 
   test("do not treat a late response to an old ping as recent liveness", () => {
@@ -185,8 +222,11 @@ describe("the data port", () => {
     expect(fixture.run(GRACE_MS, [1, 2], disconnected)).toEqual([]);
     const reports = fixture.run(3 * REPORT_REPEAT_MS, [1, 2], disconnected);
     expect(reports).toMatchObject([1, 2, 1, 2, 1, 2].map((osd) => ({ osd, kind: "data" })));
-    expect(unreachableDurationMs(fixture.state, osdId(1), fixture.nowMs)).toBe(7_000);
+    expect(unreachableDurationMs(fixture.state, osdId(1), fixture.nowMs)).toBe(7_200);
+    // The reports are repeated in the tick that sends the next ping.
     expect(fixture.run(PING_MS, [1, 2]).map(({ type }) => type)).toEqual([
+      "reportFailure",
+      "reportFailure",
       "reportAlive",
       "reportAlive",
     ]);

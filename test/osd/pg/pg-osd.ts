@@ -279,21 +279,20 @@ export class PgOsd {
     for (const pg of this.pgs) {
       pg.tick(clock.nowMs());
       if (pg.primary?.phase === "active")
-        this.#renewLeases(membersOf(pg.primary.interval.mapping.acting));
+        void this.#renewLeases(membersOf(pg.primary.interval.mapping.acting));
     }
     this.#verifier.tick();
     clock.after(TICK_MS, () => this.#tick());
   }
 
-  #renewLeases(members: readonly OsdId[]): void {
+  async #renewLeases(members: readonly OsdId[]): Promise<void> {
     const requestedAtMs = this.incarnation.nowMs();
     const request = { type: "lease", sender: this.peers.sender } as const;
-    for (const osd of members) {
-      if (osd === this.id) continue;
-      void this.peers.callOnce(osd, request, "leased", LEASE_MS / 2).then((response) => {
-        if (response !== undefined) this.leases.recordLease(osd, requestedAtMs, response);
-      });
-    }
+    const renew = async (osd: OsdId): Promise<void> => {
+      const response = await this.peers.callOnce(osd, request, "leased", LEASE_MS / 2);
+      if (response !== undefined) this.leases.recordLease(osd, requestedAtMs, response);
+    };
+    await Promise.all(members.filter((osd) => osd !== this.id).map(renew));
   }
 
   #transport(): Transport<OsdMessage> {

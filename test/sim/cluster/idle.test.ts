@@ -1,7 +1,8 @@
-/** Traffic and read leases (invariant O2) in an idle cluster. */
+/** Traffic, ticks and read leases (invariant O2) in an idle cluster. */
 import { expect, test, vi } from "vitest";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { FramedStream } from "../../../cluster/net/framed-stream.ts";
+import { DiskWatchdog } from "../../../osd/daemon/disk-watchdog.ts";
 import { MapTracker } from "../../../osd/daemon/peer-client.ts";
 import { poolCreateCommand } from "../controller/daemons.ts";
 import { type SimEnv, sleep } from "../engine/process.ts";
@@ -11,13 +12,15 @@ import { SINGLE_MONITOR, startSingleMonitorCluster } from "./daemons.ts";
 import { createPools } from "./operator.ts";
 
 const POOL = "data";
-/** Lease renewal stops after this long without reads. */
+/** Lease renewal stops within this time after the last map change. */
 const LEASE_IDLE_MS = 20_000;
 const OBSERVATION_MS = 20_000;
 /** Allows for one round trip to each replica. */
-const MAX_FIRST_READ_MS = 50;
+const MAX_FIRST_READ_MS = 10;
+const POLL_MS = 5_000;
+const REPLICA_COUNT = 2;
 
-test("idle OSDs stop renewing leases, and the next read reacquires them quickly", async () => {
+test("idle OSDs renew no leases and tick rarely, and the next request wakes them", async () => {
   const idle = new IdleWorkload();
   const { outcome, reason } = await runSimulation(1, {
     name: "idle",
@@ -30,6 +33,10 @@ test("idle OSDs stop renewing leases, and the next read reacquires them quickly"
   expect(idle.leasesDuringReads).toBeGreaterThan(0);
   expect(idle.leasesWhileIdle).toBe(0);
   expect(idle.firstReadMs).toBeLessThan(MAX_FIRST_READ_MS);
+  expect(idle.leasesPerPoll).toBe(REPLICA_COUNT);
+  expect(idle.idleTicksPerSecond / idle.osdCount).toBeCloseTo(1, 0);
+  // The write wakes the primary and its replicas, which then tick four times a second.
+  expect(idle.ticksInSecondAfterWrite).toBeGreaterThanOrEqual(3 * (1 + REPLICA_COUNT));
   expect(idle.pgWakeupsWhileIdle).toBe(0);
   expect(idle.framesPerSecond).toBeGreaterThan(0);
   // Each OSD exchanges a heartbeat and keepalives with each peer, and a report with the controller.
@@ -43,7 +50,11 @@ class IdleWorkload {
   framesPerSecond = 0;
   osdCount = 0;
   firstReadMs = Number.POSITIVE_INFINITY;
+  leasesPerPoll = 0;
+  idleTicksPerSecond = 0;
+  ticksInSecondAfterWrite = 0;
   #leaseRequestCount = 0;
+  #isDone = false;
 
   build(simulation: Simulation): Workload {
     const streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10 });
@@ -64,14 +75,15 @@ class IdleWorkload {
       createPools(env, SINGLE_MONITOR, [poolCreateCommand(POOL, 4)]),
     );
     start("client.reader", (env) => this.#read(env));
-    return { isConverged: () => Number.isFinite(this.firstReadMs) };
+    return { isConverged: () => this.#isDone };
   }
 
   async #read(env: SimEnv<never>): Promise<void> {
     const cluster = connect(env, SINGLE_MONITOR);
     const object = { pool: await waitForPool(env, cluster, POOL), object: "a" };
     const data = Buffer.from("x");
-    await cluster.operate(object, [{ type: "writeFull", length: 1 }], { data });
+    const write = () => cluster.operate(object, [{ type: "writeFull", length: 1 }], { data });
+    await write();
     const read = () => cluster.operate(object, [{ type: "read", offset: 0, length: 1 }]);
     await read();
     this.leasesDuringReads = this.#leaseRequestCount;
@@ -79,13 +91,22 @@ class IdleWorkload {
     const before = this.#leaseRequestCount;
     const frames = vi.spyOn(FramedStream.prototype, "write");
     const wakeups = vi.spyOn(MapTracker.prototype, "waitForNextMap");
+    const ticks = vi.spyOn(DiskWatchdog.prototype, "tick");
     await sleep(env, OBSERVATION_MS);
+    this.idleTicksPerSecond = (1_000 * ticks.mock.calls.length) / OBSERVATION_MS;
     this.framesPerSecond = (1_000 * frames.mock.calls.length) / OBSERVATION_MS;
     this.pgWakeupsWhileIdle = wakeups.mock.calls.length;
-    vi.restoreAllMocks();
     this.leasesWhileIdle = this.#leaseRequestCount - before;
     const startedAtMs = env.clock.nowMs();
     await read();
     this.firstReadMs = env.clock.nowMs() - startedAtMs;
+    await sleep(env, POLL_MS);
+    this.leasesPerPoll = this.#leaseRequestCount - before;
+    await write();
+    ticks.mockClear();
+    await sleep(env, 1_000);
+    this.ticksInSecondAfterWrite = ticks.mock.calls.length;
+    vi.restoreAllMocks();
+    this.#isDone = true;
   }
 }
