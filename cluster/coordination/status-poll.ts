@@ -78,6 +78,7 @@ export class StatusPoll {
         if (this.#stream === stream) this.close();
       },
     });
+    if (signal.aborted) this.close();
     return stream;
   }
 

@@ -158,7 +158,7 @@ export class ScheduledJob {
       this.#abort.abort(ABORT_REASON);
     } else if (this.#running === undefined && this.#dueAtMs < Infinity) {
       const delayMs = Math.max(0, this.#dueAtMs - clock.nowMs());
-      // With a third, a job that runs every two seconds or less often finds its way to a beat.
+      // A third is enough slack for a job that runs every two seconds to converge on a beat.
       const slackMs = this.#job.isPunctual ? 0 : delayMs / 3;
       this.#timer = clock.after(delayMs, () => this.#startRun(), slackMs);
     } else if (this.#running !== undefined && !this.#job.isLongRunning) {
