@@ -128,7 +128,6 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
     this.#isRoundScheduled = false;
     if (this.#status !== "running") return;
     const immediate: Effect[] = [];
-    const previousDueAtMs = this.#tickDueAtMs;
     for (let count = 0; count < MAX_EVENTS_PER_ROUND && !this.#isPendingFull; count++) {
       const nowMs = this.#options.clock.nowMs();
       if (nowMs >= this.#tickDueAtMs) this.#stepTick(nowMs, immediate);
@@ -137,7 +136,7 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
       this.#stepEvent(event, nowMs, immediate);
     }
     this.#submitBatch(immediate);
-    if (this.#isTimerOutdated(this.#tickDueAtMs !== previousDueAtMs)) this.#setTickTimer();
+    if (this.#isTimerOutdated()) this.#setTickTimer();
     for (const effect of immediate) this.#perform(effect);
     this.#wakeCapacityWaiters();
     if (this.#queue.size > 0) this.#scheduleRound();
@@ -226,13 +225,11 @@ export class Loop<State, Event, Effect extends { readonly type: string }> {
     this.#setTickTimer();
   }
 
-  /** The timer moves forward at once, but is postponed only once per tick, which is cheaper. */
-  #isTimerOutdated(hasTicked: boolean): boolean {
+  /** The timer is not postponed by less than a tick, so that a busy loop rarely has to set it. */
+  #isTimerOutdated(): boolean {
     if (this.#deadlineMs() < this.#tickLatestAtMs) return true;
     const idleUntilMs = this.#idleUntilMs();
-    return hasTicked
-      ? idleUntilMs !== this.#timerIdleUntilMs
-      : idleUntilMs < this.#timerIdleUntilMs;
+    return idleUntilMs < this.#timerIdleUntilMs || idleUntilMs > this.#timerIdleUntilMs + TICK_MS;
   }
 
   /** The timer only schedules a round. The round checks whether a tick is due. */

@@ -381,7 +381,6 @@ describe("ticks", () => {
     run(script("busy"));
     elapse(clock, 50);
     expect(takeTrace()).toEqual(["tick 0 @50"]);
-    clock.advance(50);
     run(script("idle"));
     expect(clock.timerCount).toBe(0);
   });
