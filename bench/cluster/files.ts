@@ -1,38 +1,30 @@
 /**
- * Measures file systems over NFS, with a client that caches nothing and keeps 16 calls in flight.
+ * Measures file systems over NFS, with a client that caches nothing.
  *
- * The parts `small` and `large` compare Kelp with its baseline and with CephFS behind NFS-Ganesha on
- * files of those sizes, in alternating rounds. `write` is the sequential write of `large` alone.
- * `directory` measures a very large directory over NFSv3, and `snapshots` the cost of snapshots.
+ * The cases of file-workloads.ts compare Kelp with its baseline and with CephFS behind NFS-Ganesha,
+ * in alternating rounds. The part `directory` measures a very large directory over NFSv3, and
+ * `snapshots` the cost of snapshots.
  */
 import { randomBytes, randomInt } from "node:crypto";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
-import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { type Handle, NfsClient } from "../../test/fs/nfs/nfs-client.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
   measureTurn,
-  SEQUENTIAL_WRITE_TARGETS,
-  selectTargets,
   startKelp,
   type Titled,
+  withBaselineTarget,
   withJoinedSides,
   withSides,
 } from "../load/ceph-comparison.ts";
+import { repeat } from "../load/closed-loop.ts";
 import { type JoinedKelp, waitUntilHealthy } from "../load/joined-kelp.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { type MountedDirectory, mountNfs3, mountNfs4, type NfsServer } from "../load/nfs-mounts.ts";
 import { peakResidentMiB, processesWith, waitUntilIdle } from "../load/processes.ts";
 import { isHostsProfile } from "../load/site.ts";
-import {
-  type Comparison,
-  compareSides,
-  orderTurns,
-  ratesOf,
-  ratioOf,
-  type Turn,
-} from "../load/turns.ts";
-import { SMALL } from "../s3/workloads.ts";
+import { compareSides, orderTurns, ratesOf, ratioOf, type Turn } from "../load/turns.ts";
 import {
   type Bench,
   elapsedMs,
@@ -41,10 +33,16 @@ import {
   selectCases,
 } from "../support/bench.ts";
 import { debianVersion } from "../support/debian.ts";
+import {
+  FILE_PARTS,
+  type FileWorkload,
+  LOOKUPS_PER_FILE,
+  nameOf,
+  SMALL_FILE_SIZE,
+  verifyFile,
+} from "./file-workloads.ts";
 
-const MIB = 1 << 20;
 const DEPTH = 16;
-const SMALL_FILE_SIZE = 4_096;
 const CEPH_PACKAGES = [
   "ceph-mon",
   "ceph-mgr",
@@ -57,14 +55,13 @@ const MAX_SERVER_MIB = 400;
 const MIN_LARGE_DIRECTORY_RATIO = 0.8;
 const MIN_SNAPSHOT_RATIO = 0.85;
 const MAX_SNAPSHOT_PAUSE_MS = 1_000;
-/** Lookups are so fast that each file needs several for a stable measurement. */
-const LOOKUPS_PER_FILE = 10;
 
-const { BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
+const { BENCH_FILES = 4_000, BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
 const SIZES = {
   full: {
-    files: 4_000,
-    warmUpCount: SMALL.warmUpCount,
+    files: Number(BENCH_FILES),
+    writeFraction: 1,
+    warmUpCount: 4_000,
     mib: Number(BENCH_MIB),
     entries: 200_000,
     snapshots: 100,
@@ -74,6 +71,7 @@ const SIZES = {
   },
   tiny: {
     files: 20,
+    writeFraction: 1 / 32,
     warmUpCount: 16,
     mib: 2,
     entries: 100,
@@ -89,90 +87,7 @@ interface Server extends NfsServer {
   readonly pids: readonly number[];
 }
 
-interface Workload extends Comparison {
-  /** Also runs on Kelp over NFSv3, which must not be faster than NFSv4.1. */
-  readonly comparesVersions?: boolean;
-  /** Returns the number of operations. The workloads of a round share the directory. */
-  run(directory: MountedDirectory, sizes: Sizes): Promise<number>;
-}
-
-const SMALL_FILE_TARGETS = { Ceph: 1.5 };
-const SMALL_FILE_WORKLOADS: readonly Workload[] = [
-  {
-    title: "create 4 KiB file",
-    targets: SMALL_FILE_TARGETS,
-    run: (directory, { files }) =>
-      repeat(files, async (index) => {
-        const file = await directory.open(nameOf(index), "create");
-        await file.write(0, randomBytes(SMALL_FILE_SIZE), "FILE_SYNC");
-        await file.close();
-      }),
-  },
-  {
-    title: "stat",
-    targets: SMALL_FILE_TARGETS,
-    run: (directory, { files }) =>
-      repeat(files * LOOKUPS_PER_FILE, (index) => directory.stat(nameOf(index % files))),
-  },
-  {
-    title: "delete",
-    targets: SMALL_FILE_TARGETS,
-    run: (directory, { files }) => repeat(files, (index) => directory.remove(nameOf(index))),
-  },
-];
-
-const PATTERN = randomBytes(2 * MIB);
-
-/** Each MiB of the large file is another slice of the pattern. The range must lie within one. */
-function contentAt(offset: number, length: number): Buffer {
-  const start = Math.floor(offset / MIB) + (offset % MIB);
-  return PATTERN.subarray(start, start + length);
-}
-
-const SEQUENTIAL_WRITE: Workload = {
-  title: "1 MiB write",
-  targets: SEQUENTIAL_WRITE_TARGETS,
-  async run(directory, { mib }) {
-    const file = await directory.open("large", "create");
-    await repeat(mib, async (index) => {
-      const count = await file.write(index * MIB, contentAt(index * MIB, MIB), "UNSTABLE");
-      assert(count === MIB, `a write stored only ${count} bytes`);
-    });
-    await file.commit();
-    await file.close();
-    return mib;
-  },
-};
-
-const LARGE_FILE_WORKLOADS: readonly Workload[] = [
-  { ...SEQUENTIAL_WRITE, comparesVersions: true },
-  sequentialRead("1 MiB read", MIB, DEPTH),
-  sequentialRead("1 MiB read, 1 in flight", MIB, 1),
-  // Linux's default read-ahead for NFS mounts produces this pattern.
-  sequentialRead("128 KiB read, 2 in flight", 128 << 10, 2),
-];
-
-function sequentialRead(title: string, size: number, depth: number): Workload {
-  const run: Workload["run"] = async (directory, { mib }) => {
-    const file = await directory.open("large", "read");
-    const read = async (index: number) => {
-      let count = 0;
-      for (const part of await file.read(index * size, size)) {
-        const offset = index * size + count;
-        assert(contentAt(offset, part.length).equals(part), `wrong data at offset ${offset}`);
-        count += part.length;
-      }
-      assert(count === size, `a read returned only ${count} bytes`);
-    };
-    const readCount = await repeat((mib * MIB) / size, read, depth);
-    await file.close();
-    return readCount;
-  };
-  return { title, targets: { Ceph: 1 }, run };
-}
-
 const hasCeph = () => process.getuid?.() === 0 && CEPH_PACKAGES.every(debianVersion);
-const nameOf = (index: number) => `file-${index}.txt`;
 
 export const filesBench: Bench = {
   name: "files",
@@ -181,14 +96,10 @@ export const filesBench: Bench = {
     hasCeph() ? [] : [`CephFS: run as root, after apt-get install ${CEPH_PACKAGES.join(" ")}`],
   async run(scale, progress) {
     const localParts = isHostsProfile() ? {} : { directory: [], snapshots: [] };
-    const { BENCH_PARTS = ["small", "large", ...Object.keys(localParts)].join() } = process.env;
-    const parts = {
-      small: SMALL_FILE_WORKLOADS,
-      large: LARGE_FILE_WORKLOADS,
-      write: [SEQUENTIAL_WRITE],
-      ...localParts,
-    };
-    const workloads = selectCases(parts, BENCH_PARTS).flat();
+    const groups = ["small", "large", "unstable", "sync", "linux", ...Object.keys(localParts)];
+    const { BENCH_PARTS = groups.join() } = process.env;
+    const parts = { ...FILE_PARTS, ...localParts };
+    const workloads = [...new Set(selectCases<readonly FileWorkload[]>(parts, BENCH_PARTS).flat())];
     const measurements: Measurement[] = [];
     if (workloads.length > 0)
       measurements.push(...(await compareWithCephFs(workloads, SIZES[scale], progress)));
@@ -201,7 +112,7 @@ export const filesBench: Bench = {
 };
 
 async function compareWithCephFs(
-  workloads: readonly Workload[],
+  workloads: readonly FileWorkload[],
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
@@ -217,29 +128,33 @@ async function compareWithCephFs(
       nfs3Turns: [] as Turn[],
     }));
     for (let round = 0; round <= sizes.rounds; round++) {
-      for (const server of orderTurns(servers, round)) {
-        const directory = await mount(server, `round-${round}`);
-        const usesNfs3 = server === kelp && mount !== mountNfs3;
-        const nfs3 = usesNfs3 ? await mountNfs3(server, `nfs3-${round}`) : undefined;
-        if (round === 0) await warmUp(directory, sizes);
-        for (const { workload, rounds, nfs3Turns } of results) {
-          progress(
-            `${round === 0 ? "warm-up" : `round ${round}`}, ${server.title}: ${workload.title}`,
-          );
-          const runs = [{ directory, turns: rounds.get(server) }];
-          if (nfs3 && workload.comparesVersions) runs.push({ directory: nfs3, turns: nfs3Turns });
-          for (const { directory, turns } of orderTurns(runs, round)) {
-            const run = () => measureRate(() => workload.run(directory, sizes));
-            const turn = await measureTurn(server.pids, sizes.maxWaitMs, run);
-            if (round > 0) turns?.push(turn);
-          }
+      const step = round === 0 ? "warm-up" : `round ${round}`;
+      progress(step);
+      const mounts = await Promise.all(
+        servers.map(async (server) => ({
+          server,
+          directory: await mount(server, `round-${round}`),
+        })),
+      );
+      const nfs3 =
+        kelp && mount !== mountNfs3
+          ? { server: kelp, directory: await mountNfs3(kelp, `nfs3-${round}`) }
+          : undefined;
+      if (round === 0) await Promise.all(mounts.map(({ directory }) => warmUp(directory, sizes)));
+      for (const { workload, rounds, nfs3Turns } of results) {
+        const runs = mounts.map((each) => ({ ...each, turns: rounds.get(each.server) }));
+        if (nfs3 && workload.comparesVersions) runs.push({ ...nfs3, turns: nfs3Turns });
+        for (const { server, directory, turns } of orderTurns(runs, round)) {
+          progress(`${step}, ${server.title}: ${workload.title}`);
+          const turn = await measureWorkload(server, directory, workload, sizes);
+          if (round > 0) turns?.push(turn);
         }
-        directory.unmount();
-        nfs3?.unmount();
       }
+      for (const { directory } of mounts) directory.unmount();
+      nfs3?.directory.unmount();
     }
     const measurements = results.flatMap(({ workload, rounds, nfs3Turns }) => {
-      const compared = compareSides(selectTargets(workload), rounds);
+      const compared = compareSides(withBaselineTarget(workload), rounds);
       if (kelp === undefined || nfs3Turns.length === 0) return compared;
       const what = `${workload.title}, Kelp, NFSv4.1 vs NFSv3`;
       const ratio = ratioOf(what, ratesOf(rounds.get(kelp)), ratesOf(nfs3Turns));
@@ -249,6 +164,22 @@ async function compareWithCephFs(
   };
   if (isHostsProfile()) return await withJoinedSides(createJoinedFileSystem, compare);
   return await withSides(createFileSystem, usesCeph ? startCeph : undefined, compare);
+}
+
+/** The verification counts towards neither the rate nor the CPU time. */
+async function measureWorkload(
+  { pids }: Server,
+  directory: MountedDirectory,
+  { run, freesData = false }: FileWorkload,
+  sizes: Sizes,
+): Promise<Turn> {
+  const { written = [], ...turn } = await measureTurn(pids, { ...sizes, freesData }, async () => {
+    const startMs = performance.now();
+    const result = await run(directory, sizes);
+    return { ...result, perSecond: (1_000 * result.count) / (performance.now() - startMs) };
+  });
+  for (const file of written) await verifyFile(directory, file);
+  return turn;
 }
 
 /** Uses small writes, because enough large ones for V8 to optimize would fill the disk. */
@@ -412,17 +343,4 @@ async function measureRate(run: () => Promise<number>) {
     count = await run();
   });
   return { count, perSecond: (count * 1_000) / durationMs };
-}
-
-async function repeat(
-  count: number,
-  task: (index: number) => Promise<unknown>,
-  depth = DEPTH,
-): Promise<number> {
-  let next = 0;
-  const work = async (): Promise<void> => {
-    while (next < count) await task(next++);
-  };
-  await Promise.all(Array.from({ length: depth }, work));
-  return count;
 }

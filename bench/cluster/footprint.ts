@@ -7,13 +7,13 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { freePorts } from "../../test/harness/free-ports.ts";
 import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
-import { LocalKelp } from "../load/local-kelp.ts";
+import { findNode, LocalKelp } from "../load/local-kelp.ts";
 import {
   childCpuSeconds,
   processesWith,
@@ -149,10 +149,17 @@ class Checkout {
   /** Resolves when a new cluster is ready, with the seconds that passed until it stored an object. */
   async start(): Promise<number> {
     const directory = await mkdtemp(join(tmpdir(), "kelp-bench-"));
-    this.#kelp = new LocalKelp(directory, join(this.#root, SCRIPT));
+    const script = join(this.#root, SCRIPT);
+    this.#kelp = new LocalKelp(directory, script);
     const [port = 0] = await freePorts(1);
     const args = ["start", "--silent", "--", "--json", "--dir", directory, "--port", `${port}`];
-    const env = { ...process.env, KELP_ACCESS_KEY: KEY.accessKey, KELP_SECRET_KEY: KEY.secretKey };
+    const { PATH } = process.env;
+    const env = {
+      ...process.env,
+      PATH: `${dirname(findNode(script))}:${PATH}`,
+      KELP_ACCESS_KEY: KEY.accessKey,
+      KELP_SECRET_KEY: KEY.secretKey,
+    };
     const exit = new AbortController();
     const { signal } = exit;
     const startMs = performance.now();

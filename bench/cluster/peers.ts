@@ -6,7 +6,9 @@
 import { execFileSync } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { selectCluster } from "../load/cluster-kinds.ts";
+import { findNode } from "../load/local-kelp.ts";
 import { isHostsProfile } from "../load/site.ts";
 import { createCluster } from "../placement/cluster.ts";
 import { compareWithCrushtool } from "../placement/crushtool.ts";
@@ -54,9 +56,10 @@ const PARTS: Readonly<Record<string, Part>> = {
       const results = await measureS3(scale, progress);
       const published = selectPublished(results);
       const isComplete = published.workloads.length === Object.keys(WORKLOADS).length;
-      const { name, node } = selectCluster();
+      const { name } = selectCluster();
       if (scale === "full" && isComplete && isHostsProfile() && name === "replicated") {
         await writeFile(join(dirname(DOCUMENT), CHART_FILE), drawS3Chart(published));
+        const node = findNode(KELP_SCRIPT);
         const version = execFileSync(node, ["-p", "process.versions.node"], { encoding: "utf8" });
         const note = `Kelp's daemons ran on Node ${version.trim()}.`;
         await writeSection("S3", `${note}\n\n${formatS3Section(published)}`);

@@ -1,18 +1,16 @@
 /**
- * Measures volumes through NBD with fio at queue depth 16.
+ * Measures volumes through NBD with fio.
  *
- * The parts `write`, `read` and `random` compare Kelp with its baseline and with Ceph RBD behind
- * qemu-nbd, in alternating rounds. `snapshots` measures snapshots, clones and trim.
+ * The cases of volume-workloads.ts compare Kelp with its baseline and with Ceph RBD behind qemu-nbd,
+ * in alternating rounds. The part `snapshots` measures snapshots, clones and trim.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
   measureTurn,
-  type ProfileComparison,
-  SEQUENTIAL_WRITE_TARGETS,
-  selectTargets,
   startKelp,
   type Titled,
+  withBaselineTarget,
   withJoinedSides,
   withSides,
 } from "../load/ceph-comparison.ts";
@@ -22,7 +20,7 @@ import { withLocalKelp } from "../load/local-kelp.ts";
 import { processesWith, residentMiB, sampleDuring } from "../load/processes.ts";
 import { isHostsProfile } from "../load/site.ts";
 import { compareSides, orderTurns, ratesOf, ratioOf, settle, type Turn } from "../load/turns.ts";
-import { LARGE, SMALL } from "../s3/workloads.ts";
+import { SMALL } from "../s3/workloads.ts";
 import {
   type Bench,
   elapsedMs,
@@ -32,6 +30,7 @@ import {
   summarize,
 } from "../support/bench.ts";
 import { debianVersion } from "../support/debian.ts";
+import { VOLUME_PARTS, type VolumeWorkload } from "./volume-workloads.ts";
 
 const MIB = 1 << 20;
 const CEPH_PACKAGES = ["ceph-mon", "ceph-mgr", "ceph-osd", "qemu-utils", "qemu-block-extra"];
@@ -40,6 +39,8 @@ const MIN_SNAPSHOT_READ_RATIO = 0.8;
 const MAX_SNAPSHOT_MS = 1_000;
 const MAX_PERCENT_OF_PEAK = 10;
 const POLL_MS = 500;
+/** Ranges start at multiples of this, so that no turn finds metadata that another one created. */
+const RANGE_ALIGNMENT = 2 ** 30;
 
 const { BENCH_MIB = 1_000, BENCH_SECONDS = 3 } = process.env;
 const SIZES = {
@@ -47,7 +48,8 @@ const SIZES = {
     mib: Number(BENCH_MIB),
     rounds: 5,
     seconds: Number(BENCH_SECONDS),
-    warmUpCounts: { small: SMALL.warmUpCount, large: LARGE.warmUpCount },
+    writeFraction: 1,
+    warmUpCount: SMALL.warmUpCount,
     snapshots: 20,
     maxWaitMs: 120_000,
     usesCeph: true,
@@ -56,7 +58,8 @@ const SIZES = {
     mib: 8,
     rounds: 1,
     seconds: 0.2,
-    warmUpCounts: { small: 16, large: 1 },
+    writeFraction: 1 / 64,
+    warmUpCount: 16,
     snapshots: 1,
     maxWaitMs: 0,
     usesCeph: false,
@@ -64,27 +67,10 @@ const SIZES = {
 };
 type Sizes = typeof SIZES.full;
 
-type Workload = ProfileComparison & Pick<FioJob, "mode" | "blockSize">;
-
-const RANDOM_READ: Workload = {
-  title: "4 KiB random read",
-  mode: "randread",
-  blockSize: 4_096,
-  targets: { Ceph: 1.2 },
-  hostsTarget: 1.3,
-};
-
-const PARTS: Record<string, readonly Workload[]> = {
-  read: [{ title: "1 MiB read", mode: "read", blockSize: MIB, targets: { Ceph: 1 } }],
-  write: [
-    { title: "1 MiB overwrite", mode: "write", blockSize: MIB, targets: SEQUENTIAL_WRITE_TARGETS },
-  ],
-  random: [
-    RANDOM_READ,
-    { title: "4 KiB random write", mode: "randwrite", blockSize: 4_096, targets: { Ceph: 1.2 } },
-  ],
-  "random-read": [RANDOM_READ],
-};
+/** `jobs` has the warm-up and then one job for each round. */
+interface PlannedWorkload extends VolumeWorkload {
+  readonly jobs: readonly FioJob[];
+}
 
 interface Server extends FioExport {
   readonly pids: readonly number[];
@@ -100,12 +86,13 @@ export const volumesBench: Bench = {
   async run(scale, progress) {
     const measurements: Measurement[] = [];
     const localParts = isHostsProfile() ? {} : { snapshots: [] };
-    const { BENCH_PARTS = ["read", "write", "random", ...Object.keys(localParts)].join() } =
-      process.env;
-    const workloads = selectCases<readonly Workload[]>(
-      { ...PARTS, ...localParts },
-      BENCH_PARTS,
-    ).flat();
+    const {
+      BENCH_PARTS = ["read", "random", "first", "overwrite", ...Object.keys(localParts)].join(),
+    } = process.env;
+    const parts = { ...VOLUME_PARTS, ...localParts };
+    const workloads = [
+      ...new Set(selectCases<readonly VolumeWorkload[]>(parts, BENCH_PARTS).flat()),
+    ];
     if (workloads.length > 0)
       measurements.push(...(await compareWithRbd(workloads, SIZES[scale], progress)));
     if (BENCH_PARTS.includes("snapshots"))
@@ -114,12 +101,33 @@ export const volumesBench: Bench = {
   },
 };
 
-function compareWithRbd(workloads: readonly Workload[], sizes: Sizes, progress: Progress) {
+/** Timed workloads share the start of the volume. The others get ranges of their own behind it. */
+function planWorkloads(workloads: readonly VolumeWorkload[], sizes: Sizes) {
+  let end = 0;
+  const allocate = (size: number) => {
+    const offset = end;
+    end += Math.ceil(size / RANGE_ALIGNMENT) * RANGE_ALIGNMENT;
+    return { offset, size };
+  };
+  const shared = { ...allocate(sizes.mib * MIB), seconds: sizes.seconds };
+  const planned = workloads.map((workload): PlannedWorkload => {
+    const { job, count, isFirstWrite } = workload;
+    const listJobs = (rangeOf: () => Pick<FioJob, "offset" | "size" | "seconds">) =>
+      Array.from({ length: 1 + sizes.rounds }, () => ({ ...job, ...rangeOf() }));
+    if (count === undefined) return { ...workload, jobs: listJobs(() => shared) };
+    const size = Math.ceil(count * sizes.writeFraction) * (job.stride ?? job.blockSize);
+    if (isFirstWrite) return { ...workload, jobs: listJobs(() => allocate(size)) };
+    const range = allocate(size);
+    return { ...workload, jobs: listJobs(() => range) };
+  });
+  return { planned, mib: end / MIB };
+}
+
+function compareWithRbd(workloads: readonly VolumeWorkload[], sizes: Sizes, progress: Progress) {
   progress("starting the clusters");
-  // The warm-up has its own range at the end, so that the rest is still unwritten afterwards.
-  const mib = sizes.mib + sizes.warmUpCounts.large;
+  const { planned, mib } = planWorkloads(workloads, sizes);
   const run = (servers: readonly Titled<Server>[]) =>
-    runWorkloads(servers, workloads, sizes, progress);
+    runWorkloads(servers, planned, sizes, progress);
   if (isHostsProfile()) return withJoinedSides((kelp) => createJoinedVolume(kelp, mib), run);
   const startCeph = () => CephCluster.start((cluster) => cluster.addImage(mib));
   return withSides(
@@ -143,18 +151,11 @@ async function createJoinedVolume({ site, first, info }: JoinedKelp, mib: number
 
 async function runWorkloads(
   servers: readonly Titled<Server>[],
-  workloads: readonly Workload[],
+  workloads: readonly PlannedWorkload[],
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  const slice = Math.floor(sizes.mib / sizes.rounds) * MIB;
-  const size = slice * sizes.rounds;
   const measurements: Measurement[] = [];
-  const measure = async (comparison: ProfileComparison, jobOf: (round: number) => FioJob) => {
-    const report: Progress = (step) => progress(`${comparison.title}, ${step}`);
-    const rounds = await alternate(servers, jobOf, sizes, report);
-    measurements.push(...compareSides(selectTargets(comparison), rounds));
-  };
   const nbdPids = processesWith("nbd\0run").filter((pid) =>
     servers.some(({ title, pids }) => title === "Kelp" && pids.includes(pid)),
   );
@@ -162,16 +163,18 @@ async function runWorkloads(
     () => Math.max(...nbdPids.map(residentMiB)),
     async () => {
       progress("warming up");
-      const hasReads = workloads.some(({ mode }) => mode !== "write");
+      const usesSharedRange = workloads.some(({ count }) => count === undefined);
       for (const server of servers) {
-        await warmUp(server, "write", size, sizes);
-        if (hasReads) await warmUp(server, "read", size, sizes);
+        await warmUp(server, "write", sizes);
+        if (!usesSharedRange) continue;
+        await runFio(server, { mode: "write", blockSize: MIB, size: sizes.mib * MIB });
+        await warmUp(server, "read", sizes);
       }
-      const fill = { mode: "write", blockSize: MIB, size: slice } as const;
-      const firstWrite = { title: "1 MiB first write", targets: SEQUENTIAL_WRITE_TARGETS };
-      await measure(firstWrite, (round) => ({ ...fill, offset: round * slice }));
-      for (const workload of workloads)
-        await measure(workload, () => ({ ...workload, size, seconds: sizes.seconds }));
+      for (const workload of workloads) {
+        const report: Progress = (step) => progress(`${workload.title}, ${step}`);
+        const rounds = await alternate(servers, workload, sizes, report);
+        measurements.push(...compareSides(withBaselineTarget(workload), rounds));
+      }
     },
   );
   return [
@@ -185,24 +188,30 @@ async function runWorkloads(
   ];
 }
 
-async function warmUp(server: Server, mode: "read" | "write", offset: number, sizes: Sizes) {
-  const { small, large } = sizes.warmUpCounts;
-  await runFio(server, { mode: `rand${mode}`, blockSize: 4_096, offset, size: small * 4_096 });
-  await runFio(server, { mode, blockSize: MIB, offset, size: large * MIB });
-  await settle(server.pids, sizes.maxWaitMs);
+async function warmUp(server: Server, mode: "read" | "write", { warmUpCount, maxWaitMs }: Sizes) {
+  await runFio(server, { mode: `rand${mode}`, blockSize: 4_096, size: warmUpCount * 4_096 });
+  await settle(server.pids, maxWaitMs);
 }
 
+/** The first job is not measured. It warms up the servers, and fills the range of an overwrite. */
 async function alternate<Side extends Server>(
   servers: readonly Side[],
-  jobOf: (round: number) => FioJob,
-  { rounds, maxWaitMs }: Sizes,
+  { jobs, isFirstWrite }: Pick<PlannedWorkload, "jobs" | "isFirstWrite">,
+  { maxWaitMs }: Sizes,
   progress: Progress,
 ): Promise<Map<Side, Turn[]>> {
   const results = new Map(servers.map((server): [Side, Turn[]] => [server, []]));
-  for (let round = 0; round < rounds; round++) {
-    progress(`round ${round + 1} of ${rounds}`);
-    for (const [server, turns] of orderTurns([...results], round))
-      turns.push(await measureTurn(server.pids, maxWaitMs, () => runFio(server, jobOf(round))));
+  for (const [round, job] of jobs.entries()) {
+    progress(round === 0 ? "warm-up" : `round ${round}`);
+    const freesData = job.mode.endsWith("write") && !isFirstWrite;
+    for (const [server, turns] of orderTurns([...results], round)) {
+      const turn = await measureTurn(server.pids, { maxWaitMs, freesData }, () =>
+        runFio(server, job),
+      );
+      if (round > 0) turns.push(turn);
+      if (server.verifiesData && job.mode === "write")
+        await runFio(server, { ...job, mode: "read" });
+    }
   }
   return results;
 }
@@ -236,8 +245,8 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
     const pids = processesWith(kelp.directory);
     const servers = ["layered", "plain"].map((name) => ({ ...exportOf(name), pids }));
     const job = { mode: "randread", blockSize: 4_096, size, seconds: sizes.seconds } as const;
-    for (const server of servers) await warmUp(server, "read", 0, sizes);
-    const results = await alternate(servers, () => job, sizes, progress);
+    const jobs = Array.from({ length: 1 + sizes.rounds }, () => job);
+    const results = await alternate(servers, { jobs }, sizes, progress);
     const [layered = [], plain = []] = [...results.values()].map(ratesOf);
 
     progress("trimming and removing");

@@ -5,13 +5,10 @@ import { selectCases } from "../support/bench.ts";
 import { type JoinedKelp, startJoinedKelp } from "./joined-kelp.ts";
 import { findBaselineScript, type LocalKelp, withLocalKelp } from "./local-kelp.ts";
 import { totalCpuSeconds } from "./processes.ts";
-import { isHostsProfile } from "./site.ts";
 import { type Comparison, settle, type Turn } from "./turns.ts";
 
-/** The baseline is commit 7fd12bd4. */
-export const SEQUENTIAL_WRITE_TARGETS = { Ceph: 1, Baseline: 1.8 };
 /** An OSD starts to reclaim overwritten data up to a second later. */
-const QUIET_MS = 1_000;
+const RECLAIM_DELAY_MS = 1_000;
 
 export type Titled<Server> = Server & { readonly title: string };
 
@@ -71,22 +68,19 @@ export async function withJoinedSides<Server, T>(
   }
 }
 
-export interface ProfileComparison extends Comparison {
-  /** The minimum ratio to commit 3257727b for BENCH_PROFILE=hosts. The default is 1. */
-  readonly hostsTarget?: number;
+/** The targets assume release 0.3.0 as the baseline, and by default require no slowdown. */
+export function withBaselineTarget({ title, targets }: Comparison): Comparison {
+  return { title, targets: { Baseline: 1, ...targets } };
 }
 
-export function selectTargets({ title, targets, hostsTarget = 1 }: ProfileComparison): Comparison {
-  return { title, targets: isHostsProfile() ? { Baseline: hostsTarget } : targets };
-}
-
-export async function measureTurn(
+/** `freesData` says that the turn overwrites or deletes data, and so has late background work. */
+export async function measureTurn<Result extends { count: number; perSecond: number }>(
   pids: readonly number[],
-  maxWaitMs: number,
-  run: () => Promise<{ count: number; perSecond: number }>,
-): Promise<Turn> {
+  { maxWaitMs, freesData }: { readonly maxWaitMs: number; readonly freesData: boolean },
+  run: () => Promise<Result>,
+): Promise<Result & Turn> {
   const before = totalCpuSeconds(pids);
-  const { count, perSecond } = await run();
-  await settle(pids, maxWaitMs, QUIET_MS);
-  return { perSecond, cpuMs: (1_000 * (totalCpuSeconds(pids) - before)) / count };
+  const result = await run();
+  await settle(pids, maxWaitMs, freesData ? RECLAIM_DELAY_MS : undefined);
+  return { ...result, cpuMs: (1_000 * (totalCpuSeconds(pids) - before)) / result.count };
 }

@@ -1,4 +1,4 @@
-/** A closed-loop load that records latencies. */
+/** Closed-loop loads, which keep a fixed number of operations in flight. */
 import { Latencies, type LatencySummary } from "../s3-load/latencies.ts";
 
 export interface Rate extends LatencySummary {
@@ -24,4 +24,18 @@ export async function runLoad(
   await Promise.all(Array.from({ length: inFlight }, work));
   const seconds = (performance.now() - startMs) / 1_000;
   return { ...latencies.summary(), perSecond: latencies.count / seconds };
+}
+
+/** Runs `task` for the indexes below `count`, `depth` at a time, and returns `count`. */
+export async function repeat(
+  count: number,
+  task: (index: number) => Promise<unknown>,
+  depth = 16,
+): Promise<number> {
+  let next = 0;
+  const work = async (): Promise<void> => {
+    while (next < count) await task(next++);
+  };
+  await Promise.all(Array.from({ length: depth }, work));
+  return count;
 }

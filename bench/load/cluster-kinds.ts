@@ -1,6 +1,8 @@
 /** The kinds of cluster that Kelp and its baseline can run as. */
 
+import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { selectCases } from "../support/bench.ts";
+import { findNode } from "./local-kelp.ts";
 import { isHostsProfile } from "./site.ts";
 
 interface ClusterKind {
@@ -21,8 +23,9 @@ const CLUSTERS: Record<string, ClusterKind> = {
 };
 
 export function selectCluster() {
-  const { BENCH_CLUSTER = "replicated", BENCH_NODE: node = process.execPath } = process.env;
+  const { BENCH_CLUSTER = "replicated" } = process.env;
   const [kind = REPLICATED] = selectCases(CLUSTERS, BENCH_CLUSTER, "BENCH_CLUSTER");
-  const isDefault = kind === REPLICATED && node === process.execPath && !isHostsProfile();
-  return { ...kind, node, isDefault, name: BENCH_CLUSTER };
+  const hasOwnNode = findNode(KELP_SCRIPT) !== process.execPath;
+  const isDefault = kind === REPLICATED && !hasOwnNode && !isHostsProfile();
+  return { ...kind, isDefault, name: BENCH_CLUSTER };
 }

@@ -6,6 +6,7 @@ import type { Machine } from "../../test/agent/host/machine.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { DiskModel } from "../disk/disk-model.ts";
 import { selectCluster } from "./cluster-kinds.ts";
+import { findNode } from "./local-kelp.ts";
 import { Site } from "./site.ts";
 
 const REPLICAS = 3;
@@ -22,7 +23,8 @@ export interface JoinedKelp {
 
 /** Runs the build that `script` belongs to, as the kind of cluster in BENCH_CLUSTER. */
 export function startJoinedKelp(script: string): Promise<JoinedKelp> {
-  const { node, hostCount, options, hasSlowDisks } = selectCluster();
+  const node = findNode(script);
+  const { hostCount, options, hasSlowDisks } = selectCluster();
   if (hostCount === undefined) throw new Error("BENCH_CLUSTER=single needs BENCH_PROFILE=local");
   return Site.start(hostCount, async (site) => {
     const disks = site.machines.map((_, index) => `/mnt/disk${index + 1}`);

@@ -39,6 +39,12 @@ export function findBaselineScript(): string | undefined {
   return BENCH_BASELINE ? resolve(BENCH_BASELINE, "dist/cli/main.js") : undefined;
 }
 
+/** Returns the Node binary that runs the build of `script`. An old baseline may need its own. */
+export function findNode(script: string): string {
+  const { BENCH_NODE = process.execPath, BENCH_BASELINE_NODE = BENCH_NODE } = process.env;
+  return script === findBaselineScript() ? BENCH_BASELINE_NODE : BENCH_NODE;
+}
+
 /** The `kelp` CLI, bound to one cluster directory. */
 export class LocalKelp {
   readonly directory: string;
@@ -54,7 +60,7 @@ export class LocalKelp {
 
   async run(...args: string[]): Promise<string> {
     const all = [this.#script, ...args, "--dir", this.directory];
-    return (await execute(process.execPath, all, { env: this.env })).stdout;
+    return (await execute(findNode(this.#script), all, { env: this.env })).stdout;
   }
 
   /** Runs `kelp up` and returns the S3 endpoint. */

@@ -12,6 +12,7 @@ import { createThirdPartyCa } from "../../test/harness/third-party-ca.ts";
 import { DiskModel } from "../disk/disk-model.ts";
 import { selectCluster } from "../load/cluster-kinds.ts";
 import { startJoinedKelp } from "../load/joined-kelp.ts";
+import { findNode } from "../load/local-kelp.ts";
 import { processesWith } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import { isHostsProfile, Site } from "../load/site.ts";
@@ -109,7 +110,8 @@ export async function startKelpBuild(script: string): Promise<S3Server> {
 
 /** Runs `kelp up`. */
 export async function startLocalBuild(script: string): Promise<S3Server> {
-  const { node, hostCount = 0, options, hasSlowDisks } = selectCluster();
+  const node = findNode(script);
+  const { hostCount = 0, options, hasSlowDisks } = selectCluster();
   let pids: readonly number[] = [];
   const server = await deploy(async (deployment) => {
     // The supervisor must stop its daemons before their files are removed.
