@@ -59,6 +59,7 @@ const MAX_SNAPSHOT_PAUSE_MS = 1_000;
 const { BENCH_FILES = 4_000, BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
 const SIZES = {
   full: {
+    parts: ["small", "large", "unstable", "sync", "linux"],
     files: Number(BENCH_FILES),
     writeFraction: 1,
     warmUpCount: 4_000,
@@ -70,6 +71,7 @@ const SIZES = {
     usesCeph: true,
   },
   tiny: {
+    parts: ["small", "large", "unstable-64000-16", "sync-4k-1", "linux"],
     files: 20,
     writeFraction: 1 / 32,
     warmUpCount: 16,
@@ -96,8 +98,8 @@ export const filesBench: Bench = {
     hasCeph() ? [] : [`CephFS: run as root, after apt-get install ${CEPH_PACKAGES.join(" ")}`],
   async run(scale, progress) {
     const localParts = isHostsProfile() ? {} : { directory: [], snapshots: [] };
-    const groups = ["small", "large", "unstable", "sync", "linux", ...Object.keys(localParts)];
-    const { BENCH_PARTS = groups.join() } = process.env;
+    const { BENCH_PARTS = [...SIZES[scale].parts, ...Object.keys(localParts)].join() } =
+      process.env;
     const parts = { ...FILE_PARTS, ...localParts };
     const workloads = [...new Set(selectCases<readonly FileWorkload[]>(parts, BENCH_PARTS).flat())];
     const measurements: Measurement[] = [];
@@ -322,7 +324,8 @@ async function createFileSystem(kelp: LocalKelp, { nfs }: ConnectionInfo): Promi
 }
 
 async function createJoinedFileSystem({ site, first, info }: JoinedKelp): Promise<Server> {
-  await first.run(`kelp fs create bench --clients ${site.net.ipOf(0)}/24 --no-privileged-port`);
+  const access = `--clients ${site.net.ipOf(0)}/24 --no-privileged-port --no-root-squash`;
+  await first.run(`kelp fs create bench ${access}`);
   await waitUntilHealthy(first);
   return { address: assertDefined(info.nfs, "the NFS address"), pids: site.listPids() };
 }

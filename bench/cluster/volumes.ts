@@ -45,6 +45,7 @@ const RANGE_ALIGNMENT = 2 ** 30;
 const { BENCH_MIB = 1_000, BENCH_SECONDS = 3 } = process.env;
 const SIZES = {
   full: {
+    parts: ["read", "random", "first", "overwrite"],
     mib: Number(BENCH_MIB),
     rounds: 5,
     seconds: Number(BENCH_SECONDS),
@@ -55,6 +56,7 @@ const SIZES = {
     usesCeph: true,
   },
   tiny: {
+    parts: ["read", "random", "first-64000-16", "first-sparse", "overwrite-1m-1"],
     mib: 8,
     rounds: 1,
     seconds: 0.2,
@@ -86,9 +88,8 @@ export const volumesBench: Bench = {
   async run(scale, progress) {
     const measurements: Measurement[] = [];
     const localParts = isHostsProfile() ? {} : { snapshots: [] };
-    const {
-      BENCH_PARTS = ["read", "random", "first", "overwrite", ...Object.keys(localParts)].join(),
-    } = process.env;
+    const { BENCH_PARTS = [...SIZES[scale].parts, ...Object.keys(localParts)].join() } =
+      process.env;
     const parts = { ...VOLUME_PARTS, ...localParts };
     const workloads = [
       ...new Set(selectCases<readonly VolumeWorkload[]>(parts, BENCH_PARTS).flat()),

@@ -42,7 +42,6 @@ describe.skipIf(checkNamespaceSupport())("the hosts profile", { timeout: 300_000
 
   interopTool({ command: "fio", debianPackage: "fio" })("volumes", () => {
     test("verifies writes and reads over TLS", async () => {
-      vi.stubEnv("BENCH_PARTS", "random,first-64000-16,first-sparse,overwrite-1m-1");
       expect((await measure(volumesBench))["4 KiB random read, Kelp"]).toBeGreaterThan(0);
     });
   });
@@ -50,7 +49,6 @@ describe.skipIf(checkNamespaceSupport())("the hosts profile", { timeout: 300_000
   interopTool({ command: "cc", debianPackage: "gcc" })("files", () => {
     test("runs on modelled hard disks", async () => {
       vi.stubEnv("BENCH_CLUSTER", "hard-disk");
-      vi.stubEnv("BENCH_PARTS", "small,large,unstable-64k-16,linux-tar");
       expect((await measure(filesBench))["1 MiB read, Kelp"]).toBeGreaterThan(0);
     });
   });
