@@ -12,6 +12,7 @@ import { type Handle, NfsClient } from "../../test/fs/nfs/nfs-client.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
   measureTurn,
+  runsOnNode,
   startKelp,
   type Titled,
   withBaselineTarget,
@@ -142,7 +143,8 @@ async function compareWithCephFs(
         kelp && mount !== mountNfs3
           ? { server: kelp, directory: await mountNfs3(kelp, `nfs3-${round}`) }
           : undefined;
-      if (round === 0) await Promise.all(mounts.map(({ directory }) => warmUp(directory, sizes)));
+      for (const { server, directory } of mounts)
+        if (round === 0 && runsOnNode(server)) await warmUp(server, directory, sizes);
       for (const { workload, rounds, nfs3Turns } of results) {
         const runs = mounts.map((each) => ({ ...each, turns: rounds.get(each.server) }));
         if (nfs3 && workload.comparesVersions) runs.push({ ...nfs3, turns: nfs3Turns });
@@ -185,13 +187,14 @@ async function measureWorkload(
 }
 
 /** Uses small writes, because enough large ones for V8 to optimize would fill the disk. */
-async function warmUp(directory: MountedDirectory, { warmUpCount }: Sizes): Promise<void> {
+async function warmUp({ pids }: Server, directory: MountedDirectory, sizes: Sizes): Promise<void> {
   const data = randomBytes(SMALL_FILE_SIZE);
   await repeat(DEPTH, async (index) => {
     const file = await directory.open(`warm-up-${index}`, "create");
-    await repeat(warmUpCount / DEPTH, () => file.write(0, data, "FILE_SYNC"), 1);
+    await repeat(sizes.warmUpCount / DEPTH, () => file.write(0, data, "FILE_SYNC"), 1);
     await file.close();
   });
+  await waitUntilIdle(pids, sizes.maxWaitMs);
 }
 
 function measureLargeDirectory(sizes: Sizes, progress: Progress): Promise<Measurement[]> {

@@ -8,6 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
   measureTurn,
+  runsOnNode,
   startKelp,
   type Titled,
   withBaselineTarget,
@@ -20,7 +21,6 @@ import { withLocalKelp } from "../load/local-kelp.ts";
 import { processesWith, residentMiB, sampleDuring } from "../load/processes.ts";
 import { isHostsProfile } from "../load/site.ts";
 import { compareSides, orderTurns, ratesOf, ratioOf, settle, type Turn } from "../load/turns.ts";
-import { SMALL } from "../s3/workloads.ts";
 import {
   type Bench,
   elapsedMs,
@@ -50,7 +50,7 @@ const SIZES = {
     rounds: 5,
     seconds: Number(BENCH_SECONDS),
     writeFraction: 1,
-    warmUpCount: SMALL.warmUpCount,
+    warmUpCount: 5_000,
     snapshots: 20,
     maxWaitMs: 120_000,
     usesCeph: true,
@@ -166,7 +166,7 @@ async function runWorkloads(
       progress("warming up");
       const usesSharedRange = workloads.some(({ count }) => count === undefined);
       for (const server of servers) {
-        await warmUp(server, "write", sizes);
+        if (runsOnNode(server)) await warmUp(server, "write", sizes);
         if (!usesSharedRange) continue;
         await runFio(server, { mode: "write", blockSize: MIB, size: sizes.mib * MIB });
         await warmUp(server, "read", sizes);

@@ -12,6 +12,11 @@ const RECLAIM_DELAY_MS = 1_000;
 
 export type Titled<Server> = Server & { readonly title: string };
 
+/** Only these sides need thousands of requests to warm up, because Ceph has no JIT compiler. */
+export function runsOnNode({ title }: { readonly title: string }): boolean {
+  return title !== "Ceph";
+}
+
 /** Starts the same daemons as `CephCluster` does. */
 export async function startKelp(kelp: LocalKelp): Promise<ConnectionInfo> {
   const layout = ["--monitors=1", "--osds=3", "--hosts=3"];
