@@ -42,6 +42,8 @@ const GET_ATTRIBUTES = op.getattr({
 /** Read, modify, extend and execute. */
 const CHECK_ACCESS = op.access({ access: 0x2d });
 const CREATE = { type: "unchecked", attributes: encodeAttributes({ mode: 0o644 }) } as const;
+/** A mount is idle during the turns of other systems, which can outlast its lease. */
+const RENEW_INTERVAL_MS = 5_000;
 const MTIME_NS = 10n ** 18n;
 const CHANGES = {
   mtime: { nfs3: { mtimeNs: MTIME_NS }, nfs4: { newMtimeNs: MTIME_NS } },
@@ -103,6 +105,8 @@ export async function mountNfs4(server: NfsServer, name: string): Promise<Mounte
   const client = await Nfs4Client.mount(server.address, "/bench", { minorVersion: 1 });
   const directory = await client.mkdir(client.root, name);
   const putDirectory = op.putfh({ handle: directory });
+  // If a renewal fails, the next operation reports the problem.
+  const renewal = setInterval(() => client.call().catch(() => {}), RENEW_INTERVAL_MS).unref();
   return {
     open: (name, mode) => openNfs4(client, directory, name, mode === "create"),
     async stat(name) {
@@ -116,7 +120,10 @@ export async function mountNfs4(server: NfsServer, name: string): Promise<Mounte
     },
     remove: (name) => client.remove(directory, name),
     rename: (name, newName) => client.rename(directory, name, directory, newName),
-    unmount: () => client.close(),
+    unmount() {
+      clearInterval(renewal);
+      client.close();
+    },
   };
 }
 
