@@ -41,7 +41,7 @@ describe.skipIf(checkNamespaceSupport())("the hosts profile", { timeout: 300_000
   });
 
   interopTool({ command: "fio", debianPackage: "fio" })("volumes", () => {
-    test("reads over TLS", async () => {
+    test("verifies writes and reads over TLS", async () => {
       expect((await measure(volumesBench))["4 KiB random read, Kelp"]).toBeGreaterThan(0);
     });
   });
