@@ -13,6 +13,7 @@ import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { listChangedShards, measureReleased } from "../../fs/core/snapshot-changes.ts";
+import { FLUSH_DELAY_MS } from "../../fs/core/write-buffer.ts";
 import { type SnapshotRequest, sendSnapshotRequest } from "../../fs/daemon/admin-requests.ts";
 import { isBackupSnapshot, isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { IdleSpan } from "./idle-spans.ts";
@@ -174,7 +175,8 @@ async function maintainFileSystem(
   if (record.removedAtMs || !record.historyMs) return undefined;
 
   const isIdle = await isUnchangedSince(timeline, timeline.points.at(-1)?.snapshot);
-  if (isIdle) return { points: timeline.points, untilMs: time.wallMs };
+  // The OSDs do not have the writes that the server still buffers (invariant F26).
+  if (isIdle) return { points: timeline.points, untilMs: time.wallMs - 2 * FLUSH_DELAY_MS };
   if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
   return undefined;
 }

@@ -41,7 +41,7 @@ export async function listVersions(map: ObjectMap, objects: readonly ObjectId[])
 /**
  * Finds the data objects of missing pages, with one listing for all volumes of a pool. The listing
  * needs no lock and stays valid, because creating or deleting an object starts with a change to its page.
- * An advance intent precedes its object by only a few seconds (invariant B36).
+ * An object whose intent preceded the loss can be missed, but its write was never acknowledged.
  */
 export class SurvivorSearch {
   readonly #volumes = new Map<string, MissingPages>();

@@ -159,14 +159,6 @@ export class WriteBuffer {
     );
   }
 
-  /** Whether the quota has room for a write, whatever it and the buffered ones will add. */
-  fitsQuota({ offset, length }: ByteRange): boolean {
-    const { store, data, quota } = this.#options;
-    const { maxBytes } = quota();
-    const growth = (offset % OBJECT_SIZE) + length;
-    return maxBytes === 0 || store.counters.usedBytes + data.pendingBytes + growth <= maxBytes;
-  }
-
   /** Returns undefined if the caller has to store the write itself. */
   async add(caller: Caller, ino: number, { offset, data, onlyAppends }: WriteRequest) {
     const { writeBudget, modify } = this.#options;
@@ -175,7 +167,8 @@ export class WriteBuffer {
     const pieces = splitWrite(offset, data);
     const cost = pieces.reduce((sum, piece) => sum + costOf(piece), 0);
     const hasRoom = () => writeBudget.findShortage(host, cost) === undefined;
-    // A writer that outruns the OSDs keeps pace with its own flushes, and so stays gathered.
+    // A writer that outruns the OSDs waits until its own flushes free memory, at most once for each
+    // buffered object. Unbuffered writes would be slower.
     for (let turns = this.#files.get(ino)?.objects.size ?? 0; turns > 0 && !hasRoom(); turns--)
       await this.#waitForFlush(ino);
     return await modify(caller, (context) => {
@@ -235,7 +228,15 @@ export class WriteBuffer {
     if (this.#lastLoss && clock.nowMs() < this.#lastLoss.atMs + LOSS_PAUSE_MS) return false;
     if (this.#files.get(inode.ino)?.isStalled || inode.hasLostExtents) return false;
     if (modeAfterWrite(caller, inode) !== inode.mode) return false;
-    return !isDataPoolFull() && this.fitsQuota(range);
+    return !isDataPoolFull() && this.#fitsQuota(range);
+  }
+
+  /** Whether the quota has room for a write, whatever it and the buffered ones will add. */
+  #fitsQuota({ offset, length }: ByteRange): boolean {
+    const { store, data, quota } = this.#options;
+    const { maxBytes } = quota();
+    const growth = (offset % OBJECT_SIZE) + length;
+    return maxBytes === 0 || store.counters.usedBytes + data.pendingBytes + growth <= maxBytes;
   }
 
   #touchFile({ transaction, nowNs }: CallContext, inode: Inode, end: number): BufferedFile {
@@ -248,8 +249,10 @@ export class WriteBuffer {
       reservedBytes: 0,
       isStalled: false,
     };
-    // A flush reveals nothing new, so the reply waits only for other changes (invariant F1).
-    if (changeOf(inode) > changeOf(file.latest)) file.sequence = transaction.readSequence;
+    // The reply waits for the inode's last change (invariant F1), unless that was a flush. A flush
+    // stores only what earlier replies have already shown.
+    const hasOtherChange = changeOf(inode) > changeOf(file.latest);
+    if (hasOtherChange) file.sequence = transaction.readSequence;
     transaction.readSequence = file.sequence;
     const size = Math.max(file.latest.size, end);
     file.latest = touchInode(this.withTimes(inode), { size, mtimeNs: nowNs }, nowNs);

@@ -5,6 +5,7 @@ import { IdleSpans } from "../../../admin/history/idle-spans.ts";
 import { openVolumes } from "../../../admin/volumes/volumes.ts";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
+import { FLUSH_DELAY_MS } from "../../../fs/core/write-buffer.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
@@ -105,6 +106,8 @@ test("a newer backup wins, except over a snapshot of unchanged data", LONG, asyn
     const { id } = await (await openFileSystems(context)).fileSystems.require("idle");
     const spans = new IdleSpans(context.session.client, "fs");
     await expect.poll(() => spans.readEnd(id, idleMs), POLL).toBeGreaterThan(backedUpMs);
+    // The span ends before any write that the server may still have been buffering.
+    expect(await spans.readEnd(id, idleMs)).toBeLessThan(Date.now() - FLUSH_DELAY_MS);
   });
   const [share, idle] = [await mount("share"), await mount("idle")];
   for (const each of [share, idle]) await each.write("bad");

@@ -439,6 +439,16 @@ describe("limits", () => {
     expect(fs.usage.usedBytes).toBe(8);
   });
 
+  test("a write that fits is not refused because of reservations that were made meanwhile", async () => {
+    await crash({ quota: () => ({ maxBytes: 10, maxFiles: 0 }) });
+    const other = await create("other");
+    await fs.write(ROOT, ino, 0, Buffer.from("1234"));
+    const append = fs.write(ROOT, other, 0, Buffer.from("1234"));
+    expect((await buffer("abcd")).verifier).toBeDefined();
+    await append;
+    expect([await read(), await read(other)]).toEqual(["abcd", "1234"]);
+  });
+
   test("a lowered quota does not fail a buffered write", async () => {
     const quota = { maxBytes: 10, maxFiles: 0 };
     await crash({ quota: () => quota });

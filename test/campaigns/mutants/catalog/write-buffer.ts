@@ -23,8 +23,8 @@ export const WRITE_BUFFER_MUTANTS: readonly Mutant[] = [
     name: "write-buffer/commit-without-flush",
     invariant: "F26: COMMIT waits until the data is durable.",
     file: "fs/core/file-system.ts",
-    find: "    await this.flush(ino);\n",
-    replace: "",
+    find: "    await this.#buffer.flush(ino);\n    // Confirms",
+    replace: "    // Confirms",
     killedBy: { test: TEST, title: "a commit returns only when" },
   },
   {
@@ -55,8 +55,8 @@ export const WRITE_BUFFER_MUTANTS: readonly Mutant[] = [
     name: "write-buffer/stable-write-overtakes",
     invariant: "F26: an unbuffered write follows the buffered ones.",
     file: "fs/core/file-system.ts",
-    find: "await this.#buffer.flush(ino, range);\n    return await write();",
-    replace: "await this.#buffer.flush(ino, { offset: 0, length: 0 });\n    return await write();",
+    find: "{ offset, length: data.length });\n    return await this.#withExactQuota",
+    replace: "{ offset: 0, length: 0 });\n    return await this.#withExactQuota",
     killedBy: { test: TEST, title: "follows the buffered writes" },
   },
   {
