@@ -1,7 +1,7 @@
 /** The steps that precede every NFS procedure: find the export, authorize, and verify the handle. */
 import type { FileSystem } from "../core/file-system.ts";
 import type { Caller, InodeChange } from "../core/types.ts";
-import type { Call, Handler } from "../rpc/service.ts";
+import type { Call, Handler, Peer } from "../rpc/service.ts";
 import { FileError } from "../store/errors.ts";
 import type { Inode } from "../store/schema.ts";
 import { allowsPeer, callerOf, identifyCall } from "./access.ts";
@@ -21,6 +21,7 @@ export interface Context {
   readonly tree: FileTree;
   readonly signer: HandleSigner;
   readonly caller: Caller;
+  readonly peer: Peer;
   /** The inode that the call's first handle names. */
   readonly ino: number;
 }
@@ -62,7 +63,7 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       call.peer.signal.throwIfAborted();
       const callId = kind === "modify" ? identifyCall(call) : undefined;
       const caller = callerOf(call, exported.options, callId);
-      const context = { exported, files, tree, signer, caller, ino: file.ino };
+      const context = { exported, files, tree, signer, caller, peer: call.peer, ino: file.ino };
       return checkOptions(exported, call, kind) ?? (await operation(context, args));
     } catch (error) {
       return toFailure(error);

@@ -35,6 +35,8 @@ export interface Export {
   readonly secret: Uint8Array;
   /** Read for every call, so that changes apply to open connections (invariant F5). */
   readonly options: ExportOptions;
+  /** When the file system last opened after a failover or a failure, which can lose buffered writes. */
+  readonly recoveredAtMs: number;
   /** Waits while the file system is being taken over. Rejects with STALE if it is removed. */
   fileSystem(access?: "read" | "modify"): FileSystem | Promise<FileSystem>;
   capacity(): Capacity | Promise<Capacity>;

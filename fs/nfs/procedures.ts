@@ -1,5 +1,6 @@
 /** The NFSv3 procedures. The file system checks names and permissions. */
 import { concatBytes, sizeOf } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { FileSystem } from "../core/file-system.ts";
 import {
   type Caller,
@@ -139,8 +140,12 @@ const read: Implementation<"read"> = async (context, { offset, count }) => {
 };
 
 const write: Implementation<"write"> = async (context, args) => {
-  const { files, caller, ino } = context;
+  const { exported, files, caller, peer, ino } = context;
   if (sizeOf(args.data) !== args.count) return { status: "INVAL" };
+  // The client may have abandoned this connection, and got a reply that was lost with the buffer.
+  // Closing the connection discards the call, and a waiting client retransmits it (invariant F27).
+  if (args.stability === "UNSTABLE" && peer.connectedAtMs <= exported.recoveredAtMs)
+    throw new ClusterError("INTERRUPTED", "the connection is older than the last takeover");
   const { result, file } = await writeFile(files, caller, ino, args);
   return { status: "OK", wcc: wccOf(context, file), ...result };
 };

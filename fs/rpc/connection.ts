@@ -64,6 +64,7 @@ export class RpcConnection implements BudgetAccount, Peer {
   readonly host: string;
   readonly port: number;
   readonly isLoopback: boolean;
+  readonly connectedAtMs: number;
   readonly signal: AbortSignal;
   readonly principal: string;
   /** When the latest record began, or the connection was opened. */
@@ -94,7 +95,8 @@ export class RpcConnection implements BudgetAccount, Peer {
     this.isLoopback = isLoopbackHost(host) && isLoopbackHost(channel.localHost);
     this.signal = channel.signal;
     this.principal = principal;
-    this.activeAtMs = options.clock.nowMs();
+    this.connectedAtMs = options.clock.nowMs();
+    this.activeAtMs = this.connectedAtMs;
     this.#channel = channel;
     this.#options = options;
     this.#replies = new ReplyQueue(

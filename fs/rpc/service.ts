@@ -26,6 +26,8 @@ export interface Peer {
   readonly port: number;
   /** Whether both ends of the connection have loopback addresses. */
   readonly isLoopback: boolean;
+  /** When the server accepted the connection, by its monotonic clock. */
+  readonly connectedAtMs: number;
   /** Aborted when the connection closes. */
   readonly signal: AbortSignal;
   /** Sends a call to the client. Resolves with its reply, or undefined if the connection closes. */

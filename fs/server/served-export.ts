@@ -45,12 +45,15 @@ export class ServedExport implements Export {
   readonly name: string;
   readonly id: string;
   readonly secret: Uint8Array;
+  recoveredAtMs = Number.NEGATIVE_INFINITY;
   readonly #context: ExportContext;
   readonly #changed = new Waiters();
   readonly #backoff = new Backoff();
   #record: FileSystemRecord;
   #options: ExportOptions;
   #activation: Activation | undefined;
+  /** The tenure of the last activation, if that ended only because the file system was unused. */
+  #idleTenure: Tenure | undefined;
   #timer: Timer | undefined;
   #lastUsage: Counters | undefined;
   #usedAtMs = Number.NEGATIVE_INFINITY;
@@ -219,14 +222,19 @@ export class ServedExport implements Export {
     const { clock, log, reportDamage } = environment;
     const onDamage = (message: string) =>
       reportDamage?.({ kind: "file-system", name: this.name }, message);
+    const isInUse = () => clock.nowMs() - this.#usedAtMs < IDLE_MS;
+    const mayFollowLoss = this.#record.isInitialized && this.#idleTenure !== tenure;
+    let hasOpened = false;
     this.#backoff.onAttempt(clock.nowMs());
     return new Activation(this.#context, {
       tenure,
       record: () => this.#record,
-      isInUse: () => clock.nowMs() - this.#usedAtMs < IDLE_MS,
+      isInUse,
       onDamage,
       onOpen: () => {
         if (failures.delete(this.id)) log.info(`serving file system ${this.name} again`);
+        hasOpened = true;
+        if (mayFollowLoss) this.recoveredAtMs = clock.nowMs();
         this.#shouldOpen = false;
         // Collecting in all file systems at once would double the I/O of a takeover.
         if (!this.#context.awaitsVisit(this)) this.openFileSystem?.releaseOrphans();
@@ -236,6 +244,7 @@ export class ServedExport implements Export {
       onEnd: (error) => {
         this.#lastUsage = this.usage;
         this.#activation = undefined;
+        this.#idleTenure = hasOpened && error === undefined && !isInUse() ? tenure : undefined;
         this.#backoff.onEnd(clock.nowMs(), error);
         this.#changed.wakeAll();
         this.#reconcileAfter(0);

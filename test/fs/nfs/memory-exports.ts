@@ -18,6 +18,7 @@ export class MemoryExport implements Export {
   readonly storage = new MemoryStorage();
   readonly objects = new FakeClient(this.storage.cluster);
   options: ExportOptions = { clients: ["127.0.0.0/8"], isReadOnly: false, squashesRoot: false };
+  recoveredAtMs = Number.NEGATIVE_INFINITY;
   state: StateTable | undefined;
   opened: Promise<FileSystem>;
 

@@ -42,6 +42,15 @@ test.each([3, 4])("COMMIT reveals a lost write in version %i", async (version) =
   expect((await commit()).verifier).not.toBe(verifier);
 });
 
+test("F27: an UNSTABLE write on a connection from before a takeover does not execute", async () => {
+  const { home, write, readAfterCrash } = await start(3);
+  home.recoveredAtMs = Number.POSITIVE_INFINITY;
+  await write("data", "FILE_SYNC");
+  await expect(write("late", "UNSTABLE")).rejects.toThrow();
+  await (await home.opened).flush();
+  expect(await readAfterCrash()).toBe("data");
+});
+
 test.each([
   [3, "DATA_SYNC"],
   [3, "FILE_SYNC"],

@@ -226,7 +226,8 @@ test("limits the unanswered notifications of a host, until their sessions end", 
   const notify = (host: string, count: number) => {
     const client = { identity: { host }, ended: new AbortController().signal } as Client;
     const session = table.create(client, CHANNEL, 1);
-    session.backChannel.bind({ host, port: 1, isLoopback: true, signal: client.ended, callBack });
+    const peer = { host, port: 1, isLoopback: true, connectedAtMs: 0 };
+    session.backChannel.bind({ ...peer, signal: client.ended, callBack });
     const notice = { handle: utf8("handle"), clientId: 1n, owner: "owner" };
     callBack.mockClear();
     for (let index = 0; index < count; index++) table.notifyLock(client, notice);

@@ -73,6 +73,25 @@ describe("many file systems", () => {
     expect(state.counts.opens).toBe(1);
   });
 
+  test("F27: a takeover and a failure count as recoveries, but an idle close does not", async () => {
+    const { fixture, first } = await startServing();
+    expect((await fixture.find(first))?.recoveredAtMs).toBe(Number.NEGATIVE_INFINITY);
+    const second = await failOver(fixture, first);
+    await fixture.open(second);
+    const served = assertDefined(await fixture.find(second), "the export");
+    const takeoverMs = served.recoveredAtMs;
+    expect(takeoverMs).toBeGreaterThan(Number.NEGATIVE_INFINITY);
+
+    await fixture.untilTrue(() => !served.openFileSystem, 2 * IDLE_MS);
+    await fixture.open(second);
+    expect(served.recoveredAtMs).toBe(takeoverMs);
+
+    served.interrupt();
+    await fixture.untilTrue(() => !served.openFileSystem);
+    await fixture.open(second);
+    expect(served.recoveredAtMs).toBeGreaterThan(takeoverMs);
+  });
+
   test("a removed file is deleted with its last client, although no call arrives", async () => {
     const { fixture, cluster, first } = await startWithClient();
     await fixture.until(

@@ -2,7 +2,7 @@
  * Carries one host's encoded RPC calls to the NFS services of the simulated servers.
  *
  * A call goes to the server that answered last, even if that server has been replaced. Retransmissions
- * go to every server, and the first reply counts.
+ * go to every server, and the first reply counts. Each has its own connection, whose close the server never sees.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
@@ -35,7 +35,7 @@ export class RpcLink {
   /** After a reboot, calls are not retransmitted and never return. The servers do not notice. */
   isDead = false;
   readonly #world: World;
-  readonly #peer: Peer;
+  readonly #peer: Omit<Peer, "connectedAtMs">;
   #server: Server | undefined;
 
   constructor(world: World, host: string) {
@@ -80,10 +80,10 @@ export class RpcLink {
   }
 
   /** Returns undefined if the server does not listen, or would close the connection. */
-  async #serve({ services }: Server, record: Uint8Array): Promise<Reader | undefined> {
+  async #serve({ services, nowMs }: Server, record: Uint8Array): Promise<Reader | undefined> {
     if (services === undefined) return undefined;
     try {
-      return await serveCall(services, this.#peer, record);
+      return await serveCall(services, { ...this.#peer, connectedAtMs: nowMs }, record);
     } catch (error) {
       if (isExpected(error)) return undefined;
       throw error;

@@ -117,6 +117,11 @@ export class Server {
     return this.node.isRunning ? this.#running?.member.exports?.currentState : undefined;
   }
 
+  /** The time by this server's own clock. */
+  get nowMs(): number {
+    return this.#running?.env.clock.nowMs() ?? 0;
+  }
+
   /** The programs that an NfsServer would serve. Undefined unless the server listens. */
   get services(): Service[] | undefined {
     const exports = this.#running?.member.exports;

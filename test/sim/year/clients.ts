@@ -120,7 +120,8 @@ async function openShare(site: Site, name: string): Promise<Client> {
 /** Calls the NFS server as root on its own host. */
 function connectRpc({ nfsServer, machine }: Site): RpcCaller {
   const closed = new AbortController();
-  const peer = { host: "127.0.0.1", port: 700, isLoopback: true, signal: closed.signal };
+  const address = { host: "127.0.0.1", port: 700, isLoopback: true };
+  const peer = { ...address, connectedAtMs: Infinity, signal: closed.signal };
   let nextXid = machine.randomBytes(4).readUInt32BE();
   return {
     async call(program, name, args) {

@@ -25,4 +25,12 @@ export const NFS_WRITE_MUTANTS: readonly Mutant[] = [
     replace: "clock.after(100 * delayMs, start)",
     killedBy: { scenario: "fs-writes", seed: 1 },
   },
+  {
+    name: "nfs-writes/stale-copy-executes",
+    invariant: "F27: a stale copy of a buffered write never executes.",
+    file: "fs/nfs/procedures.ts",
+    find: "peer.connectedAtMs <= exported.recoveredAtMs",
+    replace: "peer.connectedAtMs > exported.recoveredAtMs + Infinity",
+    killedBy: { test: "test/fs/nfs4/commit.test.ts", title: "from before a takeover" },
+  },
 ];
