@@ -159,14 +159,6 @@ export class WriteBuffer {
     );
   }
 
-  /** Whether the quota has room for a write, whatever it and the buffered ones will add. */
-  fitsQuota({ offset, length }: ByteRange): boolean {
-    const { store, data, quota } = this.#options;
-    const { maxBytes } = quota();
-    const growth = (offset % OBJECT_SIZE) + length;
-    return maxBytes === 0 || store.counters.usedBytes + data.pendingBytes + growth <= maxBytes;
-  }
-
   /** Returns undefined if the caller has to store the write itself. */
   async add(caller: Caller, ino: number, { offset, data, onlyAppends }: WriteRequest) {
     const { writeBudget, modify } = this.#options;
@@ -235,7 +227,15 @@ export class WriteBuffer {
     if (this.#lastLoss && clock.nowMs() < this.#lastLoss.atMs + LOSS_PAUSE_MS) return false;
     if (this.#files.get(inode.ino)?.isStalled || inode.hasLostExtents) return false;
     if (modeAfterWrite(caller, inode) !== inode.mode) return false;
-    return !isDataPoolFull() && this.fitsQuota(range);
+    return !isDataPoolFull() && this.#fitsQuota(range);
+  }
+
+  /** Whether the quota has room for a write, whatever it and the buffered ones will add. */
+  #fitsQuota({ offset, length }: ByteRange): boolean {
+    const { store, data, quota } = this.#options;
+    const { maxBytes } = quota();
+    const growth = (offset % OBJECT_SIZE) + length;
+    return maxBytes === 0 || store.counters.usedBytes + data.pendingBytes + growth <= maxBytes;
   }
 
   #touchFile({ transaction, nowNs }: CallContext, inode: Inode, end: number): BufferedFile {

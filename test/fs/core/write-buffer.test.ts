@@ -1,6 +1,7 @@
 /** Buffered writes are visible, bounded, and never lost unnoticed (invariant F26). */
 import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { changeOf } from "../../../fs/core/inodes.ts";
@@ -437,6 +438,36 @@ describe("limits", () => {
     await Promise.allSettled(others.map((file) => fs.write(ROOT, file, 0, Buffer.from("1234"))));
     await fs.flush();
     expect(fs.usage.usedBytes).toBe(8);
+  });
+
+  test.each(["write", "restore"])("a buffered overwrite takes no quota from a %s", async (kind) => {
+    await crash({ quota: () => ({ maxBytes: 12, maxFiles: 0 }) });
+    const other = await create("other");
+    await fs.write(ROOT, ino, 0, Buffer.from("123456"));
+    await fs.write(ROOT, other, 0, Buffer.from("data"));
+    const extent = assertDefined(await fs.findExtent(other, 0), "the extent");
+    const { id } = await fs.snapshots.create("first");
+    await fs.setAttributes(ROOT, other, { size: 0 });
+    const adding =
+      kind === "write"
+        ? fs.write(ROOT, other, 0, Buffer.from("data"))
+        : fs.restoreExtent(other, { snapshotId: id, ino: other, index: 0, extent });
+    expect((await buffer("x", 5)).verifier).toBeDefined();
+    await adding;
+    expect([await read(), await read(other)]).toEqual(["12345x", "data"]);
+  });
+
+  test("an overwrite at the quota does not wait for another file's stalled writes", async () => {
+    await crash({ quota: () => ({ maxBytes: 10, maxFiles: 0 }) });
+    const other = await create("other");
+    await fs.write(ROOT, other, 0, Buffer.from("data"));
+    await buffer("123456");
+    const release = hold(LAYOUT.dataPool);
+    void fs.flush();
+    await settle();
+    gates.clear();
+    expect(await hasEnded(buffer("DATA", 0, call(), other))).toBe(true);
+    release();
   });
 
   test("a lowered quota does not fail a buffered write", async () => {

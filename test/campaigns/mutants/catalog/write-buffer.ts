@@ -55,9 +55,18 @@ export const WRITE_BUFFER_MUTANTS: readonly Mutant[] = [
     name: "write-buffer/stable-write-overtakes",
     invariant: "F26: an unbuffered write follows the buffered ones.",
     file: "fs/core/file-system.ts",
-    find: "await this.#buffer.flush(ino, range);\n    return await write();",
-    replace: "await this.#buffer.flush(ino, { offset: 0, length: 0 });\n    return await write();",
+    find: "await this.#buffer.flush(ino, range);\n    return await this.#withExactQuota(",
+    replace:
+      "await this.#buffer.flush(ino, { offset: 0, length: 0 });\n    return await this.#withExactQuota(",
     killedBy: { test: TEST, title: "follows the buffered writes" },
+  },
+  {
+    name: "write-buffer/reservation-fails-write",
+    invariant: "F26: a write exceeds the quota only if it does so with an empty buffer.",
+    file: "fs/core/file-system.ts",
+    find: "this.#buffer.suspend(ALL_FILES, write)",
+    replace: "write()",
+    killedBy: { test: TEST, title: "takes no quota" },
   },
   {
     name: "write-buffer/endless-resend",
