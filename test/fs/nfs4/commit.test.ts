@@ -43,12 +43,13 @@ test.each([3, 4])("COMMIT reveals a lost write in version %i", async (version) =
 });
 
 test("F27: an UNSTABLE write on a connection from before a takeover does not execute", async () => {
-  const { home, write, readAfterCrash } = await start(3);
+  const { home, write } = await start(3);
   home.recoveredAtMs = Number.POSITIVE_INFINITY;
   await write("data", "FILE_SYNC");
-  await expect(write("late", "UNSTABLE")).rejects.toThrow();
-  await (await home.opened).flush();
-  expect(await readAfterCrash()).toBe("data");
+  await expect(write("a longer text", "UNSTABLE")).rejects.toThrow();
+  const files = await home.opened;
+  await files.flush();
+  expect(files.usage.usedBytes).toBe(4);
 });
 
 test.each([
