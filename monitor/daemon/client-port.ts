@@ -62,10 +62,10 @@ export const PROVISIONAL_TIMEOUT_MS = 5_000;
 const MAX_PROVISIONAL = 256;
 
 /**
- * Bounds the output of a client without a session. It also makes the controller prove about once a
- * minute that the port still accepts connections.
+ * Bounds the time that a client without a session stays connected. It also makes the controller prove
+ * about every ten seconds that the port still accepts connections.
  */
-export const MAX_POLLS_PER_CONNECTION = 30;
+export const MAX_POLLS_PER_CONNECTION = 4;
 
 export interface ClientPortOptions {
   readonly network: StreamNetwork;
