@@ -1,5 +1,6 @@
 /** The cluster of `kelp/testing`: an in-process cluster on the real machine, with a gateway. */
 import { setTimeout as delay } from "node:timers/promises";
+import { yieldTurn } from "../../cluster/base/clock.ts";
 import { ClusterError, combineErrors, configError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
@@ -170,6 +171,9 @@ export class LocalDaemons {
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#cluster.stop();
+    // Node releases a closed port's handle at the end of an event loop turn, so let a whole turn pass.
+    await yieldTurn(this.#machine.clock);
+    await yieldTurn(this.#machine.clock);
     if (this.#failures.length > 0) throw combineErrors(this.#failures, "the cluster failed");
   }
 
