@@ -14,6 +14,8 @@ import { MAX_RESPONSE_SIZE } from "./four-letter-word.ts";
 export const POLL_TERMINATOR = "\0";
 export const POLL_REQUEST = utf8(`srvr${POLL_TERMINATOR}`);
 const PLAIN_REQUEST = utf8("srvr");
+/** The version in a monitor's response contains this text. Apache ZooKeeper's does not. */
+const MONITOR_VERSION_MARKER = "-kelp-";
 
 export interface StatusPollOptions {
   readonly network: StreamNetwork;
@@ -45,10 +47,10 @@ export class StatusPoll {
     });
     try {
       let text = this.#stream === undefined ? "" : await this.#request(this.#stream);
-      // The server may have closed the old connection while the request was on its way.
+      // Retry on a new connection if the server closed the old one while the request was in flight.
       if (text === "" && !abort.signal.aborted)
         text = await this.#request(await this.#connect(abort.signal));
-      this.#isMonitor = text.includes("-kelp-");
+      this.#isMonitor = text.includes(MONITOR_VERSION_MARKER);
       return abort.signal.aborted ? undefined : text;
     } catch (error) {
       if (!abort.signal.aborted && !isClusterError(error)) throw error;

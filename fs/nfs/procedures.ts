@@ -144,7 +144,8 @@ const write: Implementation<"write"> = async (context, args) => {
   if (sizeOf(args.data) !== args.count) return { status: "INVAL" };
   // The client may have abandoned this connection, and got a reply that was lost with the buffer.
   // Closing the connection discards the call, and a waiting client retransmits it (invariant F27).
-  if (args.stability === "UNSTABLE" && peer.connectedAtMs <= exported.recoveredAtMs)
+  const predatesRecovery = peer.connectedAtMs <= exported.recoveredAtMs;
+  if (args.stability === "UNSTABLE" && predatesRecovery)
     throw new ClusterError("INTERRUPTED", "the connection is older than the last takeover");
   const { result, file } = await writeFile(files, caller, ino, args);
   return { status: "OK", wcc: wccOf(context, file), ...result };

@@ -223,6 +223,8 @@ export class ServedExport implements Export {
     const onDamage = (message: string) =>
       reportDamage?.({ kind: "file-system", name: this.name }, message);
     const isInUse = () => clock.nowMs() - this.#usedAtMs < IDLE_MS;
+    // Only a new file system, or one that this tenure closed while idle, cannot have lost buffered
+    // writes (invariant F27).
     const mayFollowLoss = this.#record.isInitialized && this.#idleTenure !== tenure;
     let hasOpened = false;
     this.#backoff.onAttempt(clock.nowMs());
@@ -244,7 +246,8 @@ export class ServedExport implements Export {
       onEnd: (error) => {
         this.#lastUsage = this.usage;
         this.#activation = undefined;
-        this.#idleTenure = hasOpened && error === undefined && !isInUse() ? tenure : undefined;
+        const isIdleClose = hasOpened && error === undefined && !isInUse();
+        this.#idleTenure = isIdleClose ? tenure : undefined;
         this.#backoff.onEnd(clock.nowMs(), error);
         this.#changed.wakeAll();
         this.#reconcileAfter(0);
