@@ -94,7 +94,8 @@ export class AdvanceIntents {
    */
   take({ index, layer }: ObjectId): readonly Version[] | undefined {
     const versions = this.#unused.get(index);
-    if (!this.#unused.delete(index)) return undefined;
+    if (versions === undefined) return undefined;
+    this.#unused.delete(index);
     assert(layer === this.#layer, "an advance intent must be used in its own layer");
     return this.#isSuspect(pageOf(index)) ? undefined : versions;
   }
