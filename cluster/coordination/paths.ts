@@ -18,6 +18,7 @@
  *   /kelp/controller/...      controller election
  *   /kelp/build/<id>          the build of each controller
  *   /kelp/janitor/...         the gateways that share the background jobs
+ *   /kelp/idle                exists while nothing is written to the cluster
  *   /kelp/job/<name>          a health alert of a gateway
  *   /kelp/alert/<name>        a health alert of a controller or an agent
  *   /kelp/alert-destinations    the encrypted destinations of `kelp alert`
@@ -96,6 +97,7 @@ export const PATHS = {
 export const JANITOR_PATH = `${KELP}/janitor`;
 /** The job reports of gateways. Created on first use. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
+export const IDLE_PATH = `${KELP}/idle`;
 export const ALERTS_PATH = `${KELP}/alert`;
 export const ALERT_DESTINATIONS_PATH = `${KELP}/alert-destinations`;
 export const ALERT_DELIVERY_PATH = `${KELP}/alert-delivery`;

@@ -4,6 +4,7 @@
  * A server normally disconnects after its response, so every poll costs a TLS handshake. If the
  * command is followed by a zero byte, a monitor ends its response with one too, and waits for the
  * next command. It may still disconnect at any time, and monitors before 0.4 always do.
+ * Each poll on an open connection also probes whether the port still accepts new ones.
  */
 import { utf8 } from "../base/bytes.ts";
 import type { Clock } from "../base/clock.ts";
@@ -19,6 +20,8 @@ const MONITOR_VERSION_MARKER = "-kelp-";
 
 export interface StatusPollOptions {
   readonly network: StreamNetwork;
+  /** Like `network`, but without TLS. */
+  readonly probeNetwork: StreamNetwork;
   readonly clock: Clock;
   /** False until every daemon supports the feature `release-0-4`. */
   readonly mayKeepOpen: () => boolean;
@@ -46,6 +49,7 @@ export class StatusPoll {
       this.close();
     });
     try {
+      if (this.#stream !== undefined) await this.#probePort(abort.signal);
       let text = this.#stream === undefined ? "" : await this.#request(this.#stream);
       // Retry on a new connection if the server closed the old one while the request was in flight.
       if (text === "" && !abort.signal.aborted)
@@ -66,6 +70,11 @@ export class StatusPoll {
     this.#stream = undefined;
     stream?.destroy();
     this.#finishResponse();
+  }
+
+  async #probePort(signal: AbortSignal): Promise<void> {
+    const stream = await this.#options.probeNetwork.connect(this.#address, signal);
+    stream.destroy();
   }
 
   async #connect(signal: AbortSignal): Promise<ByteStream> {

@@ -235,6 +235,6 @@ function computeBackoffMs(problemMs: number, intervalMs: number): number {
   return Math.min(Math.max(minMs, BACKOFF_FRACTION * problemMs), maxMs);
 }
 
-function toMs(duration: Duration): number {
+export function toMs(duration: Duration): number {
   return typeof duration === "number" ? duration : duration();
 }

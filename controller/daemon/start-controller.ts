@@ -34,7 +34,7 @@ import { listEnsembleServers } from "../../cluster/zookeeper/client/ensemble-con
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller, type ControllerOptions } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
-import { QuorumWatch, watchBuilds, watchDamage } from "./watches.ts";
+import { publishIdleFlag, QuorumWatch, watchBuilds, watchDamage } from "./watches.ts";
 
 /**
  * The OSDs of the active controller's host are marked down only after its session has expired, so
@@ -212,6 +212,7 @@ function startLeaderJobs(
       return listEnsembleServers(client, coordinator);
     },
     network: coordinatorNetwork(machine.network, keyring),
+    probeNetwork: machine.network,
     clock: machine.clock,
     mayKeepOpen: () => map()?.features.has("release-0-4") === true,
     onStatus: (monitors) =>
@@ -229,6 +230,7 @@ function startLeaderJobs(
       damageRead.release();
     },
   });
+  publishIdleFlag(leader, () => controller.state.leader?.osds);
   const common = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];
   return startLeaderJob === undefined ? common : [...common, startLeaderJob(leader)];
 }

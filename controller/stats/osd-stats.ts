@@ -15,6 +15,8 @@ export const RATE_WINDOW_MS = 10_000;
 const MAX_SAMPLES = 16;
 const MIN_SAMPLE_MS = RATE_WINDOW_MS / MAX_SAMPLES;
 const MAX_DISK_SAMPLE_AGE_MS = 60_000;
+/** Long enough for the jobs that watch the idle flag to have seen the last write. */
+export const IDLE_AFTER_MS = 20_000;
 
 const RATE_FIELDS = [
   "readOps",
@@ -60,6 +62,8 @@ export interface OsdStatsTable {
   /** When an OSD last went up or down, and in or out. Undefined if none has since the election. */
   upChangedAtMs: number | undefined;
   inChangedAtMs: number | undefined;
+  /** When the map last changed, or an OSD last reported that it had written or recovered an object. */
+  activeAtMs: number;
 }
 
 export function createOsdStats(): OsdStatsTable {
@@ -70,6 +74,7 @@ export function createOsdStats(): OsdStatsTable {
     in: 0,
     upChangedAtMs: undefined,
     inChangedAtMs: undefined,
+    activeAtMs: Number.POSITIVE_INFINITY,
   };
 }
 
@@ -78,6 +83,7 @@ export function syncOsdStats(stats: OsdStatsTable, map: OsdMap, nowMs: number): 
   const before = stats.map;
   if (before === map) return;
   stats.map = map;
+  stats.activeAtMs = nowMs;
   if (before?.osds !== map.osds || before.reweights !== map.reweights)
     countOsds(stats, before, map, nowMs);
   for (const [osd, { nonce }] of stats.entries) {
@@ -97,6 +103,7 @@ export function recordOsdStat(
   syncOsdStats(stats, map, nowMs);
   const info = map.osds.get(osd);
   if (info?.up !== true || info.nonce !== nonce) return false;
+  if (stat.writeOps > 0 || stat.recoveredObjects > 0) stats.activeAtMs = nowMs;
   const previous = stats.entries.get(osd);
   const samples = previous === undefined ? [] : addSample(previous, stat, nowMs);
   let disk = findDiskSample(stats, osd, nowMs);
@@ -105,6 +112,10 @@ export function recordOsdStat(
   const capped = capUsage(stat.metadata ? { ...stat, metadata: capUsage(stat.metadata) } : stat);
   stats.entries.set(osd, { nonce, stat: capped, reportedAtMs: nowMs, samples, disk });
   return true;
+}
+
+export function isClusterIdle({ activeAtMs }: OsdStatsTable, nowMs: number): boolean {
+  return nowMs - activeAtMs >= IDLE_AFTER_MS;
 }
 
 /** An OSD excludes its reserve from the capacity, so a full disk can report more than 100%. */

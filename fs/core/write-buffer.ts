@@ -177,7 +177,7 @@ export class WriteBuffer {
       const isWanted = !onlyAppends || offset >= inode.size;
       if (!isWanted || !hasRoom() || !this.#mayBuffer(caller, inode, range)) {
         // The caller reads the inode again, and waits for the journal then.
-        context.transaction.readSequence = 0;
+        context.transaction.dependOnlyOn(0);
         return undefined;
       }
       const { callId } = caller;
@@ -253,7 +253,7 @@ export class WriteBuffer {
     // stores only what earlier replies have already shown.
     const hasOtherChange = changeOf(inode) > changeOf(file.latest);
     if (hasOtherChange) file.sequence = transaction.readSequence;
-    transaction.readSequence = file.sequence;
+    transaction.dependOnlyOn(file.sequence);
     const size = Math.max(file.latest.size, end);
     file.latest = touchInode(this.withTimes(inode), { size, mtimeNs: nowNs }, nowNs);
     this.#files.set(inode.ino, file);

@@ -84,6 +84,14 @@ export class MetadataTransaction {
     this.changes.push({ table, key, item: undefined });
   }
 
+  /**
+   * Lets the result return once the journal record `sequence` is durable, whatever has been read so
+   * far. The result must reveal nothing that depends on a later record (invariant F1).
+   */
+  dependOnlyOn(sequence: number): void {
+    this.readSequence = sequence;
+  }
+
   /** Avoids loading a table that is empty according to items that this transaction has read. */
   assumeEmpty(table: Table): void {
     if (this.#pages.hasPages(table)) return;

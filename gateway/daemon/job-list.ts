@@ -35,6 +35,8 @@ const DRIFT_INTERVAL_MS = 30_000;
 const BATCH_PAUSE_MS = 5_000;
 const EXPIRY_INTERVAL_MS = 60_000;
 const TRANSITION_INTERVAL_MS = 5_000;
+/** For the jobs whose work comes from writes. It bounds the delay if their wakeup is lost. */
+const IDLE_INTERVAL_MS = 60_000;
 const LIFECYCLE_SHARD_PAUSE_MS = 100;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;
 /** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
@@ -109,6 +111,7 @@ export function createJobs(
       name: "transitions",
       deletesData: true,
       intervalMs: Math.min(TRANSITION_INTERVAL_MS, scanIntervalMs),
+      idleIntervalMs: Math.min(IDLE_INTERVAL_MS, scanIntervalMs),
       failureCode: "TRANSITION_FAILED",
       runsOnEveryGateway: true,
       run: (signal, alerts, share) =>
@@ -119,6 +122,7 @@ export function createJobs(
       name: "usage",
       ...USAGE_JOB,
       intervalMs: USAGE_INTERVAL_MS,
+      idleIntervalMs: IDLE_INTERVAL_MS,
       run: (signal, alerts) => reporter.reportMarked("usage", alerts, async () => !signal.aborted),
     },
     {
@@ -134,6 +138,7 @@ export function createJobs(
       name: "index audit",
       ...USAGE_JOB,
       intervalMs: BATCH_PAUSE_MS,
+      idleIntervalMs: IDLE_INTERVAL_MS,
       run: (_, alerts) => continueAudit({ ...index, clock, newId, reporter, alerts }),
     },
   ];

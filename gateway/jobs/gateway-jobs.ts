@@ -9,6 +9,7 @@
 
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
+import { IdleFlagWatch } from "../../cluster/coordination/idle-flag.ts";
 import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import {
@@ -16,6 +17,7 @@ import {
   JobRunner,
   type JobRunnerOptions,
   type ScheduledJob,
+  toMs,
 } from "../../cluster/jobs/job-runner.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { MemberList, Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
@@ -24,6 +26,8 @@ import { type Share, WHOLE_POOL } from "../store/marks.ts";
 export interface GatewayJob extends Omit<Job, "run"> {
   /** By default, a job runs only on the first gateway, with the whole pool as its share. */
   readonly runsOnEveryGateway?: boolean;
+  /** Replaces the interval while the cluster is idle. The next write then wakes the job. */
+  readonly idleIntervalMs?: number;
   run(signal: AbortSignal, alerts: JobAlerts, share: Share): Promise<unknown>;
 }
 
@@ -39,6 +43,9 @@ export function startGatewayJobs(options: GatewayJobsOptions, jobs: readonly Gat
   const publish = createAlertPublisher(options, name, JOB_REPORTS_PATH);
   const runner = new JobRunner({ ...options, clock: client.clock, publish, onBug: fail });
   const started = new Map<GatewayJob, ScheduledJob>();
+  const idleFlag = new IdleFlagWatch(options, () => {
+    for (const [job, scheduled] of started) if (job.idleIntervalMs !== undefined) scheduled.wake();
+  });
   let share = WHOLE_POOL;
   const onChange = (gateways: ReadonlyMap<string, unknown>): void => {
     // A gateway that has lost its session keeps its last share.
@@ -53,7 +60,8 @@ export function startGatewayJobs(options: GatewayJobsOptions, jobs: readonly Gat
           job.run(signal, alerts, job.runsOnEveryGateway ? share : WHOLE_POOL);
         // The gateways' own health codes describe the last pass, so they have no grace period.
         const defaults = job.failureCode && { graceMs: 0, isLongRunning: true };
-        started.set(job, runner.start({ ...defaults, ...job, run }));
+        const intervalMs = () => chooseIntervalMs(job, idleFlag.isIdle);
+        started.set(job, runner.start({ ...defaults, ...job, intervalMs, run }));
       }
     }
   };
@@ -63,7 +71,12 @@ export function startGatewayJobs(options: GatewayJobsOptions, jobs: readonly Gat
   return {
     async stop(): Promise<void> {
       runner.stop();
+      idleFlag.stop();
       await Promise.all([membership.stop(), members.stop()]);
     },
   };
+}
+
+function chooseIntervalMs({ intervalMs, idleIntervalMs }: GatewayJob, isIdle: boolean): number {
+  return isIdle && idleIntervalMs !== undefined ? idleIntervalMs : toMs(intervalMs);
 }

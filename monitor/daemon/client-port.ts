@@ -63,9 +63,9 @@ const MAX_PROVISIONAL = 256;
 
 /**
  * Bounds the time that a client without a session stays connected. It also makes the controller prove
- * about every ten seconds that the port still accepts connections.
+ * about once a minute that a TLS handshake still succeeds.
  */
-export const MAX_POLLS_PER_CONNECTION = 4;
+export const MAX_POLLS_PER_CONNECTION = 30;
 
 export interface ClientPortOptions {
   readonly network: StreamNetwork;

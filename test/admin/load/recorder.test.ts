@@ -118,6 +118,25 @@ test("a step of the previous turn of the ring is neither shown nor added to", as
   expect(await read(TOP_TRACK, 1)).toMatchObject([{ marks: [{ id: "user:alice" }] }]);
 });
 
+test("intervals without requests are saved rarely but completely, and a request ends that", async () => {
+  const { clock, elect, read } = createCluster();
+  const { run } = elect();
+  const savedSeconds = async () => (await read(TOP_TRACK, 1))[0]?.seconds ?? 0;
+  const wait = async (durationMs: number) => {
+    for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += LOAD_INTERVAL_MS) {
+      clock.advance(LOAD_INTERVAL_MS);
+      await nextTurn();
+    }
+  };
+  await wait(3 * MINUTE_MS);
+  expect(await savedSeconds()).toBeLessThanOrEqual(30);
+  await wait(MINUTE_MS);
+  expect(await savedSeconds()).toBeGreaterThanOrEqual(200);
+  await run(MINUTE_MS);
+  expect(await savedSeconds()).toBeGreaterThanOrEqual(270);
+  expect((await read(HOUR, 27)).length).toBe(27);
+});
+
 test("a full pool raises no alert, and the recent load is saved once it has space", async () => {
   const { objects, elect, read } = createCluster();
   const { recorder, jobs, run } = elect();

@@ -1,7 +1,15 @@
-/** Fuzzes SASL and `reconfig` on a monitor's client port. */
+/** Fuzzes SASL, `reconfig` and status polls on a monitor's client port. */
+import { connect } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
-import { forkPrng, type Prng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
+import {
+  forkPrng,
+  type Prng,
+  randomChance,
+  randomInt,
+  randomPick,
+} from "../../../cluster/base/prng.ts";
+import { POLL_REQUEST, POLL_TERMINATOR } from "../../../cluster/coordination/status-poll.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { ERRORS, errorName } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
@@ -11,6 +19,7 @@ import {
   reconfigRequest,
   setSASLResponse,
 } from "../../../cluster/zookeeper/protocol/records.ts";
+import { MAX_POLLS_PER_CONNECTION } from "../../../monitor/daemon/client-port.ts";
 import { connectRaw, type RawReply, type RawSession } from "../../interop/zookeeper/raw-session.ts";
 import { respondToChallenge } from "../../monitor/zookeeper/sasl-client.ts";
 import { mutateBinary, mutateText, oneOf, replaceOne } from "./mutate.ts";
@@ -31,7 +40,7 @@ const RECONFIGS_PER_CONNECTION = 6;
 export function zooKeeperTarget(port: number, serverLine: string): Target {
   return {
     weight: 2,
-    requiredOperations: ["SaslStart", "SaslRespond", "Reconfig"],
+    requiredOperations: ["SaslStart", "SaslRespond", "Reconfig", "StatusPoll"],
     *session(sessionPrng) {
       for (let round = 0; ; round++) {
         const connection = new Connection(port);
@@ -40,6 +49,7 @@ export function zooKeeperTarget(port: number, serverLine: string): Target {
         } finally {
           connection.close();
         }
+        yield createStatusPolls(sessionPrng, port, round === 0);
       }
     },
   };
@@ -93,6 +103,32 @@ function* fuzzConnection(
     yield connection.request(operation, OPCODES.reconfig, body, { mustFail: !isSuperUser });
     if (connection.reply === undefined) return;
   }
+}
+
+/** Sends some polls on one connection, each after the previous response, and then hostile bytes. */
+function createStatusPolls(prng: Prng, port: number, isIntact: boolean): FuzzRequest {
+  const pollCount = isIntact ? 2 : randomInt(prng, MAX_POLLS_PER_CONNECTION + 3);
+  const bytes = isIntact ? POLL_REQUEST : mutateBinary(prng, POLL_REQUEST);
+  const send = async () => {
+    const socket = connect({ host: "127.0.0.1", port, noDelay: true });
+    let responseCount = 0;
+    const sendNext = () => {
+      if (responseCount < pollCount) socket.write(POLL_REQUEST);
+      else if (responseCount === pollCount) socket.end(bytes);
+    };
+    socket.on("data", (chunk: Buffer) => {
+      if (!chunk.toString("latin1").endsWith(POLL_TERMINATOR)) return;
+      responseCount += 1;
+      sendNext();
+    });
+    sendNext();
+    await new Promise((resolve) => socket.on("error", () => {}).on("close", resolve));
+    if (responseCount > MAX_POLLS_PER_CONNECTION)
+      throw new Error(`the monitor kept a connection open for ${responseCount} polls`);
+    const isSuccess = responseCount >= pollCount;
+    return { status: isSuccess ? "OK" : "closed", isSuccess };
+  };
+  return { operation: "StatusPoll", bytes, send };
 }
 
 function createReconfig(prng: Prng, serverLine: string, mutate: (text: string) => string) {

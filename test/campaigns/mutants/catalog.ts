@@ -39,6 +39,7 @@ import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
 import { HOST_MOVE_MUTANTS } from "./catalog/host-moves.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
+import { IDLE_MUTANTS } from "./catalog/idle.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
@@ -135,6 +136,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ERASURE_MUTANTS,
   ...FEATURE_MUTANTS,
   ...GROWTH_MUTANTS,
+  ...IDLE_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,
   ...PAXOS_MUTANTS,

@@ -108,6 +108,7 @@ describe("znodes", () => {
     "history-clock": [EVERYONE, OWNERS],
     "history-idle": [OWNERS, OWNERS],
     host: [OWNERS, OWNERS],
+    idle: [GATEWAYS, OWNERS],
     incidents: [OWNERS, OWNERS],
     janitor: [GATEWAYS, GATEWAYS],
     job: [GATEWAYS, GATEWAYS],

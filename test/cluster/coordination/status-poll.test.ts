@@ -21,7 +21,12 @@ function openPoll(address: string, { mayKeepOpen = true } = {}) {
       return tcpNetwork.connect(...args);
     },
   };
-  const options = { network, clock: realClock, mayKeepOpen: () => mayKeepOpen };
+  const options = {
+    network,
+    probeNetwork: tcpNetwork,
+    clock: realClock,
+    mayKeepOpen: () => mayKeepOpen,
+  };
   const poll = new StatusPoll(address, options);
   onTestFinished(() => poll.close());
   return { poll, counts };
@@ -42,7 +47,7 @@ async function startServer(respond: (socket: Socket, number: number) => void) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => void server.close());
-  return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, requests };
+  return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, requests, server };
 }
 
 test("a monitor responds to a bounded number of polls on one connection", async () => {
@@ -85,6 +90,14 @@ test("a connection that closes during a poll does not count as a failure", async
   const { poll, counts } = openPoll(address);
   for (let count = 0; count < 3; count++) expect(await poll.query(TIMEOUT_MS)).toContain("leader");
   expect(counts.connections).toBe(2);
+});
+
+test("a port that refuses new connections fails the next poll of an open one", async () => {
+  const { address, server } = await startServer((socket) => socket.write(`${MONITOR_STATUS}\0`));
+  const { poll } = openPoll(address);
+  for (let count = 0; count < 2; count++) expect(await poll.query(TIMEOUT_MS)).toContain("leader");
+  server.close();
+  expect(await poll.query(TIMEOUT_MS)).toBeUndefined();
 });
 
 test("a silent connection fails after one timeout, and is replaced", async () => {

@@ -24,6 +24,7 @@ function firstPoll(servers: readonly string[]): Promise<readonly MonitorStatus[]
       new QuorumWatch({
         servers,
         network: tcpNetwork,
+        probeNetwork: tcpNetwork,
         clock: realClock,
         mayKeepOpen,
         onStatus: resolve,
@@ -77,6 +78,7 @@ test("discards the first poll after the process was paused, but not the next one
     new QuorumWatch({
       servers,
       network: tcpNetwork,
+      probeNetwork: tcpNetwork,
       clock,
       mayKeepOpen,
       onStatus: () => reports++,

@@ -6,6 +6,8 @@ import {
   clusterLatencies,
   clusterRates,
   createOsdStats,
+  IDLE_AFTER_MS,
+  isClusterIdle,
   isOsdIn,
   type OsdStatsTable,
   RATE_WINDOW_MS,
@@ -55,6 +57,19 @@ test("a disk that has filled its reserve is 100% full", () => {
   sendReport(0, { ...space, metadata: space }, 0);
   const full = { totalBytes: 100, usedBytes: 100 };
   expect(stats.entries.get(osdId(0))?.stat).toMatchObject({ ...full, metadata: full });
+});
+
+test.each([
+  ["a write", () => sendReport(0, { writeOps: 1 }, IDLE_AFTER_MS)],
+  ["a recovered object", () => sendReport(0, { recoveredObjects: 1 }, IDLE_AFTER_MS)],
+  ["a new map", () => syncOsdStats(stats, next(MAP), IDLE_AFTER_MS)],
+])("the cluster is idle despite reads, but not after %s", (_, act) => {
+  expect(isClusterIdle(createOsdStats(), IDLE_AFTER_MS)).toBe(false);
+  sendReport(0, { readOps: 1 }, 1_000);
+  expect(isClusterIdle(stats, IDLE_AFTER_MS)).toBe(true);
+  act();
+  expect(isClusterIdle(stats, 2 * IDLE_AFTER_MS - 1)).toBe(false);
+  expect(isClusterIdle(stats, 2 * IDLE_AFTER_MS)).toBe(true);
 });
 
 describe("rates", () => {

@@ -2,10 +2,13 @@ import { expect, test } from "vitest";
 import { AssertionError, assert } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { IdleFlagWriter } from "../../../cluster/coordination/idle-flag.ts";
+import { IDLE_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { jobReport } from "../../../cluster/message/job-report.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
 import { type GatewayJob, startGatewayJobs } from "../../../gateway/jobs/gateway-jobs.ts";
 import { WHOLE_POOL } from "../../../gateway/store/marks.ts";
@@ -116,6 +119,70 @@ test("the first gateway continues a job while the monitors are down", async () =
   ran.clear();
   await fixture.advanceClock(2_500);
   expect([...ran]).toEqual(["a"]);
+});
+
+async function startIdle() {
+  const fixture = new ClientFixture();
+  await fixture.start(...ADDRESSES);
+  const controller = fixture.client();
+  await fixture.until(ensurePath(controller, "/kelp"));
+  const flag = new IdleFlagWriter(controller);
+  const runCounts = { resting: 0, other: 0 };
+  const createJob = (name: keyof typeof runCounts) => ({
+    name,
+    deletesData: false,
+    intervalMs: 5_000,
+    run: async () => runCounts[name]++,
+  });
+  const options = { client: fixture.client(), log: SILENT_LOG, name: "a", label: "a" };
+  startGatewayJobs({ ...options, fail: (error) => expect.unreachable(String(error)) }, [
+    { ...createJob("resting"), idleIntervalMs: 60_000 },
+    createJob("other"),
+  ]);
+  const countRuns = async (durationMs: number) => {
+    Object.assign(runCounts, { resting: 0, other: 0 });
+    await fixture.advanceClock(durationMs);
+    return { ...runCounts };
+  };
+  await fixture.until(flag.write(true));
+  await fixture.advanceClock(10_000);
+  return { fixture, controller, flag, countRuns, runCounts };
+}
+
+test("a job rests while the cluster is idle, and runs as soon as it is not", async () => {
+  const { fixture, flag, countRuns, runCounts } = await startIdle();
+  const whileIdle = await countRuns(90_000);
+  expect(whileIdle.resting).toBe(1);
+  expect(whileIdle.other).toBeGreaterThan(10);
+  await fixture.until(flag.write(false));
+  await fixture.advanceClock(500);
+  expect(runCounts.resting).toBe(2);
+  expect((await countRuns(30_000)).resting).toBeGreaterThan(3);
+});
+
+test("a job stops resting when the controller's session ends", async () => {
+  const { fixture, controller, countRuns } = await startIdle();
+  await fixture.until(controller.close());
+  expect((await countRuns(30_000)).resting).toBeGreaterThan(3);
+});
+
+test("a job does not rest while the monitors are down", async () => {
+  const { fixture, countRuns } = await startIdle();
+  for (const address of ADDRESSES) await fixture.kill(address);
+  expect((await countRuns(30_000)).resting).toBeGreaterThan(3);
+});
+
+test("the controller removes an idle flag that its predecessor creates late", async () => {
+  const { fixture, controller, flag } = await startIdle();
+  const successor = new IdleFlagWriter(fixture.client());
+  for (let count = 0; count < 2; count++) await fixture.until(successor.write(false));
+  await fixture.advanceClock(500);
+  await fixture.until(flag.write(true));
+  await fixture.advanceClock(500);
+  expect(await fixture.until(controller.exists(IDLE_PATH))).toBeDefined();
+  await fixture.until(successor.write(false));
+  await fixture.advanceClock(500);
+  expect(await fixture.until(controller.exists(IDLE_PATH))).toBeUndefined();
 });
 
 test("JobAlerts counts every alert but truncates the report to fit in a znode", () => {

@@ -33,4 +33,12 @@ export const NFS_WRITE_MUTANTS: readonly Mutant[] = [
     replace: "peer.connectedAtMs > exported.recoveredAtMs + Infinity",
     killedBy: { test: "test/fs/nfs4/commit.test.ts", title: "from before a takeover" },
   },
+  {
+    name: "nfs-writes/takeover-is-no-recovery",
+    invariant: "F27: a stale copy of a buffered write never executes.",
+    file: "fs/server/served-export.ts",
+    find: "this.#record.isInitialized && this.#idleTenure !== tenure",
+    replace: "this.#record.isInitialized && this.#idleTenure === tenure",
+    killedBy: { test: "test/fs/server/tenure.test.ts", title: "count as recoveries" },
+  },
 ];

@@ -112,8 +112,8 @@ export const WRITE_BUFFER_MUTANTS: readonly Mutant[] = [
     name: "write-buffer/reveals-volatile-change",
     invariant: "F1: the reply to a buffered write waits for other changes of the inode.",
     file: "fs/core/write-buffer.ts",
-    find: "transaction.readSequence = file.sequence;",
-    replace: "transaction.readSequence = 0;",
+    find: "transaction.dependOnlyOn(file.sequence);",
+    replace: "transaction.dependOnlyOn(0);",
     killedBy: { test: TEST, title: "waits for other changes" },
   },
 ];
