@@ -12,9 +12,10 @@ import { S3Store } from "../../admin/repository/s3-store.ts";
 import { Series } from "../../admin/repository/series.ts";
 import { TreeReader } from "../../admin/repository/tree.ts";
 import { BackupWriter } from "../../admin/repository/writer.ts";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { BUCKET_OWNER_ACL } from "../../gateway/s3/handlers/stored-settings.ts";
@@ -54,8 +55,10 @@ function createEntry(number: number) {
 }
 
 const index = {
-  async listPage(_: unknown, { from, limit }: PageQuery) {
+  async listPage(method: unknown, { from, limit }: PageQuery) {
     await new Promise(setImmediate);
+    // The bucket is one shard without a stamp, so every backup lists all of it.
+    if (method === indexClass.readStamp) return { from: EMPTY_BYTES };
     const first = Number.parseInt(decodeUtf8(from).slice(PREFIX.length), 10) || 0;
     const length = Math.min(limit, count - first);
     const items = Array.from({ length }, (_, at) => createEntry(first + at));

@@ -14,8 +14,9 @@ import { IDLE_PATH } from "./paths.ts";
 /** Belongs to one session. It watches the flag, because an earlier controller may change it late. */
 export class IdleFlagWriter {
   readonly #client: ZooKeeperClient;
+  /** Separate from `#exists`, because the watch can fire before the read's caller resumes. */
   #isWatched = false;
-  /** Whether the flag existed when the watch was set. */
+  /** Whether the flag existed when the watch was set. Undefined if that read has not succeeded. */
   #exists: boolean | undefined;
   readonly #onChange = (): void => {
     this.#isWatched = false;
@@ -57,7 +58,9 @@ export class IdleFlagWatch {
       client,
       reconcile: async () => {
         const reading = client.exists(IDLE_PATH, { watch: this.#reconciler.trigger });
-        this.#update((await ignoreError("NOAUTH", reading)) !== undefined);
+        // A flag with another ACL counts as absent, and is read again after a reconnection.
+        const stat = await ignoreError("NOAUTH", reading);
+        this.#update(stat !== undefined && client.status === "connected");
       },
       // Clients can write while the monitors are down, and the watch would not fire.
       onStatus: () => this.#update(false),

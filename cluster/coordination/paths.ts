@@ -18,7 +18,7 @@
  *   /kelp/controller/...      controller election
  *   /kelp/build/<id>          the build of each controller
  *   /kelp/janitor/...         the gateways that share the background jobs
- *   /kelp/idle                exists while nothing is written to the cluster
+ *   /kelp/idle                exists if objects and the map have not changed recently
  *   /kelp/job/<name>          a health alert of a gateway
  *   /kelp/alert/<name>        a health alert of a controller or an agent
  *   /kelp/alert-destinations    the encrypted destinations of `kelp alert`

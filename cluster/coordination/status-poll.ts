@@ -4,7 +4,7 @@
  * A server normally disconnects after its response, so every poll costs a TLS handshake. If the
  * command is followed by a zero byte, a monitor ends its response with one too, and waits for the
  * next command. It may still disconnect at any time, and monitors before 0.4 always do.
- * Each poll on an open connection also probes whether the port still accepts new ones.
+ * Each poll on an open connection also probes whether a new TCP connection would succeed.
  */
 import { utf8 } from "../base/bytes.ts";
 import type { Clock } from "../base/clock.ts";
@@ -20,7 +20,7 @@ const MONITOR_VERSION_MARKER = "-kelp-";
 
 export interface StatusPollOptions {
   readonly network: StreamNetwork;
-  /** Like `network`, but without TLS. */
+  /** Opens the connections that probe the port. They carry no data, and so need no TLS. */
   readonly probeNetwork: StreamNetwork;
   readonly clock: Clock;
   /** False until every daemon supports the feature `release-0-4`. */

@@ -2,6 +2,8 @@
  * Starts a controller on any machine: its coordinator session, request port and central
  * configuration watch. The controller is an election candidate for as long as it runs.
  */
+
+import { BEAT_MS } from "../../cluster/base/clock.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { type Config, loadConfig } from "../../cluster/config/config.ts";
@@ -18,6 +20,7 @@ import {
   openDaemonSession,
 } from "../../cluster/coordination/daemon-session.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
+import { IdleFlagWriter } from "../../cluster/coordination/idle-flag.ts";
 import { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
@@ -31,10 +34,11 @@ import { randomHex } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { listEnsembleServers } from "../../cluster/zookeeper/client/ensemble-config.ts";
+import { isClusterIdle } from "../stats/osd-stats.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller, type ControllerOptions } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
-import { publishIdleFlag, QuorumWatch, watchBuilds, watchDamage } from "./watches.ts";
+import { QuorumWatch, watchBuilds, watchDamage } from "./watches.ts";
 
 /**
  * The OSDs of the active controller's host are marked down only after its session has expired, so
@@ -230,7 +234,19 @@ function startLeaderJobs(
       damageRead.release();
     },
   });
-  publishIdleFlag(leader, () => controller.state.leader?.osds);
+  publishIdleFlag(leader);
   const common = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];
   return startLeaderJob === undefined ? common : [...common, startLeaderJob(leader)];
+}
+
+/** Tells the gateways whether the cluster is idle, once every daemon supports the flag. */
+function publishIdleFlag({ client, controller, jobs, machine, map }: LeaderJobContext): void {
+  const flag = new IdleFlagWriter(client);
+  const run = async (): Promise<void> => {
+    const stats = controller.state.leader?.osds;
+    const isSupported = map()?.features.has("release-0-4") === true;
+    const isIdle = stats !== undefined && isClusterIdle(stats, machine.clock.nowMs());
+    await flag.write(isSupported && isIdle);
+  };
+  jobs.start({ name: "idle flag", deletesData: false, intervalMs: BEAT_MS, run });
 }

@@ -1,4 +1,4 @@
-/** The controller's observers of the quorum, the daemons' builds and the services' damage lists, and its idle flag. */
+/** The controller's observers of the quorum, the daemons' builds and the services' damage lists. */
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { STALL_THRESHOLD_MS, type Timer } from "../../cluster/base/clock.ts";
 import { surveyBuilds } from "../../cluster/coordination/build-survey.ts";
@@ -6,7 +6,6 @@ import {
   decodeDamageList,
   MAX_DAMAGE_TEXT_LENGTH,
 } from "../../cluster/coordination/damage-list.ts";
-import { IdleFlagWriter } from "../../cluster/coordination/idle-flag.ts";
 import { readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { CoordinatorSession } from "../../cluster/coordination/monitor-list.ts";
 import { damagePath, LOSSES_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
@@ -22,7 +21,6 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { toLogText } from "../core/log-text.ts";
-import { isClusterIdle, type OsdStatsTable } from "../stats/osd-stats.ts";
 
 // Polls the coordinator's servers to find out which are in the quorum. It uses `srvr`, the only
 // four-letter command that Apache ZooKeeper enables by default (invariant C3).
@@ -31,7 +29,6 @@ const POLL_INTERVAL_MS = 2_000;
 const MAX_POLL_INTERVAL_MS = 30_000;
 const POLL_TIMEOUT_MS = 1_500;
 const MAX_POLL_TIMEOUT_MS = 12_000;
-const IDLE_CHECK_MS = 1_000;
 const LEADER_MODES = ["leader", "standalone"];
 const QUORUM_MODES = [...LEADER_MODES, "follower", "observer"];
 
@@ -134,24 +131,6 @@ export function watchBuilds(
     }
   };
   jobs.start({ name: "build survey", deletesData: false, intervalMs, run }, UPGRADE_INTERVAL_MS);
-}
-
-// Tells the gateways whether the cluster is idle.
-
-/** The flag is a new format, so it stays absent until every daemon supports it. */
-export function publishIdleFlag(
-  options: CoordinatorSession & { jobs: JobRunner; machine: Machine; map(): OsdMap | undefined },
-  readStats: () => OsdStatsTable | undefined,
-): void {
-  const { client, jobs, machine, map } = options;
-  const flag = new IdleFlagWriter(client);
-  const run = async (): Promise<void> => {
-    const stats = readStats();
-    const isSupported = map()?.features.has("release-0-4") === true;
-    const isIdle = stats !== undefined && isClusterIdle(stats, machine.clock.nowMs());
-    await flag.write(isSupported && isIdle);
-  };
-  jobs.start({ name: "idle flag", deletesData: false, intervalMs: IDLE_CHECK_MS, run });
 }
 
 // Creates the services' damage lists, and watches them and the losses.

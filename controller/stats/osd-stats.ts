@@ -15,8 +15,8 @@ export const RATE_WINDOW_MS = 10_000;
 const MAX_SAMPLES = 16;
 const MIN_SAMPLE_MS = RATE_WINDOW_MS / MAX_SAMPLES;
 const MAX_DISK_SAMPLE_AGE_MS = 60_000;
-/** Long enough for the jobs that watch the idle flag to have seen the last write. */
-export const IDLE_AFTER_MS = 20_000;
+/** Longer than the pause between two saves of a busy cluster's load charts, which are writes too. */
+export const IDLE_AFTER_MS = 45_000;
 
 const RATE_FIELDS = [
   "readOps",

@@ -49,7 +49,7 @@ export abstract class FileReader {
       if (inode ? inode.generation !== generation : ino >= transaction.counters.nextIno)
         throw new FileError("STALE", `inode ${ino} of this generation does not exist`);
       // A generation never changes, so the result need not wait for the journal.
-      transaction.readSequence = 0;
+      transaction.dependOnlyOn(0);
     };
     return this.track(() => this.#store.transact(check), 0);
   }

@@ -35,7 +35,7 @@ const DRIFT_INTERVAL_MS = 30_000;
 const BATCH_PAUSE_MS = 5_000;
 const EXPIRY_INTERVAL_MS = 60_000;
 const TRANSITION_INTERVAL_MS = 5_000;
-/** For the jobs whose work comes from writes. It bounds the delay if their wakeup is lost. */
+/** An idle cluster is still polled, for work that becomes due with time and for lost wakeups. */
 const IDLE_INTERVAL_MS = 60_000;
 const LIFECYCLE_SHARD_PAUSE_MS = 100;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;

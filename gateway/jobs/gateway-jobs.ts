@@ -26,7 +26,7 @@ import { type Share, WHOLE_POOL } from "../store/marks.ts";
 export interface GatewayJob extends Omit<Job, "run"> {
   /** By default, a job runs only on the first gateway, with the whole pool as its share. */
   readonly runsOnEveryGateway?: boolean;
-  /** Replaces the interval while the cluster is idle. The next write then wakes the job. */
+  /** Replaces the interval while the cluster is idle. The end of that period wakes the job. */
   readonly idleIntervalMs?: number;
   run(signal: AbortSignal, alerts: JobAlerts, share: Share): Promise<unknown>;
 }

@@ -128,13 +128,13 @@ test("intervals without requests are saved rarely but completely, and a request 
       await nextTurn();
     }
   };
-  await wait(3 * MINUTE_MS);
+  await wait(4 * MINUTE_MS);
   expect(await savedSeconds()).toBeLessThanOrEqual(30);
   await wait(MINUTE_MS);
-  expect(await savedSeconds()).toBeGreaterThanOrEqual(200);
+  expect(await savedSeconds()).toBeGreaterThanOrEqual(260);
   await run(MINUTE_MS);
-  expect(await savedSeconds()).toBeGreaterThanOrEqual(270);
-  expect((await read(HOUR, 27)).length).toBe(27);
+  expect(await savedSeconds()).toBeGreaterThanOrEqual(330);
+  expect((await read(HOUR, 33)).length).toBe(33);
 });
 
 test("a full pool raises no alert, and the recent load is saved once it has space", async () => {
