@@ -74,7 +74,7 @@ export const LISTING_MUTANTS: readonly Mutant[] = [
     file: "client/list-page.ts",
     find: "start = end;",
     replace: "[start, pgCursor] = [end, undefined];",
-    killedBy: { scenario, seed: 9 },
+    killedBy: { scenario, seed: 13 },
   },
   {
     name: "listing/skips-child-pg",
@@ -82,6 +82,6 @@ export const LISTING_MUTANTS: readonly Mutant[] = [
     file: "client/list-page.ts",
     find: "if (pgNum() !== queriedPgNum) continue;",
     replace: "",
-    killedBy: { scenario, seed: 4 },
+    killedBy: { scenario, seed: 5 },
   },
 ];

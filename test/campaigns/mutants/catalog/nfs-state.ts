@@ -65,7 +65,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/client-table.ts",
     find: "await this.#retryDeletion(client.syncRecord);",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 3 },
+    killedBy: { scenario: "fs-locks", seed: 7 },
   },
   {
     name: "nfs-state/late-client-keeps-record",

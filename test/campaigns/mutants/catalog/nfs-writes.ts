@@ -7,7 +7,7 @@ export const NFS_WRITE_MUTANTS: readonly Mutant[] = [
     file: "fs/core/write-buffer.ts",
     find: "Buffer.from(this.#options.randomBytes(8))",
     replace: "Buffer.from(this.#lastLoss ? this.#options.randomBytes(8) : new Uint8Array(8))",
-    killedBy: { scenario: "fs-writes", seed: 1 },
+    killedBy: { scenario: "fs-writes", seed: 2 },
   },
   {
     name: "nfs-writes/planned-stop-without-flush",
@@ -15,7 +15,7 @@ export const NFS_WRITE_MUTANTS: readonly Mutant[] = [
     file: "fs/core/file-system.ts",
     find: "    await this.#buffer.close();\n",
     replace: "",
-    killedBy: { scenario: "fs-writes", seed: 1 },
+    killedBy: { scenario: "fs-writes", seed: 2 },
   },
   {
     name: "nfs-writes/flush-only-on-demand",
