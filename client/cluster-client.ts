@@ -5,6 +5,7 @@
  */
 
 import { assertDefined } from "../cluster/base/assert.ts";
+import { concatBytes } from "../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../cluster/base/clock.ts";
 import { ClusterError, isClusterError, PgUnavailableError } from "../cluster/base/error.ts";
 import type { Epoch, PeerName, PoolId } from "../cluster/base/ids.ts";
@@ -81,6 +82,11 @@ export interface OperateOptions {
   readonly signal?: AbortSignal;
   /** Rejects with a PgUnavailableError instead of waiting for a PG that is unavailable. */
   readonly failFast?: boolean;
+  /**
+   * The size of an object that `readImmutable` could read. In an erasure-coded pool, a single read
+   * step then goes directly to the fragments.
+   */
+  readonly immutableSize?: number | undefined;
 }
 
 export type ReadResult =
@@ -216,12 +222,16 @@ export class ClusterClient {
   operate(
     { pool, object }: ObjectAddress,
     steps: readonly ObjectStep[],
-    { data, timeoutMs = OPERATION_TIMEOUT_MS, signal, failFast }: OperateOptions = {},
+    options: OperateOptions = {},
   ): Promise<OperationResult> {
+    const { data, timeoutMs = OPERATION_TIMEOUT_MS, signal, failFast, immutableSize } = options;
     const size = measureOperation(steps, data);
     const failure = validateOperation(object, steps, size);
     if (failure !== undefined) return Promise.resolve({ type: "failed", failure });
     if (this.#closeReason !== undefined) return Promise.reject(this.#closeReason);
+    const read = steps.length === 1 && steps[0]?.type === "read" ? steps[0] : undefined;
+    if (read && immutableSize !== undefined && this.isErasureCoded(pool))
+      return this.#readFragments({ pool, object }, { ...read, size: immutableSize }, options);
     return new Promise((resolve, reject) => {
       const deadlineMs = this.#clock.nowMs() + Math.min(timeoutMs, OPERATION_TIMEOUT_MS);
       const bytes = size.stepsSize + size.payloadSize + MESSAGE_OVERHEAD;
@@ -351,6 +361,25 @@ export class ClusterClient {
   /** Fails all pending operations. Does not close the ZooKeeper session. */
   close(): Promise<void> {
     return this.#close(new ClusterError("INTERRUPTED", "the client was closed"));
+  }
+
+  /** Asks the primary if the fragments do not yield the data. */
+  async #readFragments(
+    address: ObjectAddress,
+    range: ImmutableRange,
+    { immutableSize, ...options }: OperateOptions,
+  ): Promise<OperationResult> {
+    const { offset, length } = range;
+    const deadlineMs = this.#clock.nowMs() + (options.timeoutMs ?? OPERATION_TIMEOUT_MS);
+    const query = { deadlineMs, signal: options.signal, ...address };
+    const chunks = await this.#fragments.read(this.#requireMap(), query, range);
+    if (chunks !== undefined) {
+      const results = [{ type: "data", length }] as const;
+      return { type: "done", version: undefined, results, data: concatBytes(...chunks) };
+    }
+    const timeoutMs = deadlineMs - this.#clock.nowMs();
+    const steps = [{ type: "read", offset, length }] as const;
+    return await this.operate(address, steps, { ...options, timeoutMs });
   }
 
   /** Skipped epochs count as fencing, because one of them may have blocklisted this client. */

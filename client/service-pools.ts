@@ -32,7 +32,8 @@ export function findPool(
 
 /**
  * Creates the catalog and its pool if necessary, and returns the ID of the data pool `name`. A
- * separate data pool must exist already, and is tagged if it has no application yet.
+ * separate data pool must exist already, unless it is the service's default erasure-coded one. It is
+ * tagged if it has no application yet.
  */
 export async function ensurePools(
   service: Service,
@@ -78,16 +79,20 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
 /** Returns the pool's ID, if it exists. Throws if the service cannot use it. */
 function checkPool(
   service: Service,
-  { poolSettings, erasureProfiles }: OsdMap,
+  { poolSettings, erasureProfiles, features }: OsdMap,
   name: string,
 ): PoolId | undefined {
   const [id, pool] = [...poolSettings].find(([, each]) => each.name === name) ?? [];
   if (pool === undefined) {
-    if (name === service.poolName) return undefined;
+    if (name === service.poolName || name === service.erasurePoolName) return undefined;
     throw new OperationError("NOT_FOUND", `pool ${name} does not exist; create it first`);
   }
-  if (id !== undefined && erasureProfiles.has(id))
-    throw usageError(`pool ${name} is erasure-coded; ${service.noun}s need a replicated pool`);
+  if (id !== undefined && erasureProfiles.has(id)) {
+    if (service.erasurePoolName === undefined)
+      throw usageError(`pool ${name} is erasure-coded; ${service.noun}s need a replicated pool`);
+    if (!features.has("release-0-4"))
+      throw usageError(`pool ${name} is erasure-coded; finish the upgrade first (kelp versions)`);
+  }
   if (pool.application === "" || pool.application === service.application) return id;
   const advice =
     name === service.poolName ? `${service.noun}s need that name` : "choose another pool";

@@ -14,6 +14,8 @@ export interface Service {
   readonly application: string;
   /** The pool that holds the catalog. */
   readonly poolName: string;
+  /** Set if the service can use erasure-coded pools. The one with this name is created on demand. */
+  readonly erasurePoolName?: string;
 }
 
 export type Done = Extract<OperationResult, { readonly type: "done" }>;

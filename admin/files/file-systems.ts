@@ -19,6 +19,7 @@ import { readDefaultHistory } from "../s3/default-period.ts";
 import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file-system-schemas.ts";
 import { describeFileSystem } from "../view/file-systems.ts";
 import { count, json, noExtraProperties, optionalText, text } from "../view/json-schema.ts";
+import { admitConversion, readDefaultPool } from "./fs-pools.ts";
 
 /** Each entry of a page costs one read of its usage. */
 const PAGE_SIZE = 64;
@@ -29,6 +30,10 @@ const partialName = json.optional(json.string({ maxLength: 128 }));
 const root = json.object(json.partial({ uid: count, gid: count, mode: count }), {
   ...noExtraProperties,
   description: "The owner and mode of the root directory.",
+});
+
+const conversionPool = json.string({
+  description: "Converts the data to an erasure-coded pool, or back to its replicated pool.",
 });
 
 const openConnection = perSession((session) => openService(session, FileSystemConnection));
@@ -73,10 +78,11 @@ export const createFileSystem = defineOperation({
   allow,
   input: { name, ...fileSystemChanges, pool: optionalText, root: json.optional(root) },
   output: fileSystemEntry,
-  async run(context, { name, pool: dataPool, root = {}, ...settings }) {
-    await guardPool(context, FS_SERVICE, dataPool);
+  async run(context, { name, pool: chosenPool, root = {}, ...settings }) {
+    await guardPool(context, FS_SERVICE, chosenPool);
+    const pool = chosenPool ?? (await readDefaultPool(context));
     const historyMs = await readDefaultHistory(context);
-    const options = { settings, root, dataPool, historyMs, author: context.caller.author };
+    const options = { settings, root, pool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(name, options));
   },
   audit: ({ name }) => `created file system ${name}`,
@@ -86,10 +92,17 @@ export const updateFileSystem = defineOperation({
   name: "fs.update",
   summary: "Change a file system",
   allow,
-  input: { name, ...fileSystemChanges },
+  input: { name, ...fileSystemChanges, pool: json.optional(conversionPool) },
   output: fileSystemEntry,
-  run: (context, { name, ...changes }) =>
-    describeResult(context, (fileSystems) => fileSystems.set(name, changes)),
+  async run(context, { name, pool, ...changes }) {
+    const access = await openFileSystems(context);
+    const convert =
+      pool === undefined ? undefined : await admitConversion(context, access, name, pool);
+    return await describeResult(context, async (fileSystems) => {
+      const record = await fileSystems.set(name, changes);
+      return (await convert?.()) ?? record;
+    });
+  },
   // The list of clients can be long, so it comes last.
   audit: ({ name, clients, ...changes }) =>
     `changed file system ${name}: ${JSON.stringify({ ...changes, clients })}`,

@@ -36,7 +36,19 @@ const entry = json.object({
   owner: json.optional(json.string({ description: "The user ID of its provisioner." })),
   origin: json.optional(json.string({ description: "The NAME@SNAPSHOT of a clone's source." })),
   isCloning: json.optional(json.boolean({ description: "Set until a clone has all its files." })),
-  pool: json.string({ description: "The name of the data pool, or its ID if it was deleted." }),
+  pool: json.string({
+    description: "The pool for its bulk data. A deleted pool is named by its ID.",
+  }),
+  erasureCoded: json.optional(
+    json.array(json.object({ pool: text, profile: text, bytes: count }), {
+      description: "The data in each erasure-coded pool, without parity. The rest is replicated.",
+    }),
+  ),
+  convertedPercent: json.optional(
+    json.integer({
+      description: "The percentage of the data that is in `pool`, during a conversion.",
+    }),
+  ),
   createdMs: timeMs,
   historyMs: json.optional(json.integer({ description: "The history period, if it has one." })),
   ...settings.properties,

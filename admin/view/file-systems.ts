@@ -6,9 +6,13 @@
  */
 
 import { isIPv6 } from "node:net";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { addressesOf, type Endpoint, ipOf } from "../../cluster/coordination/endpoint.ts";
 import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
+import { formatProfile } from "../../cluster/erasure/profile.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
+  bulkPoolOf,
   DEFAULT_SETTINGS,
   type FileSystemRecord,
   formerNameOf,
@@ -16,7 +20,11 @@ import {
 } from "../../fs/catalog/record.ts";
 import type { TenureRecord } from "../../fs/catalog/server-group.ts";
 import type { FileSystemConnection } from "../../fs/connect/connect.ts";
+import { type Counters, END_KEY } from "../../fs/store/schema.ts";
 import type { FileSystemEntry, NfsServerEntry } from "./file-system-schemas.ts";
+
+/** A conversion that is still running never shows as complete. */
+const MAX_PERCENT = 99;
 
 type Registrations = ReadonlyMap<string, RegisteredDaemon>;
 
@@ -40,8 +48,8 @@ export async function describeFileSystem(
   record: FileSystemRecord,
   { endpoint, tenure }: { endpoint: Endpoint | undefined; tenure: TenureRecord | undefined },
 ): Promise<FileSystemEntry> {
-  const { id, createdMs, dataPool, settings } = record;
-  const pool = (await client.ready()).poolSettings.get(dataPool)?.name ?? `${dataPool}`;
+  const { id, createdMs, settings } = record;
+  const map = await client.ready();
   const servers = listNfsServers(daemons).filter(({ group }) => group === settings.group);
   const state = deriveState(record, daemons, tenure, servers);
   // One damaged file system must not make a listing fail.
@@ -61,7 +69,8 @@ export async function describeFileSystem(
     owner: record.provisioner,
     origin: record.origin?.name,
     isCloning: record.isCloning,
-    pool,
+    pool: namePool(map, bulkPoolOf(record)),
+    ...(counters && describeConversion(map, record, counters)),
     createdMs,
     ...options,
     grants: Array.from(record.grants ?? [], ([host, addresses]) => ({ host, addresses })),
@@ -70,6 +79,39 @@ export async function describeFileSystem(
     // Only the servers that agents run follow the floating address.
     ...(settings.group === DEFAULT_SETTINGS.group && describeFloatingAddress(endpoint, servers[0])),
     servers,
+  };
+}
+
+const namePool = (map: OsdMap, pool: PoolId) => map.poolSettings.get(pool)?.name ?? `${pool}`;
+
+/** The progress is an estimate: small files stay replicated, and restored files can share data. */
+export function describeConversion(
+  map: OsdMap,
+  record: FileSystemRecord,
+  { conversion, baseBytes, usedBytes, snapshotBytes = 0 }: Counters,
+): Pick<FileSystemEntry, "erasureCoded" | "convertedPercent"> {
+  const { bulkPool, dataPool, isInitialized } = record;
+  if (bulkPool === undefined && baseBytes === undefined) return {};
+  const bytesByPool = new Map([[bulkPoolOf(record), 0], ...(baseBytes ?? [])]);
+  bytesByPool.delete(dataPool);
+  const erasureCoded = Array.from(bytesByPool, ([pool, bytes]) => {
+    const profile = map.erasureProfiles.get(pool);
+    return {
+      pool: namePool(map, pool),
+      profile: profile ? formatProfile(profile) : "deleted",
+      bytes,
+    };
+  });
+  if (bulkPool === undefined || !isInitialized) return { erasureCoded };
+  const others = [...bytesByPool].filter(([pool]) => pool !== bulkPool);
+  const otherBytes = others.reduce((sum, [, bytes]) => sum + bytes, 0);
+  const hasPassed = conversion?.pool === bulkPool && conversion.nextIno === END_KEY;
+  if (hasPassed && otherBytes === 0) return { erasureCoded };
+  const totalBytes = Math.max(usedBytes + snapshotBytes, otherBytes, 1);
+  const movedBytes = bytesByPool.get(bulkPool) ?? totalBytes - otherBytes;
+  return {
+    erasureCoded,
+    convertedPercent: Math.min(Math.floor((100 * movedBytes) / totalBytes), MAX_PERCENT),
   };
 }
 

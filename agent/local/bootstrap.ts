@@ -70,7 +70,9 @@ export async function bootstrapCluster(
 ): Promise<KeyHolder> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong profile.
   const defaults = isLocal ? [...LOCAL_SETTINGS] : [];
-  if (erasure) defaults.push({ who: "controller", name: "gateway-data-erasure", text: erasure });
+  if (erasure)
+    for (const name of ["gateway-data-erasure", "fs-data-erasure"])
+      defaults.push({ who: "controller", name, text: erasure });
   const prepare = () => storeMissingSettings(client, [...defaults, ...settings]);
   const wallMs = () => Math.floor(client.clock.wallMs());
   const { randomBytes } = random;

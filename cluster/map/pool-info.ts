@@ -36,6 +36,8 @@ export const APPLICATION_BY_ROLE: Partial<Record<Role, string>> = {
 export const BLOCK_POOL_NAME = "volumes";
 /** The pool that holds the catalog and metadata of file systems and, by default, their data. */
 export const FS_POOL_NAME = "filesystems";
+/** The erasure-coded pool of new file systems, if the setting `fs-data-erasure` has a profile. */
+export const FS_DATA_POOL_NAME = "filesystems.data";
 /** Maximum file systems per cluster. */
 export const MAX_FILE_SYSTEMS = 4_096;
 /** Object names with this prefix are reserved for znode snapshots and the load record (invariant S2). */
@@ -103,6 +105,16 @@ export function erasureProfileOf(
 /** The fraction of a PG's logical bytes that each of its OSDs stores. */
 export function fragmentShare(map: Parameters<typeof erasureProfileOf>[0], id: PoolId): number {
   return 1 / (erasureProfileOf(map, id)?.k ?? 1);
+}
+
+/** Raw bytes per stored byte. */
+export function rawFactor(
+  map: Parameters<typeof erasureProfileOf>[0] & {
+    readonly poolSettings: ReadonlyMap<PoolId, PoolSettings>;
+  },
+  id: PoolId,
+): number {
+  return (map.poolSettings.get(id)?.size ?? 1) * fragmentShare(map, id);
 }
 
 export function placementPool(id: PoolId, info: PoolInfo, settings: PoolSettings): PlacementPool {

@@ -87,7 +87,8 @@ function* validatePools(map: OsdMap): Generator<string> {
 }
 
 /** Invariant C18. */
-function* validateErasurePools({ erasureProfiles, poolSettings }: OsdMap): Generator<string> {
+function* validateErasurePools(map: OsdMap): Generator<string> {
+  const { erasureProfiles, poolSettings, features } = map;
   for (const [id, { name, size, minSize, application }] of poolSettings) {
     const profile = erasureProfiles.get(id);
     if (profile === undefined) continue;
@@ -97,9 +98,11 @@ function* validateErasurePools({ erasureProfiles, poolSettings }: OsdMap): Gener
       yield `${subject}, which fixes its size at ${k + m} and its min_size at ${k + 1}`;
     const needsOverwrites =
       [GATEWAY_POOL_NAMES.index, BLOCK_POOL_NAME, FS_POOL_NAME].includes(name) ||
-      [BLOCK_APPLICATION, FS_APPLICATION].includes(application);
+      application === BLOCK_APPLICATION;
     if (needsOverwrites)
-      yield `${subject}, but bucket indexes, volumes and file systems need a replicated pool`;
+      yield `${subject}, but bucket indexes, volumes and file metadata need a replicated pool`;
+    else if (application === FS_APPLICATION && !features.has("release-0-4"))
+      yield `${subject}, which file systems can use only after the upgrade; see kelp versions`;
   }
 }
 

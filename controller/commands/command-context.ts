@@ -41,6 +41,7 @@ export interface CommandSettings {
   readonly poolDefaultRule?: string | undefined;
   readonly expectedOsds?: number | undefined;
   readonly gatewayDataErasure?: ErasureProfile | undefined;
+  readonly fsDataErasure?: ErasureProfile | undefined;
   readonly poolDeleteAllowed: boolean;
   readonly pgsPerOsdMax: number;
 }

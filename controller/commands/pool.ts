@@ -19,6 +19,7 @@ import { poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
 import { type PlacementPool, ruleIdOf } from "../../cluster/map/pool.ts";
 import {
   erasureProfileOf,
+  FS_DATA_POOL_NAME,
   GATEWAY_POOL_NAMES,
   type PoolInfo,
   type PoolSettings,
@@ -214,8 +215,8 @@ function chooseRedundancy(
   config: CommandSettings,
   isOverdue: CommandContext["isOverdue"],
 ) {
-  const isConfigured = command.name === GATEWAY_POOL_NAMES.data && command.size === undefined;
-  const erasure = command.erasure ?? (isConfigured ? config.gatewayDataErasure : undefined);
+  const configured = command.size === undefined ? findProfile(config, command.name) : undefined;
+  const erasure = command.erasure ?? configured;
   const rule = command.rule === AUTOMATIC_RULE ? undefined : command.rule;
   const choice = erasure ?? command.size ?? command.minSize ?? rule ?? config.poolDefaultSize;
   const hardware = choice === undefined ? surveyHardware(map, config) : undefined;
@@ -225,6 +226,11 @@ function chooseRedundancy(
     command.size ?? (erasure ? erasure.k + erasure.m : (config.poolDefaultSize ?? DEFAULT_SIZE));
   const minSize = command.minSize ?? (erasure ? erasure.k + 1 : defaultMinSize(size));
   return { erasure, size, minSize };
+}
+
+function findProfile(config: CommandSettings, name: string): ErasureProfile | undefined {
+  if (name === GATEWAY_POOL_NAMES.data) return config.gatewayDataErasure;
+  return name === FS_DATA_POOL_NAME ? config.fsDataErasure : undefined;
 }
 
 function hasLayout({ failureDomain, fragmentsPerDomain }: LayoutRequest): boolean {

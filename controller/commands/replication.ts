@@ -71,7 +71,7 @@ export function surveyHardware(map: OsdMap, config: CommandSettings): Hardware |
     osdCounts: hosts.map(({ length }) => length),
     hostWeights: hosts.map(sum).sort((left, right) => right - left),
     totalWeight: sum(weighDomains(map, base, "all").flat()),
-    parity: Math.max(config.gatewayDataErasure?.m ?? 0, ...parities),
+    parity: Math.max(config.gatewayDataErasure?.m ?? 0, config.fsDataErasure?.m ?? 0, ...parities),
   };
 }
 

@@ -140,6 +140,14 @@ export const controllerConfig = defineConfig({
       runtime: true,
     },
   ),
+  fsDataErasure: setting(
+    { expects: PROFILE_SYNTAX, parse: parseProfile, format: formatProfile },
+    {
+      about:
+        "New file systems keep their bulk data in the pool filesystems.data, which is created with this erasure coding profile. If unset, they are replicated.",
+      runtime: true,
+    },
+  ),
   poolDeleteAllowed: boolean({
     about: "Whether pools can be deleted.",
     default: false,

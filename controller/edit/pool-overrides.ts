@@ -11,11 +11,12 @@ export const AUTOMATIC_RULE = "auto";
 
 const REDUNDANCY_FIELDS = ["size", "minSize", "rule"] as const;
 
-/** The pool of the file systems also holds their data, unless they have a data pool. */
-export function isMetadataPool({ poolSettings }: OsdMap, name: string): boolean {
+/** The pool of the file systems also holds data, unless they have another replicated pool. */
+export function isMetadataPool({ poolSettings, erasureProfiles }: OsdMap, name: string): boolean {
   if (name !== FS_POOL_NAME) return name === GATEWAY_POOL_NAMES.index;
-  return [...poolSettings.values()].some(
-    (other) => other.application === FS_APPLICATION && other.name !== name,
+  return [...poolSettings].some(
+    ([id, other]) =>
+      other.application === FS_APPLICATION && other.name !== name && !erasureProfiles.has(id),
   );
 }
 

@@ -3,11 +3,7 @@ import { addTargets } from "../../cluster/balancer/targets.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
-import {
-  fragmentShare,
-  GATEWAY_POOL_NAMES,
-  type PoolSettings,
-} from "../../cluster/map/pool-info.ts";
+import { GATEWAY_POOL_NAMES, type PoolSettings, rawFactor } from "../../cluster/map/pool-info.ts";
 import { analyzeRule } from "../../cluster/map/rule-constraints.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import { MAX_LISTED_POOLS, type PoolDfRow } from "../../cluster/message/query.ts";
@@ -117,11 +113,6 @@ export function computeUsableSpace(
   const rawBytes = computeAvailableBytes(stats, map, osdFractions(map, pool));
   if (rawBytes === undefined) return undefined;
   return { bytes: rawBytes / rawFactor(map, pool), size, erasure: map.erasureProfiles.get(pool) };
-}
-
-/** Raw bytes per stored byte. */
-export function rawFactor(map: OsdMap, pool: PoolId): number {
-  return (map.poolSettings.get(pool)?.size ?? 1) * fragmentShare(map, pool);
 }
 
 /** The fraction of the expected replicas that exist. */

@@ -4,13 +4,15 @@
  * The estimate uses weights, so it maps no PGs. It stops at the nearfull ratio, which leaves the
  * space up to backfillfull for CRUSH's uneven choices.
  */
+
 import { osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { rawFactor } from "../../cluster/map/pool-info.ts";
 import { groupByItem } from "../../cluster/map/rule-constraints.ts";
 import { groupByDisk, type OsdStatsTable } from "./osd-stats.ts";
 import type { PgSummary } from "./pg-stats.ts";
-import { osdFractions, rankPools, rawFactor } from "./pool-df.ts";
+import { osdFractions, rankPools } from "./pool-df.ts";
 
 const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0);
 

@@ -27,6 +27,7 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { extended, extendedRecord } from "../../cluster/wire/versioned.ts";
+import { MAX_BASE_POOLS } from "../store/schema.ts";
 import { checkName, FS_SERVICE } from "./environment.ts";
 
 export const SECRET_SIZE = 32;
@@ -171,11 +172,26 @@ const version7 = extended(version6, record(version7Fields), ({ origin }) => orig
 const version8Fields = { ...version7Fields, historyMs: optional(u53), removedAtMs: optional(u53) };
 const version8 = extended(version7, record(version8Fields), (each) => each.historyMs !== undefined);
 
+const version9Fields = { ...version8Fields, historyBudgetBytes: optional(u53) };
+const version9 = extended(
+  version8,
+  record(version9Fields),
+  ({ historyBudgetBytes }) => historyBudgetBytes !== undefined,
+);
+
+const version10Fields = {
+  ...version9Fields,
+  /** The pool that the owner has chosen for bulk data: an erasure-coded one, or `dataPool` again. */
+  bulkPool: optional(poolIdCodec),
+  /** Every erasure-coded pool that `bulkPool` has named, unless it has been deleted. */
+  basePools: optional(list(poolIdCodec, { max: MAX_BASE_POOLS })),
+};
+
 /** A record is also the file system's `Layout`. `historyMs` is 0 while history is being dropped. */
 export const fileSystemRecord = extended(
-  version8,
-  record({ ...version8Fields, historyBudgetBytes: optional(u53) }),
-  ({ historyBudgetBytes }) => historyBudgetBytes !== undefined,
+  version9,
+  record(version10Fields),
+  ({ bulkPool, basePools }) => (bulkPool ?? basePools) !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
@@ -208,6 +224,9 @@ export class Catalog extends RecordCatalog<FileSystemRecord> {
 
 /** A removed file system is kept as `~NAME~RANDOM`, which sorts last and is not a valid name. */
 export const formerNameOf = ({ name }: FileSystemRecord) => name.split("~")[1] ?? name;
+
+/** Returns the pool in which the file system's data ends up. */
+export const bulkPoolOf = ({ bulkPool, dataPool }: FileSystemRecord) => bulkPool ?? dataPool;
 
 export function changeMarker(digest: Uint8Array): string {
   return `#${toHex(digest)}\n`;

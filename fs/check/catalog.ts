@@ -11,12 +11,13 @@ import {
   SECRET_SIZE,
 } from "../catalog/record.ts";
 import { readRecordCopy } from "../catalog/record-copy.ts";
-import { journalAddress } from "../store/schema.ts";
+import { journalAddress, MAX_BASE_POOLS } from "../store/schema.ts";
 import { listObjects } from "./objects.ts";
 
 /** A summary of one file system's surviving objects. */
 interface Remains {
   dataPool: PoolId;
+  readonly basePools: Set<PoolId>;
   hasJournal: boolean;
 }
 
@@ -33,7 +34,7 @@ export async function rebuildRecords(
   const saved = await catalog.readBackup(context);
   const remains = listed ?? (await findRemains(environment, metadataPool, context));
   const records: FileSystemRecord[] = [];
-  for (const [id, { dataPool }] of remains) {
+  for (const [id, { dataPool, basePools: foundPools }] of remains) {
     const layout = { id, metadataPool, dataPool };
     const copy = await readRecordCopy(context.client, layout);
     const old = saved.find((each) => each.id === id);
@@ -47,12 +48,15 @@ export async function rebuildRecords(
       settings: { ...DEFAULT_SETTINGS, clients: [] },
       fenceEpoch,
       isRemoving: false,
+      bulkPool: foundPools.size === 1 ? [...foundPools][0] : undefined,
       ...layout,
     };
     // The owner in a copy is the holder's client, which is fenced when that hold ends.
     const holder = copy?.holder ?? newest?.holder;
     const owner = newest === copy && copy?.holder ? undefined : newest?.owner;
-    records.push({ ...record, owner, holder, isInitialized: true });
+    const basePools = [...foundPools.union(new Set(newest?.basePools))].slice(0, MAX_BASE_POOLS);
+    const pools = basePools.length > 0 && { basePools };
+    records.push({ ...record, ...pools, owner, holder, isInitialized: true });
   }
   for (const record of saved) {
     // A file system that had objects and has none now was removed, unless they were lost.
@@ -117,6 +121,8 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
         isCloning: record.isCloning,
         historyMs: record.historyMs,
         historyBudgetBytes: record.historyBudgetBytes,
+        bulkPool: record.bulkPool,
+        basePools: record.basePools,
         grants: record.grants,
         provisioner: record.provisioner,
         generation,
@@ -128,15 +134,20 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
 }
 
 async function findRemains(
-  { listPools }: FileSystemEnvironment,
+  { listPools, isErasureCoded }: FileSystemEnvironment,
   metadataPool: PoolId,
   context: CheckContext,
 ) {
   const byId = new Map<string, Remains>();
   for (const pool of listPools()) {
     for await (const { id, kind } of listObjects(context, pool)) {
-      const remains = byId.get(id) ?? { dataPool: metadataPool, hasJournal: false };
-      if (kind === "data") remains.dataPool = pool;
+      const remains = byId.get(id) ?? {
+        dataPool: metadataPool,
+        basePools: new Set(),
+        hasJournal: false,
+      };
+      if (isErasureCoded(pool)) remains.basePools.add(pool);
+      else if (kind === "data") remains.dataPool = pool;
       remains.hasJournal ||= kind === "journal";
       byId.set(id, remains);
     }

@@ -1,6 +1,7 @@
 /** Reports the paths of a file system that are damaged or unavailable, or depend on a PG. */
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { type CheckContext, type Problem, recordIfRevertible } from "../../client/damage.ts";
+import { listStoredParts } from "../store/layers.ts";
 import {
   END_KEY,
   type Extent,
@@ -17,7 +18,13 @@ import { findSpan, intersect, isEmpty, type Span } from "./history.ts";
 import { type Inspection, inspect, type Target } from "./inspection.ts";
 import { type FileExtent, type Metadata, type MetadataProblem, VERIFIED } from "./metadata.ts";
 import { classifyFault, type Fault } from "./metadata-copy.ts";
-import { confirmFaults, type FaultyExtent, findFaultyExtents, listSnapshotIds } from "./objects.ts";
+import {
+  confirmFaults,
+  dropMoved,
+  type FaultyExtent,
+  findFaultyExtents,
+  listSnapshotIds,
+} from "./objects.ts";
 import type { SharedListing } from "./shared-listing.ts";
 
 const STATE_BITS = { damaged: 1, unavailable: 2, dependent: 4, degraded: 8 };
@@ -53,7 +60,8 @@ function listVisibleSpans({ history }: Metadata, extent: FileExtent): Span[] {
 /** Yields the readable extents whose objects the listing did not show in full. */
 async function* listUnverified(metadata: Metadata): AsyncGenerator<FileExtent> {
   for await (const { ino, key, item, end } of metadata.history.list<Extent>("extents")) {
-    if (metadata.extentLengths.get(item.object) === VERIFIED) continue;
+    const parts = listStoredParts(item);
+    if (parts.every(({ object }) => metadata.extentLengths.get(object) === VERIFIED)) continue;
     const extent = { ino, index: key, end, ...item };
     if (isInCurrentFile(metadata, extent) || listVisibleSpans(metadata, extent).length > 0)
       yield extent;
@@ -94,7 +102,8 @@ class FileSystemCheck {
     for (const shard of shards.keys())
       await recordIfRevertible(this.#context, shardAddress(this.#target, shard), subject);
     for await (const { item } of metadata.history.list<Extent>("extents"))
-      await recordIfRevertible(this.#context, forkAddress(this.#target, item), subject);
+      for (const address of this.#listAddresses(item))
+        await recordIfRevertible(this.#context, address, subject);
     if (this.#context.isSelected) await this.#reportDependents(metadata);
     // The contents of an unreadable shard would look lost.
     const isComplete = [...shards.values()].every((fault) => (fault ?? "missing") === "missing");
@@ -130,7 +139,7 @@ class FileSystemCheck {
       if (isShardSelected(ino))
         for (const version of history.listInodes(ino)) await report(ino, "the inode", version);
     for await (const extent of history.list<Extent>("extents"))
-      if (this.#isSelected(forkAddress(this.#target, extent.item)))
+      if (this.#listAddresses(extent.item).some((address) => this.#isSelected(address)))
         await report(extent.ino, "file data", extent);
     for (const directory of affected) {
       for await (const [, { ino }] of copy.list(entryTable(directory))) {
@@ -188,7 +197,8 @@ class FileSystemCheck {
   }
 
   async #reportData({ metadata, journalProblem }: Inspection): Promise<void> {
-    const suspects = await findFaultyExtents(this.#context, this.#target, listUnverified(metadata));
+    const found = await findFaultyExtents(this.#context, this.#target, listUnverified(metadata));
+    const suspects = journalProblem ? found : await dropMoved(this.#context, this.#target, found);
     const byOffset = (a: FileExtent, b: FileExtent) => a.ino - b.ino || a.index - b.index;
     const describe = ({ index, fault }: FaultyExtent) =>
       describeFault(`the data at offset ${index * OBJECT_SIZE}`, fault);
@@ -245,6 +255,10 @@ class FileSystemCheck {
       location: path === undefined ? { type: "all" } : { type: "path", path },
       ...problem,
     });
+  }
+
+  #listAddresses(extent: Extent): ObjectAddress[] {
+    return listStoredParts(extent).map((part) => forkAddress(this.#target, part));
   }
 
   #isSelected({ pool, object }: ObjectAddress): boolean {

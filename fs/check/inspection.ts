@@ -6,6 +6,7 @@
 import { type CheckContext, isUnavailable } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { FileSystemRecord } from "../catalog/record.ts";
 import {
@@ -16,8 +17,8 @@ import {
   readSnapshotListCopy,
   readUsage,
 } from "../store/journal.ts";
+import type { StoredPart } from "../store/layers.ts";
 import {
-  type Extent,
   GARBAGE_TABLE,
   journalAddress,
   type Layout,
@@ -43,8 +44,8 @@ export interface Inspection {
   /** Set if the journal has to be reset. */
   readonly journalProblem: string | undefined;
   /** The data objects that no file uses, with their sizes, by number. */
-  readonly orphanObjects: ReadonlyMap<number, Extent>;
-  /** Set if an unavailable PG ended the listing of the data pool. */
+  readonly orphanObjects: ReadonlyMap<number, StoredPart>;
+  /** Set if an unavailable PG ended the listing of a pool. */
   readonly listingError: Error | undefined;
 }
 
@@ -154,24 +155,43 @@ async function searchShards(context: CheckContext, layout: Layout): Promise<numb
 }
 
 /** A shared listing is older than the copy, and includes objects that a server has since deleted. */
-async function* listStored(context: CheckContext, layout: Layout, shared?: SharedListing) {
-  const earlier = await shared?.find(context, layout);
-  if (earlier !== undefined)
-    for (const [at, object] of earlier.numbers.entries())
-      yield { object, length: earlier.sizes[at] ?? 0 };
-  else
-    for await (const { id, kind, number, size } of listObjects(context, layout.dataPool))
-      if (id === layout.id && kind === "data") yield { object: number, length: size };
+async function* listStored(
+  context: CheckContext,
+  layout: Layout,
+  listedPool: PoolId,
+  shared: SharedListing | undefined,
+): AsyncGenerator<StoredPart> {
+  const pool = listedPool === layout.dataPool ? undefined : listedPool;
+  try {
+    const earlier = await shared?.find(context, layout.id, listedPool);
+    if (earlier !== undefined)
+      for (const [at, object] of earlier.numbers.entries())
+        yield { object, length: earlier.sizes[at] ?? 0, pool };
+    else
+      for await (const { id, kind, number, size } of listObjects(context, listedPool))
+        if (id === layout.id && kind === "data") yield { object: number, length: size, pool };
+  } catch (error) {
+    // The owner may delete a pool after a conversion has emptied it.
+    if (pool === undefined || !isClusterError(error, "POOL_MISSING")) throw error;
+  }
 }
 
 async function listData(
   context: CheckContext,
   layout: Layout,
-  { copy, extentLengths, homes }: Metadata,
+  { copy, extentLengths, homes, counters }: Metadata,
   { shared, findsAllForks }: InspectOptions,
 ) {
-  const orphanObjects = new Map<number, Extent>();
-  const add = (found: Extent) => {
+  const orphanObjects = new Map<number, StoredPart>();
+  const pools = [
+    layout.dataPool,
+    ...(layout.basePools ?? []),
+    ...(counters.baseBytes?.keys() ?? []),
+  ];
+  async function* listAllPools() {
+    for (const pool of new Set(pools)) yield* listStored(context, layout, pool, shared);
+  }
+  const add = (found: StoredPart) => {
     const length = extentLengths.get(found.object);
     if (length > 0 && found.length >= length) extentLengths.set(found.object, VERIFIED);
     if (length === 0 && !copy.get(GARBAGE_TABLE, found.object))
@@ -179,11 +199,12 @@ async function listData(
   };
   try {
     const slots = new Semaphore(MAX_CONCURRENT_REQUESTS);
-    await forEachConcurrently(listStored(context, layout, shared), slots, async (stored) => {
+    await forEachConcurrently(listAllPools(), slots, async (stored) => {
       const length = extentLengths.get(stored.object);
       const isHome = homes.get(stored.object) !== 0;
       // The listed size of an object with forks proves nothing about any of them (invariant F24).
-      const isPlain = !findsAllForks && !isHome && length > 0 && length === stored.length;
+      const mayHaveForks = stored.pool === undefined && (findsAllForks || isHome);
+      const isPlain = !mayHaveForks && length > 0 && length === stored.length;
       const forks = isPlain ? [stored] : await listForks(context.client, layout, stored);
       for (const fork of forks ?? []) add(fork);
       if (forks === undefined && !isHome && length === 0) add(stored);

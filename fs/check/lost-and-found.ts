@@ -2,8 +2,9 @@
 import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
 import { MAX_DIRECTORY_ENTRIES } from "../core/types.ts";
+import { countBaseBytes } from "../store/bases.ts";
+import type { StoredPart } from "../store/layers.ts";
 import {
-  type Extent,
   entryTable,
   extentTable,
   type Inode,
@@ -32,12 +33,14 @@ export class LostAndFound {
     this.#add(`inode-${ino}`, ino);
   }
 
-  addObject({ object, home, length: size }: Extent): void {
+  addObject({ object, home, pool, length: size }: StoredPart): void {
     const { copy, counters } = this.#metadata;
     // An unfound object is listed with size 0, which is not a valid length.
     const length = Math.min(size || OBJECT_SIZE, OBJECT_SIZE);
     const ino = this.#createInode("file", 0o600, length);
-    copy.set(extentTable(ino), 0, { object, length, home });
+    const base = pool === undefined ? undefined : { pool, object, size: length, owner: ino };
+    copy.set(extentTable(ino), 0, { object, length, home, layers: base && { base, patch: "" } });
+    if (base !== undefined) countBaseBytes(counters, base.pool, length);
     // The next server would delete a reserved object.
     if (copy.get(RESERVED_TABLE, object)) copy.set(RESERVED_TABLE, object, undefined);
     counters.usedBytes += length;

@@ -7,8 +7,12 @@
 import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
 import type { FileSystemOptions } from "../core/types.ts";
+import { countBaseBytes } from "../store/bases.ts";
+import { findDataObject, isWellFormed } from "../store/layers.ts";
 import {
+  type Base,
   type ByteString,
+  borrowerTable,
   type DirectoryEntry,
   type Extent,
   entryTable,
@@ -72,6 +76,8 @@ export class Metadata {
   readonly counters = { ...INITIAL_COUNTERS, snapshotBytes: 0 };
   readonly #types = new SparseArray(Uint8Array);
   readonly #hasXattrs = new SparseArray(Uint8Array);
+  /** The objects that an extent uses as its base. */
+  readonly #bases = new SparseArray(Uint8Array);
   /** The objects that are reserved or garbage. */
   readonly #unused = new SparseArray(Uint8Array);
   /** The directory entries of each inode, as a linked list. Links are numbered from 1. */
@@ -91,6 +97,9 @@ export class Metadata {
     this.trees = new SnapshotTrees(this.history);
     this.counters.nextIno = list?.snapshots.at(-1)?.nextIno ?? ROOT_INO;
     this.counters.nextObject = copy.lastStamp + 1;
+    // The marks of unconverted files may be lost, so a repair starts the pass again.
+    const { conversion } = copy.counters;
+    this.counters.conversion = conversion && { ...conversion, nextIno: 0 };
   }
 
   async reconcile(root: FileSystemOptions["root"]): Promise<this> {
@@ -118,6 +127,7 @@ export class Metadata {
     }
     for (const name of ["inodeCount", "usedBytes", "snapshotBytes"] as const)
       this.#compare(undefined, name, copy.counters[name] ?? 0, this.counters[name]);
+    await this.#checkBaseBytes();
     return this;
   }
 
@@ -143,22 +153,61 @@ export class Metadata {
    * Gives a data object a single use (invariant F4), which only the versions of one extent can share.
    * An extent wins over the other uses. Returns false if the extent is invalid.
    */
-  claimObject(ino: number | undefined, extent: Extent, isShared = false): boolean {
-    const { object, length, home } = extent;
-    const { copy, extentLengths, counters } = this;
+  claimObjects(ino: number, extent: Extent, isShared = false): boolean {
+    const { object, length, home, layers } = extent;
+    const { extentLengths, counters } = this;
+    const base = layers?.base;
+    const stored = findDataObject(extent);
     const claimedLength = extentLengths.get(object);
-    counters.nextObject = Math.max(counters.nextObject, object + 1);
-    if (length === 0 || length > OBJECT_SIZE || (claimedLength !== 0 && !isShared)) return false;
+    counters.nextObject = Math.max(counters.nextObject, object + 1, (base?.object ?? 0) + 1);
+    if (length === 0 || length > OBJECT_SIZE || (layers && !isWellFormed(layers))) return false;
+    if (stored && claimedLength !== 0 && !isShared) return false;
+    if (base && extentLengths.get(base.object) !== 0 && !this.#bases.get(base.object)) return false;
     // A fork is newer than its home, so its ID is never that of the original fork.
     if (home !== undefined && home >= object) return false;
+    if (base !== undefined) this.#claimBase(ino, base);
+    if (stored === undefined) return true;
     if (home !== undefined) this.homes.set(home, 1);
-    extentLengths.set(object, Math.max(length, claimedLength));
-    if (isShared || this.#unused.get(object) === 0) return true;
+    extentLengths.set(object, Math.max(stored.length, claimedLength));
+    if (!isShared && this.#unused.get(object)) this.#keepObject(ino, object);
+    return true;
+  }
+
+  /** Any extent can share a base, if the collector can find its file (invariant F29). */
+  #claimBase(ino: number, { pool, object, size, owner }: Base): void {
+    const { copy } = this;
+    const inos = ino === owner ? [ino] : (copy.get(borrowerTable(owner), object)?.inos ?? []);
+    if (!inos.includes(ino)) {
+      copy.set(borrowerTable(owner), object, { inos: [...inos, ino] });
+      const message = `the file is not recorded as a user of data object ${object}`;
+      this.mismatches.push({ ino, message, repair: "record it" });
+    }
+    if (this.#bases.get(object)) return;
+    this.#bases.set(object, 1);
+    this.extentLengths.set(object, size);
+    countBaseBytes(this.counters, pool, size);
+    // The garbage table can have a base that is in use, for the collector to verify.
+    if (this.#unused.get(object) && !copy.get(GARBAGE_TABLE, object)?.base)
+      this.#keepObject(ino, object);
+  }
+
+  #keepObject(ino: number, object: number): void {
     for (const markers of [RESERVED_TABLE, GARBAGE_TABLE])
-      if (copy.get(markers, object)) copy.set(markers, object, undefined);
+      if (this.copy.get(markers, object)) this.copy.set(markers, object, undefined);
     const message = `data object ${object} is marked as unused`;
     this.mismatches.push({ ino, message, repair: "keep it" });
-    return true;
+  }
+
+  async #checkBaseBytes(): Promise<void> {
+    const { copy, counters } = this;
+    for await (const [object, { pool, base }] of copy.list(GARBAGE_TABLE))
+      if (pool !== undefined && base && !this.#bases.get(object))
+        countBaseBytes(counters, pool, base.size);
+    const [stored, expected] = [copy.counters.baseBytes, counters.baseBytes];
+    for (const pool of new Set([...(stored?.keys() ?? []), ...(expected?.keys() ?? [])])) {
+      const name = `the usage of pool ${pool}`;
+      this.#compare(undefined, name, stored?.get(pool) ?? 0, expected?.get(pool) ?? 0);
+    }
   }
 
   /** The repair stores the new list when it commits. */
@@ -280,7 +329,7 @@ export class Metadata {
     for await (const [index, extent, table] of copy.list<Extent>("extents")) {
       const ino = ownerOf(table);
       const isFile = (this.#types.get(ino) || TYPE.file) === TYPE.file;
-      if (isFile && this.claimObject(ino, extent)) counters.usedBytes += extent.length;
+      if (isFile && this.claimObjects(ino, extent)) counters.usedBytes += extent.length;
       else {
         copy.set(table, index, undefined);
         this.#addLoss(ino, `extent ${index} is invalid`, "remove the extent");

@@ -3,18 +3,19 @@
 import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
 import { inFork } from "../../client/forks.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
+import { haveSameObjects, listStoredParts, type StoredPart } from "../store/layers.ts";
 import { checkResult, readForkIndex, type StoreClient } from "../store/objects.ts";
 import {
-  dataAddress,
-  type Extent,
   extentTable,
   forkAddress,
   type Layout,
   parseObjectName,
   SNAPSHOT_TABLE,
+  versionTable,
 } from "../store/schema.ts";
 import { isLive } from "../store/versions.ts";
 import type { FileExtent } from "./metadata.ts";
@@ -41,7 +42,9 @@ export async function findFaultyExtents(
 ): Promise<FaultyExtent[]> {
   const faulty: FaultyExtent[] = [];
   await forEachConcurrently(extents, new Semaphore(MAX_CONCURRENT_REQUESTS), async (extent) => {
-    const fault = await findFault(client, layout, extent).catch(classifyFault);
+    let fault: FaultyExtent["fault"] | undefined;
+    for (const part of listStoredParts(extent))
+      fault ??= await findFault(client, layout, part).catch(classifyFault);
     if (fault !== undefined) faulty.push({ ...extent, fault });
     onProgress(1);
   });
@@ -68,10 +71,10 @@ export async function confirmFaults(
       );
       await copy.catchUp();
       const items = new Set(batch.flatMap((extent) => findItem(extent) ?? []));
-      // The current extent may no longer be a fork, so it must not inherit the home.
+      // The current extent may no longer be a fork or converted, so it must not inherit those fields.
       const current = batch
         .filter(findItem)
-        .map((extent) => ({ ...extent, home: undefined, ...findItem(extent) }));
+        .map((extent) => ({ ...extent, home: undefined, layers: undefined, ...findItem(extent) }));
       const faulty = await findFaultyExtents(context, layout, current);
       await copy.catchUp();
       for (const extent of faulty) {
@@ -81,6 +84,33 @@ export async function confirmFaults(
     });
   }
   return confirmed;
+}
+
+/** Drops the extents and old versions that a conversion has moved since the first copy. */
+export async function dropMoved(
+  context: CheckContext,
+  layout: Layout,
+  suspects: readonly FaultyExtent[],
+): Promise<FaultyExtent[]> {
+  const unmoved: FaultyExtent[] = [];
+  for (const remaining = [...suspects]; remaining.length > 0;) {
+    const batch = remaining.splice(-EXTENTS_PER_COPY);
+    await withMetadataCopy(context, layout, async (copy) => {
+      await forEachConcurrently(batch, new Semaphore(MAX_CONCURRENT_REQUESTS), async (extent) => {
+        await copy.loadItem(extentTable(extent.ino), extent.index);
+        await copy.loadItem(versionTable(extentTable(extent.ino)), extent.index);
+      });
+      await copy.catchUp();
+      for (const extent of batch) {
+        const table = extentTable(extent.ino);
+        const old = copy.get(versionTable(table), extent.index)?.versions ?? [];
+        const all = [...old.map(({ item }) => item), copy.get(table, extent.index)];
+        const latest = all.find((item) => item !== undefined && item.stamp === extent.stamp);
+        if (latest === undefined || haveSameObjects(latest, extent)) unmoved.push(extent);
+      }
+    });
+  }
+  return unmoved;
 }
 
 /** Returns the IDs of the snapshots that exist now, or undefined if their list is unreadable. */
@@ -101,11 +131,11 @@ export function listSnapshotIds(context: CheckContext, layout: Layout) {
 export async function listForks(
   client: StoreClient,
   layout: Layout,
-  stored: Extent,
-): Promise<Extent[] | undefined> {
+  stored: StoredPart,
+): Promise<StoredPart[] | undefined> {
   const home = stored.object;
   try {
-    const forks = await readForkIndex(client, dataAddress(layout, home));
+    const forks = await readForkIndex(client, forkAddress(layout, stored));
     if (forks === undefined) return [stored];
     return forks.map(({ id, size: length }) =>
       id === ORIGINAL_FORK ? { object: home, length } : { object: id, length, home },
@@ -116,10 +146,15 @@ export async function listForks(
   }
 }
 
-async function findFault(client: StoreClient, layout: Layout, extent: Extent) {
-  const address = forkAddress(layout, extent);
-  const result = await client.operate(address, inFork(address, [{ type: "stat" }]));
-  const stat = checkResult(result, "NOT_FOUND")?.results.at(-1);
-  if (stat?.type !== "stat") return "missing";
-  return stat.size < extent.length ? "too short" : undefined;
+async function findFault(client: StoreClient, layout: Layout, part: StoredPart) {
+  const address = forkAddress(layout, part);
+  try {
+    const result = await client.operate(address, inFork(address, [{ type: "stat" }]));
+    const stat = checkResult(result, "NOT_FOUND")?.results.at(-1);
+    if (stat?.type !== "stat") return "missing";
+    return stat.size < part.length ? "too short" : undefined;
+  } catch (error) {
+    if (isClusterError(error, "POOL_MISSING")) return "missing";
+    throw error;
+  }
 }

@@ -4,7 +4,6 @@
  */
 import { type CheckContext, isUnavailable } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import type { Layout } from "../store/schema.ts";
 import { listObjects } from "./objects.ts";
 
 /** At this limit, which is about 64 MB, the largest file system is dropped from the listing. */
@@ -25,11 +24,10 @@ export class SharedListing {
    * Returns the data objects that the file system had earlier in this check, or undefined if the caller
    * has to list them. The first caller does, so that checking one file system needs no extra memory.
    */
-  async find(context: CheckContext, { id, dataPool }: Layout): Promise<DataObjects | undefined> {
-    const known = this.#pools.get(dataPool);
-    const listing =
-      known === "unlisted" ? await listPool(context, dataPool) : (known ?? "unlisted");
-    this.#pools.set(dataPool, listing);
+  async find(context: CheckContext, id: string, pool: PoolId): Promise<DataObjects | undefined> {
+    const known = this.#pools.get(pool);
+    const listing = known === "unlisted" ? await listPool(context, pool) : (known ?? "unlisted");
+    this.#pools.set(pool, listing);
     if (typeof listing === "string") return undefined;
     const objects = listing.get(id) ?? { numbers: [], sizes: [] };
     // A file system is checked again after a repair, which needs a new listing.

@@ -27,7 +27,7 @@ import { findSpan, type History, isEmpty } from "./history.ts";
 interface VersionedMetadata {
   readonly history: History;
   readonly counters: { snapshotBytes: number };
-  claimObject(ino: undefined, extent: Extent, isShared: boolean): boolean;
+  claimObjects(ino: number, extent: Extent, isShared: boolean): boolean;
 }
 
 function hashChange({ table, key, endedStamp }: Change): number {
@@ -75,7 +75,7 @@ export class VersionTables {
       if (isEmpty(findSpan(listed, ino, item, end)) || isOverlapping(item)) continue;
       if (kindOf(table) === "extents") {
         const extent = item as Extent;
-        if (!metadata.claimObject(undefined, extent, objects.has(extent.object))) continue;
+        if (!metadata.claimObjects(ino, extent, objects.has(extent.object))) continue;
         objects.add(extent.object);
       }
       versions.push(version);

@@ -1,4 +1,5 @@
 /** Searches and shortens the extents of a file, within a transaction (invariant F4). */
+import { markConvertible } from "../store/conversion-marks.ts";
 import { DamageError } from "../store/errors.ts";
 import {
   type Extent,
@@ -9,13 +10,15 @@ import {
   TRIM_TABLE,
 } from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
-import { addGarbage, isShared } from "../store/versions.ts";
+import { addGarbage, isShared, readSnapshots } from "../store/versions.ts";
 import type { SeekTarget } from "./types.ts";
 
 /** Maximum extents that one transaction scans or releases. A large file takes several transactions. */
 const MAX_EXTENTS_PER_TRANSACTION = 256;
 /** With snapshots, the old versions of all released extents must fit into one journal record. */
 const MAX_EXTENTS_WITH_SNAPSHOTS = 24;
+/** The versions of converted extents are larger, so that a record has room for only this many. */
+const MAX_CONVERTED_VERSIONS = 1_500;
 
 export interface PlacedExtent extends Extent {
   /** The offset in the file at which the extent starts. */
@@ -117,8 +120,11 @@ export function shortenExtent(
   if (keptLength === length) return 0;
   const table = extentTable(ino);
   const key = start / OBJECT_SIZE;
-  if (keptLength > 0) transaction.put(table, key, { ...extent, length: keptLength });
-  else {
+  if (keptLength > 0) {
+    const shortened = { ...extent, length: keptLength };
+    transaction.put(table, key, shortened);
+    markConvertible(transaction, { ino, index: key }, [shortened]);
+  } else {
     transaction.delete(table, key);
     releaseObject(transaction, ino, key, extent);
   }
@@ -133,12 +139,18 @@ export function releaseObject(
   index: number,
   extent: Extent,
 ): void {
-  if (!isShared(transaction, ino, index)) addGarbage(transaction, ino, index, extent);
+  if (isShared(transaction, ino, index)) return;
+  addGarbage(transaction, ino, index, extent);
+  // The old version from which the extent was forked may now be alone in its object.
+  if (extent.changes !== undefined) markConvertible(transaction, { ino, index }, [extent]);
 }
 
-function batchSizeOf({ counters }: MetadataTransaction): number {
-  const hasSnapshots = counters.snapshotRevision !== undefined;
-  return hasSnapshots ? MAX_EXTENTS_WITH_SNAPSHOTS : MAX_EXTENTS_PER_TRANSACTION;
+function batchSizeOf(transaction: MetadataTransaction): number {
+  const { snapshotRevision, conversion, baseBytes } = transaction.counters;
+  if (snapshotRevision === undefined) return MAX_EXTENTS_PER_TRANSACTION;
+  if (conversion === undefined && baseBytes === undefined) return MAX_EXTENTS_WITH_SNAPSHOTS;
+  const limit = Math.floor(MAX_CONVERTED_VERSIONS / readSnapshots(transaction).length);
+  return Math.min(limit, MAX_EXTENTS_WITH_SNAPSHOTS);
 }
 
 function scanExtents(

@@ -3,9 +3,17 @@ import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { DamageError, FileError } from "../store/errors.ts";
+import { haveSameObjects } from "../store/layers.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { extentTable, type Inode, type InodeId, OBJECT_SIZE, type Xattr } from "../store/schema.ts";
-import type { MetadataTransaction } from "../store/transaction.ts";
+import {
+  type Extent,
+  extentTable,
+  type Inode,
+  type InodeId,
+  OBJECT_SIZE,
+  type Xattr,
+} from "../store/schema.ts";
+import type { ExtentKey, MetadataTransaction } from "../store/transaction.ts";
 import type { DataObjects } from "./data-objects.ts";
 import { findSlot, listEntries, type Slot } from "./directories.ts";
 import { findExtent, seekExtents } from "./extents.ts";
@@ -119,6 +127,11 @@ export abstract class FileReader {
     return inode;
   }
 
+  /** Looks up an extent again, after one of its objects has turned out to be missing. */
+  protected relocate({ ino, index }: ExtentKey): Promise<Extent | undefined> {
+    return this.#store.transact((transaction) => transaction.get(extentTable(ino), index));
+  }
+
   protected query<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
     return this.track(() => this.#store.transact(body));
   }
@@ -168,9 +181,9 @@ export abstract class FileReader {
       return { inode, parts, length, isEnd };
     } catch (error) {
       if (!(error instanceof DamageError)) throw error;
-      // A write may have replaced an object with a copy, after which the original can be deleted.
-      const current = (await this.#store.transact(locate)).extents;
-      if (extents.every((old, position) => old?.object === current[position]?.object)) throw error;
+      // A write or a conversion may have replaced an object, after which that can be deleted.
+      const current = await waitForAll(ranges.map(({ index }) => this.relocate({ ino, index })));
+      if (extents.every((old, position) => haveSameObjects(old, current[position]))) throw error;
       return await this.#read(caller, ino, range);
     }
   }

@@ -1,5 +1,5 @@
 /** The two ways to read the tables that hold snapshots: in the server, or from another process. */
-import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { coalesce, forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { DamageError, ignoring } from "../store/errors.ts";
 import {
@@ -47,6 +47,8 @@ export interface SnapshotSource {
    * has been replaced, a later read of the version table finds its old version.
    */
   readPage(table: Table, from: number, until: number): Promise<PageContents>;
+  /** Makes later reads reflect every change that the server has checkpointed so far. */
+  refresh(): Promise<void>;
 }
 
 export async function* scanTable<Item extends object>(
@@ -65,6 +67,7 @@ export async function* scanTable<Item extends object>(
 export function createServerSource(store: MetadataStore): SnapshotSource {
   return {
     client: store.client,
+    refresh: async () => {},
     listSnapshots: async () => (await store.transact(readSnapshots)).filter(isLive),
     async readPage(table, from, until) {
       const range = { from, until, limit: ITEMS_PER_READ };
@@ -78,7 +81,7 @@ export function createServerSource(store: MetadataStore): SnapshotSource {
 
 /**
  * Reads the shards without a server, or while one changes them (invariant F19). A snapshot never
- * changes, so the journal is read again only when the list of snapshots has.
+ * changes, so the journal is read again only when the list of snapshots has, or data has moved.
  */
 export class DirectSource implements SnapshotSource {
   readonly client: StoreClient;
@@ -130,22 +133,20 @@ export class DirectSource implements SnapshotSource {
     return page;
   }
 
+  readonly refresh = coalesce(async () => void (await this.#readWholeJournal()));
+
   /**
    * Presents the live files as a snapshot that contains every current item. It is not consistent:
    * a read may or may not reflect later changes, so use it only for statistics.
    */
   async openLive(): Promise<{ source: SnapshotSource; snapshot: Snapshot }> {
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const head = await readHead(this.client, this.#layout);
-      if (!(await this.#readJournal(head))) continue;
-      const { inodeCount, usedBytes } = head.counters;
-      const bounds = { id: END_KEY - 1, nextIno: END_KEY, inodeCount, usedBytes };
-      const snapshot = { name: "live", createdMs: 0, isDeleting: false, ...bounds };
-      const listSnapshots = async () => [snapshot];
-      const readPage = this.readPage.bind(this);
-      return { source: { client: this.client, listSnapshots, readPage }, snapshot };
-    }
-    throw journalDamage("lacks records");
+    const { inodeCount, usedBytes } = (await this.#readWholeJournal()).counters;
+    const bounds = { id: END_KEY - 1, nextIno: END_KEY, inodeCount, usedBytes };
+    const snapshot = { name: "live", createdMs: 0, isDeleting: false, ...bounds };
+    const listSnapshots = async () => [snapshot];
+    const { client, refresh } = this;
+    const readPage = this.readPage.bind(this);
+    return { source: { client, listSnapshots, readPage, refresh }, snapshot };
   }
 
   /** Returns the shards that can have items of the listed snapshots, in ascending order. */
@@ -170,6 +171,14 @@ export class DirectSource implements SnapshotSource {
   async #readShardList(): Promise<Set<number>> {
     const head = await readHead(this.client, this.#layout);
     return await readShardList(this.client, this.#layout, head);
+  }
+
+  async #readWholeJournal(): Promise<JournalHead> {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const head = await readHead(this.client, this.#layout);
+      if (await this.#readJournal(head)) return head;
+    }
+    throw journalDamage("lacks records");
   }
 
   /** Returns false if records are missing, which is normal after two further checkpoints. */

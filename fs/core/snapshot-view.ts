@@ -1,6 +1,10 @@
-/** The files of one snapshot. Its tables never change, so it caches them in pages of its own. */
+/**
+ * The files of one snapshot. It caches their tables in pages of its own, because nothing in them
+ * changes but the location of converted data.
+ */
 
 import { DamageError, FileError } from "../store/errors.ts";
+import { haveSameObjects } from "../store/layers.ts";
 import {
   emptyPage,
   type Page,
@@ -12,6 +16,7 @@ import {
 import { PageLoader } from "../store/page-loader.ts";
 import {
   type Extent,
+  extentTable,
   inodeTable,
   inoOf,
   ROOT_INO,
@@ -20,7 +25,7 @@ import {
   type Versions,
   versionTable,
 } from "../store/schema.ts";
-import { CacheMiss, MetadataTransaction } from "../store/transaction.ts";
+import { CacheMiss, type ExtentKey, MetadataTransaction } from "../store/transaction.ts";
 import { contains } from "../store/versions.ts";
 import { WriteFence } from "../store/write-fence.ts";
 import { DataObjects } from "./data-objects.ts";
@@ -60,14 +65,44 @@ export class SnapshotView extends FileReader {
   }
 
   /** The result is valid only if `confirm` succeeds afterwards. */
-  async readExtent(ino: number, extent: Extent): Promise<Uint8Array> {
-    return (await this.objects.read(ino, extent, { offset: 0, ...extent }))[0] as Uint8Array;
+  readExtent(key: ExtentKey, extent: Extent): Promise<Uint8Array> {
+    const range = { offset: 0, length: extent.length };
+    return this.#follow(key, extent, (current) => this.objects.readData(key.ino, current, range));
+  }
+
+  /** Fails if an object of the extent is lost. */
+  probeExtent(key: ExtentKey, extent: Extent): Promise<void> {
+    return this.#follow(key, extent, (current) => this.objects.probe(key.ino, current));
   }
 
   /** Releases the cached metadata and data. */
   close(): void {
     this.tables.clear();
     this.objects.dropPrefetched();
+  }
+
+  /** Bypasses the caches, which can be older than a conversion (invariant F19). */
+  protected override async relocate({ ino, index }: ExtentKey): Promise<Extent | undefined> {
+    await this.source.refresh();
+    const { items } = await this.tables.readPage(extentTable(ino), index, index + 1);
+    this.tables.clear();
+    return items[0] as Extent | undefined;
+  }
+
+  /** Repeats `read` for as long as it fails because the extent has moved. */
+  async #follow<T>(
+    key: ExtentKey,
+    extent: Extent,
+    read: (extent: Extent) => Promise<T>,
+  ): Promise<T> {
+    try {
+      return await read(extent);
+    } catch (error) {
+      if (!(error instanceof DamageError)) throw error;
+      const current = await this.relocate(key);
+      if (current === undefined || haveSameObjects(extent, current)) throw error;
+      return await this.#follow(key, current, read);
+    }
   }
 
   protected async track<T>(execute: () => Promise<T>): Promise<T> {

@@ -13,6 +13,7 @@ import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, hasSameSettings, LEASE_MS } from "../catalog/record.ts";
+import { MAX_CONCURRENT_CONVERSIONS } from "../core/conversion.ts";
 import { createWriteBudget } from "../core/write-buffer.ts";
 import type { ExportTable } from "../nfs/exports.ts";
 import { StateTable } from "../state/state-table.ts";
@@ -70,6 +71,7 @@ export class CatalogExports implements ExportTable {
       budget: new StoreBudget(),
       writeBudget: createWriteBudget(),
       cloneSlots: new Semaphore(MAX_CONCURRENT_CLONES),
+      conversionSlots: new Semaphore(MAX_CONCURRENT_CONVERSIONS),
       awaitsVisit: (served) => this.#unvisited.has(served),
       failures: new Map(),
       refresh: () => this.#refresh(),

@@ -4,6 +4,7 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { clearHolder } from "../catalog/holds.ts";
 import {
+  bulkPoolOf,
   effectiveSettingsOf,
   type FileSystemRecord,
   hasSameSettings,
@@ -113,8 +114,9 @@ export class ServedExport implements Export {
   }
 
   async capacity(): Promise<Capacity> {
-    const { dataPool, settings } = this.#record;
-    const poolBytes = (await this.#context.environment.readFreeBytes(dataPool)) ?? UNLIMITED_BYTES;
+    const { settings } = this.#record;
+    const pool = bulkPoolOf(this.#record);
+    const poolBytes = (await this.#context.environment.readFreeBytes(pool)) ?? UNLIMITED_BYTES;
     const { usedBytes, inodeCount } = (await this.fileSystem()).usage;
     const totalBytes = Math.min(
       settings.maxBytes || Number.MAX_SAFE_INTEGER,
@@ -146,9 +148,9 @@ export class ServedExport implements Export {
     this.#yieldToRepair();
     this.#activation?.onRecordChange();
     this.#changed.wakeAll();
-    // Opening updates the journal's copy of the access rules.
-    if (record.isInitialized && !hasSameSettings(record, previous))
-      this.#shouldOpen ||= this.openFileSystem === undefined;
+    // Opening updates the journal's copy of the access rules, and starts a conversion.
+    const hasChanged = !hasSameSettings(record, previous) || record.bulkPool !== previous.bulkPool;
+    if (record.isInitialized && hasChanged) this.#shouldOpen ||= this.openFileSystem === undefined;
   }
 
   /** Opens, closes or releases the file system, as its record and the tenure require. */

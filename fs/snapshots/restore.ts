@@ -128,7 +128,7 @@ function createSource(view: SnapshotView): TreeSource {
     },
     async checkData(inode) {
       for await (const { stored } of inode.type === "file" ? this.listChunks(inode) : [])
-        if (stored) await view.readExtent(inode.ino, { ...stored.extent, length: 1 });
+        if (stored) await view.probeExtent(stored, stored.extent);
     },
     async *listChunks({ ino, size, usedBytes, hasLostExtents }) {
       let [end, missingBytes] = [0, usedBytes];

@@ -19,10 +19,18 @@ export function selectBlocks(from: number, until: number): BlockSet {
   return (1n << BigInt(countBlocks(until))) - (1n << BigInt(Math.floor(from / FORK_BLOCK_SIZE)));
 }
 
+export const selectBlock = (block: number): BlockSet => 1n << BigInt(block);
+export const hasBlock = (blocks: BlockSet, block: number) => (blocks & selectBlock(block)) !== 0n;
+
+export function countMembers(blocks: BlockSet): number {
+  let count = 0;
+  for (let rest = blocks; rest > 0n; rest >>= 32n)
+    for (let word = Number(BigInt.asIntN(32, rest)); word !== 0; word &= word - 1) count += 1;
+  return count;
+}
+
 /** Returns the size of those blocks that overlap the first `length` bytes, but at most `length`. */
 export function measureBlocks(blocks: BlockSet, length: number): number {
-  let count = 0;
-  for (let rest = BigInt.asUintN(countBlocks(length), blocks); rest > 0n; rest >>= 32n)
-    for (let word = Number(BigInt.asIntN(32, rest)); word !== 0; word &= word - 1) count += 1;
+  const count = countMembers(BigInt.asUintN(countBlocks(length), blocks));
   return Math.min(length, count * FORK_BLOCK_SIZE);
 }

@@ -51,6 +51,13 @@ export class ForkLimitError extends FileError {
   }
 }
 
+/** A conversion has moved the source of a restore, which has to start over. */
+export class ExtentMovedError extends FileError {
+  constructor() {
+    super("IO", "the data has been moved");
+  }
+}
+
 /** Turns a ForkLimitError into undefined. */
 export function ignoreForkLimit(error: unknown): undefined {
   if (!(error instanceof ForkLimitError)) throw error;

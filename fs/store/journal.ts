@@ -31,6 +31,7 @@ import {
   type Counters,
   codecOf,
   counters,
+  countersWithConversion,
   countersWithSnapshots,
   decodeKey,
   END_KEY,
@@ -90,9 +91,13 @@ const journalRecord = versioned(
 export type JournalRecord = TypeOf<typeof journalRecord>;
 
 const headAttribute = extended<Pick<JournalHead, "sequence" | "counters">>(
-  versioned(1, record({ sequence: u53, counters })),
-  record({ sequence: u53, counters: countersWithSnapshots }),
-  (head) => head.counters.snapshotRevision !== undefined,
+  extended<Pick<JournalHead, "sequence" | "counters">>(
+    versioned(1, record({ sequence: u53, counters })),
+    record({ sequence: u53, counters: countersWithSnapshots }),
+    (head) => head.counters.snapshotRevision !== undefined,
+  ),
+  record({ sequence: u53, counters: countersWithConversion }),
+  (head) => (head.counters.conversion ?? head.counters.baseBytes) !== undefined,
 );
 
 export interface JournalHead {

@@ -8,7 +8,7 @@
  */
 
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
-import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
@@ -69,6 +69,8 @@ export class MetadataStore {
   /** The client for shards and data. It fails fast, because waiting calls would hold memory. */
   readonly client: StoreClient;
   readonly fence: WriteFence;
+  /** Called when a transaction takes effect in memory. */
+  onCommit: ((transaction: MetadataTransaction) => void) | undefined;
   readonly #shards: Shards;
   readonly #checkpointEnded = new Waiters();
   readonly #replies = new ReplyCache();
@@ -151,7 +153,9 @@ export class MetadataStore {
           this.#options.cache.evict();
           continue;
         }
-        const isChange = transaction.changes.length + transaction.replies.length > 0;
+        const isChange =
+          transaction.changes.length + transaction.replies.length > 0 ||
+          transaction.counters.conversion !== this.#counters.conversion;
         const backlog = isChange ? this.#waitForBacklog(transaction) : undefined;
         if (backlog !== undefined) {
           await backlog;
@@ -173,6 +177,21 @@ export class MetadataStore {
   throwIfReverted(): void {
     if (this.#options.mayHaveReverted?.())
       throw new FileError("IO", "a PG of the metadata pool was declared lost; run kelp check");
+  }
+
+  /** Returns the shards that may have items, in ascending order. */
+  listShards(): number[] {
+    const dirtyTables = [...this.#dirty.keys(), ...(this.#flushing?.keys() ?? [])];
+    const shards = new Set([...this.#shards.existing, ...dirtyTables.map(shardOf)]);
+    return [...shards].sort((left, right) => left - right);
+  }
+
+  /** Waits until the shards have every earlier change, so that losing the journal undoes none. */
+  async flush(): Promise<void> {
+    await this.#runningCheckpoint;
+    if (this.#isDirty) await this.#startCheckpoint();
+    this.#throwIfStopped();
+    if (this.#carriedBytes > 0) throw this.#createLagError();
   }
 
   /** Runs a last checkpoint and stops. Rejects if a timed-out write may still execute. */
@@ -244,7 +263,11 @@ export class MetadataStore {
     if (this.#carriedBytes < Math.min(THROTTLE_CARRIED_BYTES, maxDirtyBytes)) return undefined;
     const isLagging = changes.some(({ table }) => this.#shards.isLagging(shardOf(table)));
     if (!isLagging && this.#carriedBytes < MAX_CARRIED_BYTES) return undefined;
-    throw new PgUnavailableError("a shard is not accepting changes", async (signal) => {
+    throw this.#createLagError();
+  }
+
+  #createLagError(): PgUnavailableError {
+    return new PgUnavailableError("a shard is not accepting changes", async (signal) => {
       if (this.#isDirty && this.#stopReason === undefined) await this.#checkpointEnded.wait(signal);
     });
   }
@@ -255,6 +278,10 @@ export class MetadataStore {
     try {
       return await this.#options.client.operate(address, steps, options);
     } catch (error) {
+      const { metadataPool, dataPool } = this.#options.layout;
+      // Deleting a pool of bases loses their data, but not the file system.
+      if (isClusterError(error, "POOL_MISSING") && ![metadataPool, dataPool].includes(address.pool))
+        return { type: "failed", failure: { code: "NOT_FOUND", step: 0, detail: error.message } };
       if (!isStall(error)) this.#fail(error);
       throw error;
     }
@@ -282,6 +309,7 @@ export class MetadataStore {
     this.#journal.append(transaction, transaction.counters);
     this.#apply(transaction);
     transaction.onCommit?.();
+    this.onCommit?.(transaction);
     this.#scheduleCheckpoint();
     return this.#journal.lastSequence;
   }

@@ -44,8 +44,9 @@ export function isStall(error: unknown): boolean {
   return isRefusal(error) || isClusterError(error, "TIMEOUT");
 }
 
-/** Whether an operation has stalled and will certainly never execute. */
+/** Whether an operation has stalled and will certainly not execute later. */
 export function isRefusal(error: unknown): boolean {
+  if (isClusterError(error, "PG_READ_ONLY")) return true;
   return error instanceof PgUnavailableError || isClusterError(error, "OVERLOADED");
 }
 

@@ -3,11 +3,11 @@
  * depends on the estimate.
  *
  * A block counts for the newest version that has it. A version therefore retains the blocks that
- * differ in its *successor*, the next version in the same stored object. Without one, it retains
+ * differ in its *successor*, the next version in the same family. Without one, it retains
  * all its data, unless it has lent that to a restored file.
  */
 import { type BlockSet, measureBlocks } from "./block-set.ts";
-import { type Extent, type ExtentVersion, homeOf } from "./schema.ts";
+import { type Extent, type ExtentVersion, familyOf } from "./schema.ts";
 
 /** Returns the bytes that each version retains. */
 export function measureExtentVersions(
@@ -30,7 +30,9 @@ export function removeExtentVersion(
 ): ExtentVersion[] {
   const { item, laterChanges = 0n, loan } = versions[position] as ExtentVersion;
   const kept = versions.toSpliced(position, 1);
-  const at = kept.slice(0, position).findLastIndex((each) => homeOf(each.item) === homeOf(item));
+  const at = kept
+    .slice(0, position)
+    .findLastIndex((each) => familyOf(each.item) === familyOf(item));
   const predecessor = kept[at];
   if (predecessor === undefined) return kept;
   const inheritedLoan = loan && {
@@ -44,7 +46,7 @@ export function removeExtentVersion(
   });
 }
 
-/** Returns the blocks in which `source` differs from the newest version in its stored object. */
+/** Returns the blocks in which `source` differs from the newest version in its family. */
 export function findChangesSince(
   source: Extent,
   versions: readonly ExtentVersion[],
@@ -52,16 +54,16 @@ export function findChangesSince(
 ): BlockSet {
   let blocks = 0n;
   for (const [position, version] of versions.entries())
-    if (homeOf(version.item) === homeOf(source) && version.item.object >= source.object)
+    if (familyOf(version.item) === familyOf(source) && version.item.object >= source.object)
       blocks |= findChanges(version, findSuccessor(versions, position, current));
   return blocks;
 }
 
 function findSuccessor(versions: readonly ExtentVersion[], position: number, current?: Extent) {
-  const home = homeOf((versions[position] as ExtentVersion).item);
+  const family = familyOf((versions[position] as ExtentVersion).item);
   for (let next = position + 1; next <= versions.length; next++) {
     const extent = versions[next]?.item ?? current;
-    if (extent !== undefined && homeOf(extent) === home) return extent;
+    if (extent !== undefined && familyOf(extent) === family) return extent;
   }
   return undefined;
 }

@@ -3,7 +3,8 @@
  *
  *   ID.journal    recent transactions and replies, and the list of shards (see journal.ts)
  *   ID.shard.N    the tables of 4,096 consecutive inodes, as omap entries
- *   ID.data.N     up to 1 MiB of one file, and the forks of that data (invariant F24)
+ *   ID.data.N     up to 1 MiB of one file, and the forks of that data (invariant F24); or a base,
+ *                 which is immutable and can be in an erasure-coded pool (see layers.ts)
  *
  * Metadata consists of tables, each of which maps integers to items of one kind. Inode numbers and
  * data object numbers are never reused.
@@ -14,11 +15,13 @@ import type { ForkAddress } from "../../client/forks.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { readU53BE, transientBytes, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { Brand, PoolId } from "../../cluster/base/ids.ts";
+import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
   bool,
   type Codec,
   i64,
   list,
+  map,
   oneOf,
   optional,
   record,
@@ -40,6 +43,10 @@ export const MAX_SNAPSHOTS = 256;
 /** The temporary snapshots of backups have a separate limit. */
 export const MAX_BACKUP_SNAPSHOTS = 4;
 const MAX_VERSIONS = MAX_SNAPSHOTS + MAX_BACKUP_SNAPSHOTS;
+/** Maximum files that share one base with its owner. A further restore copies the data. */
+export const MAX_BORROWERS = 8;
+/** Maximum pools that can hold the bases of one file system. */
+export const MAX_BASE_POOLS = 32;
 /** Exceeds every key of a table. */
 export const END_KEY = Number.MAX_SAFE_INTEGER;
 
@@ -48,7 +55,10 @@ export interface Layout {
   /** Unique in the cluster. Every object name starts with the ID and a dot. */
   readonly id: string;
   readonly metadataPool: PoolId;
+  /** Replicated. */
   readonly dataPool: PoolId;
+  /** The erasure-coded pools that may hold bases. */
+  readonly basePools?: readonly PoolId[] | undefined;
   /** Set once the journal exists. */
   readonly isInitialized?: boolean | undefined;
 }
@@ -126,18 +136,52 @@ export type InodeId = Pick<Inode, "ino" | "generation">;
 const directoryEntry = extendedRecord({ name: byteString, ino: u53 }, stampField);
 export type DirectoryEntry = TypeOf<typeof directoryEntry>;
 
-/** Only the first `length` bytes of the data object are valid. The rest reads as zeros. */
-const extent = extendedRecord({ object: u53, length: u32 }, stampField, {
-  /** If set, the data object is the fork with the ID `object` in this stored object. */
-  home: optional(u53),
-  /** The blocks in which a fork differs from the previous version (see retained-bytes.ts). */
-  changes: optional(blockSet),
-  /** The inode from whose old version a restore has forked the data. */
-  lender: optional(u53),
+/** An immutable object with blocks of an extent, in ascending order and without gaps. */
+const base = record({
+  pool: poolIdCodec,
+  object: u53,
+  size: u32,
+  /** The inode for which it was created. Any other file that uses it is a borrower. */
+  owner: u53,
+  /** Undefined if it has all blocks up to its size. */
+  blocks: optional(blockSet),
 });
+export type Base = TypeOf<typeof base>;
+
+/** A block is zero if it is a hole. Otherwise it is in the patch, or else in the base, or zero. */
+const layers = record({
+  base: optional(base),
+  /** The numbers of the blocks in the data object, in its order. If empty, there is no object. */
+  patch: byteString,
+  holes: optional(blockSet),
+});
+export type Layers = TypeOf<typeof layers>;
+
+/** Only the first `length` bytes of the extent are valid. The rest reads as zeros. */
+const extent = extendedRecord(
+  { object: u53, length: u32 },
+  stampField,
+  {
+    /** If set, the data object is the fork with the ID `object` in this stored object. */
+    home: optional(u53),
+    /** The blocks in which a fork differs from the previous version (see retained-bytes.ts). */
+    changes: optional(blockSet),
+    /** The inode from whose old version a restore has forked the data. */
+    lender: optional(u53),
+  },
+  {
+    /** Set if the extent has been converted. Otherwise the data object has all of its data. */
+    layers: optional(layers),
+  },
+);
 export type Extent = TypeOf<typeof extent>;
-export type DataObject = Pick<Extent, "object" | "home">;
+/** `pool` is set only for a base. */
+export type DataObject = Pick<Extent, "object" | "home"> & { readonly pool?: PoolId | undefined };
 export const homeOf = ({ object, home }: DataObject) => home ?? object;
+/** Identifies a *family*: the extents that can share stored blocks. */
+export const familyOf = (extent: Extent) => extent.layers?.base?.object ?? homeOf(extent);
+
+const borrowers = versioned(1, record({ inos: list(u53, { max: 1_024 }) }));
 
 const xattr = versioned(1, record({ name: byteString, value: byteString, ...stampField }));
 export type Xattr = TypeOf<typeof xattr>;
@@ -240,10 +284,18 @@ export const MARKER = {};
 
 const endedLoan = record({ lender: u53, borrower: u53, index: u53 });
 /** A data object that is reserved or garbage. The item's key is its number. */
-const unusedObject = extendedRecord({}, { home: optional(u53), endedLoan: optional(endedLoan) });
+const unusedObject = extendedRecord(
+  {},
+  { home: optional(u53), endedLoan: optional(endedLoan) },
+  {
+    pool: optional(poolIdCodec),
+    /** Set for a base that has been in use, and that other extents may still use (invariant F29). */
+    base: optional(record({ owner: u53, index: u53, size: u32 })),
+  },
+);
 export type UnusedObject = TypeOf<typeof unusedObject> & DataObject;
 
-/** A table's ID contains the position of its kind, so add new kinds only at the end. */
+/** A table's ID contains the position of its kind. All MAX_KINDS positions are taken. */
 const ITEM_CODECS = {
   inodes: inodeCodec,
   entries: directoryEntry,
@@ -260,6 +312,7 @@ const ITEM_CODECS = {
   changes: stampedChange,
   changedShards: changedShard,
   snapshots: snapshotList,
+  borrowers,
 };
 export type TableKind = keyof typeof ITEM_CODECS;
 const KINDS = Object.keys(ITEM_CODECS) as TableKind[];
@@ -293,6 +346,10 @@ export const RESERVED_TABLE = tableOf("reserved", 0);
 export const GARBAGE_TABLE = tableOf("garbage", 0);
 /** The truncated or removed files that still have extents to release. */
 export const TRIM_TABLE = tableOf("trims", 0);
+/** The files that may have extents to convert. It borrows the kind of another set of inodes. */
+export const CONVERSION_TABLE = tableOf("trims", ROOT_INO);
+/** Returns the table of the files that a restore has given bases of this inode, by base. */
+export const borrowerTable = (owner: number) => tableOf("borrowers", owner);
 /** The files that have no link, but may still be open (invariant F12). */
 export const ORPHAN_TABLE = tableOf("orphans", 0);
 /** Returns the table of an inode's extended attributes, in the order in which they were set. */
@@ -321,9 +378,12 @@ export const inoOf = (table: Table, key: number) =>
   kindOf(table) === "inodes" || kindOf(table) === "inodeVersions" ? key : ownerOf(table);
 
 /** Estimates the memory that an item takes, which also exceeds its encoded size. */
-export function measureItem(item: Partial<Inode & Xattr & Versions & SnapshotList> = {}): number {
+export function measureItem(
+  item: Partial<Inode & Xattr & Extent & Versions & SnapshotList> = {},
+): number {
   if (item.type !== undefined) return (item.lastEntry ? 320 : 240) + (item.target?.length ?? 0);
   let bytes = 88 + (item.name?.length ?? 0) + (item.value?.length ?? 0);
+  if (item.layers !== undefined) bytes += 160 + item.layers.patch.length;
   for (const version of item.versions ?? []) bytes += 48 + measureItem(version.item);
   for (const { name } of item.snapshots ?? []) bytes += 128 + name.length;
   return bytes;
@@ -343,14 +403,22 @@ export function decodeKey(bytes: Uint8Array): { prefix: number; key: number } {
 
 const counterFields = { nextIno: u53, nextObject: u53, inodeCount: u53, usedBytes: u53 };
 export const counters = record(counterFields);
-export const countersWithSnapshots = record({
+const snapshotCounterFields = {
   ...counterFields,
   /** The revision of the list of snapshots. Undefined if there are none. */
   snapshotRevision: optional(u53),
   /** The data that only snapshots use. It is not part of `usedBytes`. */
   snapshotBytes: optional(u53),
+};
+export const countersWithSnapshots = record(snapshotCounterFields);
+export const countersWithConversion = record({
+  ...snapshotCounterFields,
+  /** The pool for bulk data, and the first inode that has not been searched for such data. */
+  conversion: optional(record({ pool: poolIdCodec, isErasureCoded: bool, nextIno: u53 })),
+  /** The total size of the bases in each pool, including those that await deletion. */
+  baseBytes: optional(map(poolIdCodec, u53, { max: 4 * MAX_BASE_POOLS })),
 });
-export type Counters = TypeOf<typeof countersWithSnapshots>;
+export type Counters = TypeOf<typeof countersWithConversion>;
 export const INITIAL_COUNTERS: Counters = {
   nextIno: ROOT_INO,
   nextObject: 0,
@@ -370,7 +438,8 @@ export function dataAddress({ id, dataPool }: Layout, object: number): ObjectAdd
   return { pool: dataPool, object: `${id}.data.${object}` };
 }
 
-export function forkAddress(layout: Layout, { object, home }: DataObject): ForkAddress {
+export function forkAddress(layout: Layout, { object, home, pool }: DataObject): ForkAddress {
+  if (pool !== undefined) return { ...dataAddress(layout, object), pool };
   if (home === undefined) return dataAddress(layout, object);
   return { fork: object, ...dataAddress(layout, home) };
 }

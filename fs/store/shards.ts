@@ -66,6 +66,10 @@ export class Shards {
     this.#existing = existing;
   }
 
+  get existing(): ReadonlySet<number> {
+    return this.#existing;
+  }
+
   /** Reads the items of a range. The result covers only its beginning if there are many. */
   async readPage(table: Table, from: number, until: number): Promise<PageContents> {
     const shard = shardOf(table);

@@ -30,12 +30,22 @@ export interface ScanOptions {
   readonly alignment?: number;
 }
 
+/** A place in a file, which an extent shares with its old versions. */
+export interface ExtentKey {
+  readonly ino: number;
+  readonly index: number;
+}
+
 export class MetadataTransaction {
   readonly changes: ItemChange[] = [];
   readonly replies: Reply[] = [];
+  /** The extents that this transaction may have made worth converting. */
+  readonly convertibleExtents: ExtentKey[] = [];
   readonly counters: { -readonly [Name in keyof Counters]: Counters[Name] };
   /** The last journal record on which the items that were read may depend. */
   readSequence = 0;
+  /** Set if the changes only move data, so that snapshots need no old versions (invariant F28). */
+  keepsStamps = false;
   /** Called when the changes take effect in memory, before they are durable. */
   onCommit: (() => void) | undefined;
   readonly #pages: PageIndex;

@@ -8,10 +8,13 @@
  * Each shard lists its stamps in a change table, so that comparing or deleting snapshots visits only
  * the items that have changed.
  */
+import { markConvertible } from "./conversion-marks.ts";
 import { DamageError, FileError } from "./errors.ts";
 import type { ItemChange } from "./journal.ts";
+import { findDataObject } from "./layers.ts";
 import { measureExtentVersions, removeExtentVersion } from "./retained-bytes.ts";
 import {
+  type Base,
   CHANGED_SHARD_TABLE,
   type Change,
   changeTable,
@@ -19,8 +22,8 @@ import {
   type Extent,
   type ExtentVersion,
   extentTable,
+  familyOf,
   GARBAGE_TABLE,
-  homeOf,
   inoOf,
   isVersioned,
   kindOf,
@@ -35,7 +38,7 @@ import {
   versionTable,
   type Xattr,
 } from "./schema.ts";
-import type { MetadataTransaction } from "./transaction.ts";
+import type { ExtentKey, MetadataTransaction } from "./transaction.ts";
 
 /** Stamps share the counter of data objects, which even a repair never lowers (invariant F8). */
 export function nextStamp({ counters }: MetadataTransaction): number {
@@ -91,7 +94,8 @@ export function isShared(transaction: MetadataTransaction, ino: number, index: n
 
 /** Completes a transaction: stamps its items, and saves the replaced ones that snapshots contain. */
 export function preserveVersions(transaction: MetadataTransaction): void {
-  const { changes, counters } = transaction;
+  const { changes, counters, keepsStamps } = transaction;
+  if (keepsStamps) return;
   if (counters.snapshotRevision === undefined || !changes.some(({ table }) => isVersioned(table)))
     return;
   const snapshots = readSnapshots(transaction);
@@ -105,6 +109,23 @@ export function preserveVersions(transaction: MetadataTransaction): void {
       countRetainedBytes(transaction, change, () => replaceItem(transaction, change, latest));
     else changes.push(change);
   }
+}
+
+/** Changes where an extent and its old versions are stored. `move` must keep their contents. */
+export function moveExtents(
+  transaction: MetadataTransaction,
+  { ino, index: key }: ExtentKey,
+  move: (extent: Extent) => Extent,
+): void {
+  const table = extentTable(ino);
+  const current = transaction.get(table, key);
+  const stored = readVersions(transaction, table, key);
+  const versions = stored.map((version) => ({ ...version, item: move(version.item) }));
+  transaction.keepsStamps = true;
+  countRetainedBytes(transaction, { table, key }, () => {
+    if (current !== undefined) transaction.put(table, key, move(current));
+    if (versions.length > 0) transaction.put(versionTable(table), key, { versions });
+  });
 }
 
 /** Removes a change, and the version that it has ended, unless a snapshot still needs them. */
@@ -133,18 +154,40 @@ export function measureVersions(
   return sizes.reduce((sum, bytes) => sum + bytes, 0);
 }
 
-/** Queues the object of an extent for deletion. No version of the extent may still use it. */
+/**
+ * Queues the data object of an extent for deletion. No version of the extent may still use it. Also
+ * queues the base, which the collector deletes only if it is unused (invariant F29).
+ */
 export function addGarbage(
   transaction: MetadataTransaction,
   ino: number,
   index: number,
-  { object, home, lender }: Extent,
+  extent: Extent,
 ): void {
-  const isBorrowed = (other?: Extent) => other?.home === home && other?.lender === lender;
+  const { object, home, lender, layers } = extent;
+  const isBorrowed = (other: Extent) =>
+    familyOf(other) === familyOf(extent) && other.lender === lender;
   const endsLoan = lender !== undefined && !listAll(transaction, ino, index).some(isBorrowed);
   // The collector ends the loan, so that this transaction does not depend on the lender's shard.
   const endedLoan = endsLoan ? { lender, borrower: ino, index } : undefined;
-  transaction.put(GARBAGE_TABLE, object, { home, endedLoan });
+  if (findDataObject(extent) !== undefined)
+    transaction.put(GARBAGE_TABLE, object, {
+      home,
+      endedLoan: layers?.base ? undefined : endedLoan,
+    });
+  if (layers?.base === undefined) return;
+  const current = transaction.get(extentTable(ino), index);
+  if (endsLoan || current?.layers?.base?.object !== layers.base.object)
+    addBaseGarbage(transaction, layers.base, index, endedLoan);
+}
+
+export function addBaseGarbage(
+  transaction: MetadataTransaction,
+  { pool, object, size, owner }: Base,
+  index: number,
+  endedLoan?: UnusedObject["endedLoan"],
+): void {
+  transaction.put(GARBAGE_TABLE, object, { pool, base: { owner, index, size }, endedLoan });
 }
 
 /** Stops counting the data that `borrower` has restored from a snapshot as that snapshot's. */
@@ -157,10 +200,11 @@ export function startLoan(
   setLoan(transaction, { lender, index }, isSource, { borrower, retainedBytes: 0 });
 }
 
-export function endLoan(transaction: MetadataTransaction, { home, endedLoan }: UnusedObject): void {
+export function endLoan(transaction: MetadataTransaction, garbage: UnusedObject): void {
+  const { object, home: family = object, endedLoan } = garbage;
   if (endedLoan === undefined) return;
   const isSource = ({ item, loan }: ExtentVersion) =>
-    homeOf(item) === home && loan?.borrower === endedLoan.borrower;
+    familyOf(item) === family && loan?.borrower === endedLoan.borrower;
   setLoan(transaction, endedLoan, isSource, undefined);
 }
 
@@ -180,9 +224,22 @@ function setLoan(
 }
 
 /** Returns the old versions of an extent, and the current one. */
-function listAll(transaction: MetadataTransaction, ino: number, index: number) {
+export function listAll(transaction: MetadataTransaction, ino: number, index: number): Extent[] {
   const old = readVersions(transaction, extentTable(ino), index).map(({ item }) => item);
-  return [...old, transaction.get(extentTable(ino), index)];
+  const current = transaction.get(extentTable(ino), index);
+  return current === undefined ? old : [...old, current];
+}
+
+/** Returns the extent that a snapshot has, as it is stored now. */
+export function findInSnapshot(
+  transaction: MetadataTransaction,
+  snapshot: Snapshot,
+  { ino, index }: ExtentKey,
+): Extent | undefined {
+  const current = transaction.get(extentTable(ino), index);
+  if (current !== undefined && contains(snapshot, ino, current)) return current;
+  const versions = readVersions(transaction, extentTable(ino), index);
+  return versions.find(({ item, end }) => contains(snapshot, ino, item, end))?.item;
 }
 
 function mayHaveVersions(snapshots: readonly Snapshot[], ino: number): boolean {
@@ -254,8 +311,9 @@ function dropVersion(transaction: MetadataTransaction, { table, key }: Change, e
   if (!isExtent) return;
   const [ino, extent] = [inoOf(table, key), dropped as Extent];
   const others = listAll(transaction, ino, key);
-  if (!others.some((other) => other?.object === extent.object))
+  if (!others.some((other) => other.object === extent.object))
     addGarbage(transaction, ino, key, extent);
+  markConvertible(transaction, { ino, index: key }, others);
 }
 
 /** Runs `update`, which changes one item or its versions, and adjusts the snapshots' usage. */

@@ -6,7 +6,7 @@
  * blocklisting the client, this affects no other object. The forks of an object share its counter.
  */
 
-import type { ObjectAddress } from "../../client/cluster-client.ts";
+import type { ObjectAddress, OperateOptions } from "../../client/cluster-client.ts";
 import { type ForkAddress, formatFork } from "../../client/forks.ts";
 import type { OperationResult } from "../../client/pg-queue.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
@@ -41,8 +41,8 @@ export class WriteFence {
   }
 
   /** Writes a new object or fork. After a timeout, do not use or delete it until the next open. */
-  create(address: ForkAddress, steps: readonly ObjectStep[], data: Uint8Array) {
-    return this.#send(address, undefined, steps, data);
+  create(address: ForkAddress, steps: readonly ObjectStep[], options: OperateOptions) {
+    return this.#send(address, undefined, steps, options);
   }
 
   /** The steps must fail if the object is missing, because a deleted object has no counter. */
@@ -50,7 +50,9 @@ export class WriteFence {
     for (;;) {
       await this.settle(address);
       const counter = this.#counters.get(address.object) ?? 0;
-      const result = await this.#send(address, counter, [expectCounter(counter), ...steps], data);
+      const result = await this.#send(address, counter, [expectCounter(counter), ...steps], {
+        data,
+      });
       if (!isFenced(result)) return result;
       const stored = (await readAttributes(this.#client, address))?.get(ATTRIBUTE);
       if (this.#counters.size >= MAX_CACHED_COUNTERS) this.#counters.clear();
@@ -83,10 +85,10 @@ export class WriteFence {
     address: ForkAddress,
     counter: number | undefined,
     steps: readonly ObjectStep[],
-    data: Uint8Array,
+    options: OperateOptions,
   ) {
     try {
-      return await this.#client.operate(address, steps, { data });
+      return await this.#client.operate(address, steps, options);
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
       // A creation ignores the counter, so settling another fork must not count as canceling it.

@@ -578,12 +578,16 @@ class RunningOperation {
     const addsExtent = change.keepBytes > 0 && change.writes.length > 0;
     const isGrowing = change.exists && (change.size > size || setsOmapValues || addsExtent);
     // An overwrite of the same size takes space too, until the old data has been reclaimed.
-    if ((!isGrowing && change.writes.length === 0) || allowedWhenFull) return undefined;
-    const { acting, up } = interval.mapping;
+    if (!isGrowing && change.writes.length === 0) return undefined;
+    const { acting, up, erasure } = interval.mapping;
+    // A conversion writes fragments in bulk, so it must stop at the failsafe limit (invariant F31).
+    if (allowedWhenFull && !erasure) return undefined;
+    const heedsFullFlag = isGrowing && !allowedWhenFull;
     // Backfill targets receive writes too.
     const writers = [...membersOf(acting), ...membersOf(up)];
     const full = writers.find(
-      (osd) => host.isFailsafeFull(osd) || (isGrowing && map.osds.get(osd)?.fullness === "full"),
+      (osd) =>
+        host.isFailsafeFull(osd) || (heedsFullFlag && map.osds.get(osd)?.fullness === "full"),
     );
     if (full !== undefined) return failFull(full);
     if (!isGrowing || map.pools.get(local.pg.pool)?.isQuotaFull !== true) return undefined;

@@ -14,15 +14,19 @@
  * Either kind resumes an interrupted load: it repeats the walk, and skips what `#findStored` finds.
  */
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
-import { PgUnavailableError } from "../../../cluster/base/error.ts";
+import { isClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { bulkPoolOf, type FileSystemRecord } from "../../../fs/catalog/record.ts";
 import { buildInode } from "../../../fs/core/inodes.ts";
 import { describeInode } from "../../../fs/snapshots/files.ts";
+import { countBaseBytes } from "../../../fs/store/bases.ts";
+import { MIN_CODED_BYTES } from "../../../fs/store/conversion-marks.ts";
 import type { MetadataStore } from "../../../fs/store/metadata-store.ts";
 import { checkResult } from "../../../fs/store/objects.ts";
 import * as schema from "../../../fs/store/schema.ts";
-import type { MetadataTransaction } from "../../../fs/store/transaction.ts";
+import type { ExtentKey, MetadataTransaction } from "../../../fs/store/transaction.ts";
 import { nextStamp, writeSnapshots } from "../../../fs/store/versions.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem } from "../../history/provider.ts";
 import type { TreeItem } from "../../repository/tree.ts";
@@ -68,7 +72,7 @@ export interface LoadOptions {
   onProgress(counters: schema.Counters): void;
 }
 
-type LoaderOptions = LoadOptions & { readonly layout: schema.Layout; readonly nowNs: bigint };
+type LoaderOptions = LoadOptions & { readonly layout: FileSystemRecord; readonly nowNs: bigint };
 
 export class TreeLoader {
   readonly #store: MetadataStore;
@@ -238,7 +242,6 @@ export class TreeLoader {
     return (await part.read()) ?? "lost";
   }
 
-  /** Reserves the object first, so that the next server deletes it after a crash (invariant F4). */
   async #loadExtent(visit: Visit, part: format.SavedPart): Promise<"loaded" | Omission> {
     const { ino } = visit;
     const { index } = part;
@@ -248,19 +251,40 @@ export class TreeLoader {
     if (await this.#findStored(schema.extentTable(ino), index)) return "loaded";
     const data = await this.#readExtent(visit, part);
     if (data === "lost" || data === "skipped") return data;
+    const isCoded = bulkPoolOf(layout) !== layout.dataPool && data.length >= MIN_CODED_BYTES;
+    try {
+      await this.#storeExtent({ ino, index }, data, isCoded ? layout.bulkPool : undefined);
+    } catch (error) {
+      if (!isClusterError(error, "PG_READ_ONLY")) throw error;
+      // The server converts this extent later.
+      await this.#storeExtent({ ino, index }, data, undefined);
+    }
+    return "loaded";
+  }
+
+  /**
+   * Stores the data as a base in `pool`, or else as a data object. Reserves the object first, so that
+   * the next server deletes it after a crash (invariant F4).
+   */
+  async #storeExtent({ ino, index }: ExtentKey, data: Uint8Array, pool: PoolId | undefined) {
+    const { length } = data;
     const object = await this.#transact((transaction) => {
       const number = nextStamp(transaction);
-      transaction.put(schema.RESERVED_TABLE, number, schema.MARKER);
+      transaction.put(schema.RESERVED_TABLE, number, { pool });
       return number;
     });
-    const step = { type: "write", offset: 0, length: data.length } as const;
-    checkResult(await store.client.operate(schema.dataAddress(layout, object), [step], { data }));
+    const address = schema.forkAddress(this.#options.layout, { object, pool });
+    checkResult(
+      await this.#store.client.operate(address, [{ type: "writeFull", length }], { data }),
+    );
+    const base = pool === undefined ? undefined : { pool, object, size: length, owner: ino };
     await this.#transact((transaction) => {
+      const layers = base && { base, patch: "" };
       transaction.delete(schema.RESERVED_TABLE, object);
-      transaction.put(schema.extentTable(ino), index, { object, length: data.length });
-      transaction.counters.usedBytes += data.length;
+      transaction.put(schema.extentTable(ino), index, { object, length, layers });
+      transaction.counters.usedBytes += length;
+      if (base !== undefined) countBaseBytes(transaction.counters, base.pool, length);
     });
-    return "loaded";
   }
 
   async #putInode(visit: Visit, saved: format.SavedInode, fields: Partial<schema.Inode>) {

@@ -15,6 +15,7 @@ import { FS_SERVICE } from "../../../fs/catalog/environment.ts";
 import type { CreateOptions } from "../../../fs/catalog/file-systems.ts";
 import {
   BACKUP_ORIGIN_PREFIX,
+  bulkPoolOf,
   checkComplete,
   type FileSystemRecord,
 } from "../../../fs/catalog/record.ts";
@@ -24,6 +25,7 @@ import { Demand, requirePathSpace, type Selection } from "../../cluster/restore-
 import type { OperationContext } from "../../core/context.ts";
 import { ProgressEstimate } from "../../core/progress-estimate.ts";
 import { openFileSystems } from "../../files/file-systems.ts";
+import { readDefaultPool } from "../../files/fs-pools.ts";
 import { confirmDestination, FileHistory, parsePath } from "../../history/file-systems.ts";
 import { openTimeline } from "../../history/file-timeline.ts";
 import type { RestoreReport } from "../../history/provider.ts";
@@ -121,7 +123,7 @@ async function requireFileSpace(
   { existing, resumed }: Partial<Record<"existing" | "resumed", FileSystemRecord | undefined>>,
 ) {
   const { context, series, reader, fileSystems, pool, totals } = restore;
-  const existingPool = existing && (await context.map()).poolSettings.get(existing.dataPool);
+  const existingPool = existing && (await context.map()).poolSettings.get(bulkPoolOf(existing));
   const copyPool = existingPool?.name ?? pool;
   const measure = async (part: Selection) => {
     const path = parsePath(part.path);
@@ -245,8 +247,10 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   };
   const { poolSettings } = await context.map();
   const { author, signal, progress } = context.caller;
-  // Undefined, which selects the default pool, if this cluster has no pool with the saved name.
-  const dataPool = [...poolSettings.values()].find(({ name }) => name === header.pool)?.name;
+  const hasSavedPool = [...poolSettings.values()].some(({ name }) => name === header.pool);
+  const pool = hasSavedPool
+    ? header.pool
+    : ((await readDefaultPool(context)) ?? FS_SERVICE.poolName);
   const totalCost = size + header.inodeCount * INODE_COST_BYTES;
   const trackProgress = (isWhole: boolean): LoadOptions["onProgress"] => {
     const { clock } = environment;
@@ -260,7 +264,7 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
     };
   };
   const create = (name: string, options: CreateOptions) =>
-    fileSystems.create(name, { origin, author, root: saved.root, dataPool, ...options });
+    fileSystems.create(name, { origin, author, root: saved.root, pool, ...options });
   const fill = (record: FileSystemRecord, options?: Partial<LoadOptions>) => {
     const onProgress = trackProgress(!options?.stagedPath?.length);
     return fillFileSystem(environment, record, { reader, nextIno, onProgress, ...options });
@@ -268,6 +272,5 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   const totals = { restored: header.inodeCount, bytes: size };
   const { newId } = environment;
   const source = { series, reader, saved, origin, usedMs, totals };
-  const pool = dataPool ?? FS_SERVICE.poolName;
   return { ...source, context, fileSystems, pool, create, fill, newId };
 }

@@ -276,7 +276,7 @@ export class SnapshotItems {
     let { total } = from;
     const extents = scanTable(this.#view.tables, schema.extentTable(ino), from.key, until);
     for await (const [index, extent] of extents) {
-      const read = () => this.#view.readExtent(ino, extent);
+      const read = () => this.#view.readExtent({ ino, index }, extent);
       const start = { key: index, total };
       if (index < count) yield { index, start, value, size: extent.length, read };
       total += extent.length;

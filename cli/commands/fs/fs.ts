@@ -12,6 +12,7 @@ import {
 } from "../../../admin/files/file-systems.ts";
 import { removeFsSnapshot } from "../../../admin/files/fs-snapshots.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import { formatFileSystemState, listErasureCoded } from "../../../admin/view/file-system-text.ts";
 import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   formatMountCommand,
@@ -77,18 +78,19 @@ function declareSet(fs: Command) {
   return addSettingOptions(
     addHistoryOption(
       addBudgetOption(
-        subcommand(fs, "set", "change a file system's access, quota, history or group"),
+        subcommand(fs, "set", "change a file system's access, quota, history or pool"),
       ),
     ),
   )
     .argument("<fs>", "file system name")
-    .option("--no-read-only", "allow changes again");
+    .option("--no-read-only", "allow changes again")
+    .option("--pool <name>", "convert the data to this erasure-coded pool, or back to replicas");
 }
 
 function registerCreate(fs: Command): void {
   addSettingOptions(subcommand(fs, "create", "create an empty file system"))
     .argument("<name>", "file system name: letters, digits, -, _ and .")
-    .option("--pool <name>", "existing pool for file data (default: filesystems)")
+    .option("--pool <name>", "existing pool for file data, replicated or erasure-coded")
     .option("--owner <uid:gid>", "owner of the root directory (default: 0:0)", parseOwner)
     .option("--mode <octal>", "mode of the root directory (default: 1777)", parseMode)
     .addHelpText("after", CREATE_HELP)
@@ -139,7 +141,7 @@ function toChanges(flags: SettingFlags) {
 }
 
 async function set(name: string, flags: SettingFlags): Promise<void> {
-  const changes = toChanges(flags);
+  const changes = { ...toChanges(flags), pool: flags.pool };
   const isHistorySet = await applyHistoryOption(`fs:${name}`, flags);
   if (!isHistorySet && Object.values(changes).every((value) => value === undefined))
     throw usageError("nothing to change; pass an option such as --clients or --quota");
@@ -235,7 +237,7 @@ function formatEntries(entries: readonly FileSystemEntry[], options: TableOption
     numberColumn("QUOTA", (fs) => (fs.maxBytes > 0 ? formatBytes(fs.maxBytes) : "none")),
     numberColumn("SNAPSHOTS+HISTORY", formatSnapshotUsage),
     numberColumn("FILES", (fs) => (fs.usage ? formatCount(fs.usage.files) : "?")),
-    textColumn("STATE", (fs) => fs.state),
+    textColumn("STATE", formatFileSystemState),
     textColumn("GROUP", (fs) => fs.group),
     textColumn("SERVER", (fs) => fs.servers.find(({ isActive }) => isActive)?.address ?? ""),
   ]);
@@ -260,12 +262,13 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
     [
       ["Name", entry.name],
       ["ID", entry.id],
-      ["State", entry.state],
+      ["State", formatFileSystemState(entry)],
       ["Live data", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
       ["Snapshots and history", formatSnapshotUsage(entry)],
       ["History", formatPeriod(entry.historyMs)],
       ["Pool", entry.pool],
+      ...(entry.erasureCoded?.length ? listField("Erasure-coded", listErasureCoded(entry)) : []),
       ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],
       ["Access", entry.isReadOnly ? "read-only" : "read and write"],

@@ -5,6 +5,7 @@
  * nothing, and there is no read-modify-write and no rollback of overwritten data.
  */
 
+import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
@@ -74,7 +75,7 @@ export class ErasureBackend implements PgBackend {
     const types = steps.map(({ type }) => type);
     let allowed = types.includes("remove") ? REMOVE_STEPS : READ_STEPS;
     if (types.includes("writeFull")) allowed = CREATE_STEPS;
-    const step = types.findIndex((type) => !allowed.includes(type));
+    const step = steps.findIndex((each) => !allowed.includes(each.type) && !isFullFlag(each));
     if (step < 0) return undefined;
     const detail = `an erasure-coded pool can only create, read and delete whole objects; ${types[step]} needs a replicated pool`;
     return { code: "INVALID", step, detail };
@@ -336,6 +337,11 @@ export class ErasureBackend implements PgBackend {
     const chunk = { object, hash, change, next: undefined, isPartial: false };
     return await this.#recovery.deliver(osd, { chunk, parts: [data] });
   }
+}
+
+function isFullFlag(step: ObjectStep): boolean {
+  const { class: name, method } = ALLOW_WHEN_FULL;
+  return step.type === "call" && step.class === name && step.method === method;
 }
 
 function checkCreate({ head }: OpenObject, { change }: DraftedChange): Failure | undefined {

@@ -88,7 +88,7 @@ class Fixture extends MemoryStorage {
       newId: () => LAYOUT.id,
     };
     await createCatalog(this.client, LAYOUT.metadataPool);
-    await new FileSystems(environment).create("test", { dataPool: "data" });
+    await new FileSystems(environment).create("test", { pool: "data" });
     await repairFileSystem(environment, "test", createCheckContext(this.client));
   }
 
@@ -327,7 +327,7 @@ test("a shared listing finds damage, and ignores objects that were deleted since
   await fixture.operate(DATA, { type: "remove" });
   const shared = new SharedListing();
   for (const id of ["first", "second"])
-    await shared.find(createCheckContext(fixture.client), { ...LAYOUT, id });
+    await shared.find(createCheckContext(fixture.client), id, LAYOUT.dataPool);
   await fixture.operate(dataAddress(LAYOUT, 2), { type: "remove" });
   const list = vi.spyOn(fixture.client, "list");
   expect(await fixture.check(fixture.client, shared)).toEqual(["<object 1>", "/d/f"]);

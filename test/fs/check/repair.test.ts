@@ -41,7 +41,7 @@ class Fixture extends ServerFixture {
 
   static async create(): Promise<Fixture> {
     const f = new Fixture();
-    f.record = await f.fileSystems.create("home", { dataPool: "data" });
+    f.record = await f.fileSystems.create("home", { pool: "data" });
     await f.#startServer();
     await f.make("a");
     await f.make("b");

@@ -179,7 +179,7 @@ class Fixture extends MemoryStorage {
     };
     await createCatalog(this.client, LAYOUT.metadataPool);
     const fileSystems = new FileSystems(environment);
-    const record = await fileSystems.create("test", { dataPool: "data" });
+    const record = await fileSystems.create("test", { pool: "data" });
     await fileSystems.catalog.update(record, (current) => ({ ...current, isInitialized: true }));
     await repairFileSystem(environment, "test", createCheckContext(this.client));
   }

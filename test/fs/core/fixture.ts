@@ -1,10 +1,13 @@
 /** A file system on an in-memory cluster that runs the real OSD operation planner. */
 
 import { randomBytes } from "node:crypto";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { MAX_CONCURRENT_CONVERSIONS } from "../../../fs/core/conversion.ts";
 import { FileSystem } from "../../../fs/core/file-system.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
-import type { Caller, FileSystemOptions } from "../../../fs/core/types.ts";
+import type { Caller, FileSystemOptions, PoolState } from "../../../fs/core/types.ts";
 import { createWriteBudget } from "../../../fs/core/write-buffer.ts";
 import { commitRepair, readHead, readShardList } from "../../../fs/store/journal.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
@@ -21,6 +24,11 @@ import {
 
 export const ROOT: Caller = { uid: 0, gid: 0, groups: [] };
 export const LAYOUT: Layout = { id: "test", metadataPool: INDEX_POOL, dataPool: DATA_POOL };
+
+/** Pools have three replicas, or the profile 4+2. */
+export function describePool({ erasurePools }: FakeCluster, pool: PoolId): PoolState {
+  return { rawFactor: erasurePools.has(pool) ? 1.5 : 3, isNearlyFull: false };
+}
 
 export class MemoryStorage {
   /** Checkpoints and garbage collection start only when a test advances this clock. */
@@ -48,6 +56,10 @@ export class MemoryStorage {
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),
       isFull: () => this.cluster.isFull,
       isDataPoolFull: () => false,
+      chosenPool: () => undefined,
+      describePool: (pool) => describePool(this.cluster, pool),
+      isRecovering: async () => false,
+      conversionSlots: new Semaphore(MAX_CONCURRENT_CONVERSIONS),
       waitForLease: () => undefined,
       onFailure: () => {},
       onDamage: (message) => this.damage.push(message),

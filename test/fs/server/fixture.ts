@@ -17,7 +17,7 @@ import { MemoryCluster } from "../../block/volume/memory-cluster.ts";
 import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
 import { DATA_POOL, FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
-import { ROOT } from "../core/fixture.ts";
+import { describePool, ROOT } from "../core/fixture.ts";
 
 export const CONTROLLER_NODE = `${PATHS.controller}/candidate`;
 
@@ -134,6 +134,9 @@ export class ServerFixture extends ClientFixture {
       syncMap: async () => epoch(1),
       ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),
       listPools: () => [INDEX_POOL, DATA_POOL],
+      isErasureCoded: (pool) => this.cluster.objects.erasurePools.has(pool),
+      describePool: (pool) => describePool(this.cluster.objects, pool),
+      isRecovering: async () => false,
       isPoolDeleted: (pool) => this.deletedPools.has(pool),
       inodeGeneration: 7,
       isPoolFull: () => this.cluster.objects.isFull,
@@ -146,7 +149,7 @@ export class ServerFixture extends ClientFixture {
 export async function startServing() {
   const fixture = new ServerFixture();
   const { fileSystems, cluster } = fixture;
-  const record = await fileSystems.create("home", { dataPool: "data" });
+  const record = await fileSystems.create("home", { pool: "data" });
   const first = await fixture.addServer("a");
   await fixture.until(ensurePath(first.zookeeper, CONTROLLER_NODE));
   const ino = await fixture.writeFile(first);

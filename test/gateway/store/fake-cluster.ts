@@ -3,6 +3,7 @@
  * operations on each object, so it has the same races as a real cluster.
  */
 
+import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import {
   type ClusterClient,
   type ObjectAddress,
@@ -46,7 +47,7 @@ const ERASURE_CREATE_STEPS = new Set(["writeFull", "create", "assertAbsent", "se
 function findErasureFailure(steps: readonly ObjectStep[], exists: boolean) {
   const isCreate = steps.some(({ type }) => type === "writeFull");
   const allowed = isCreate ? ERASURE_CREATE_STEPS : ERASURE_STEPS;
-  if (!steps.every(({ type }) => allowed.has(type))) return "INVALID";
+  if (!steps.every((step) => step === ALLOW_WHEN_FULL || allowed.has(step.type))) return "INVALID";
   return isCreate && exists ? "EXISTS" : undefined;
 }
 

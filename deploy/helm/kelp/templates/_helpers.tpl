@@ -264,6 +264,7 @@ the reason why the daemon's own container does not need the cluster key.
     {{- end }}
     {{- with $.Values.erasure }}
     - --set=controller/gateway-data-erasure={{ . }}
+    - --set=controller/fs-data-erasure={{ . }}
     {{- end }}
     {{- range $name, $value := $.Values.initialSettings }}
     - {{ printf "--set=%s=%s" $name $value | quote }}

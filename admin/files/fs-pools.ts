@@ -1,0 +1,123 @@
+/** Chooses the pool of a new file system, and admits the conversion of an existing one. */
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import { FS_DATA_POOL_NAME, rawFactor } from "../../cluster/map/pool-info.ts";
+import { samplePgs } from "../../controller/commands/pool-hazards.ts";
+import { type FileSystemEnvironment, FS_SERVICE } from "../../fs/catalog/environment.ts";
+import type { FileSystems } from "../../fs/catalog/file-systems.ts";
+import { bulkPoolOf, checkComplete, type FileSystemRecord } from "../../fs/catalog/record.ts";
+import type { OperationContext } from "../core/context.ts";
+import { guardPool, provisionerOf } from "../core/provisioners.ts";
+import { requireCli } from "../core/safeguards.ts";
+
+interface FileSystemAccess {
+  readonly environment: FileSystemEnvironment;
+  readonly fileSystems: FileSystems;
+}
+
+/** Returns undefined if new file systems are replicated. */
+export async function readDefaultPool(context: OperationContext): Promise<string | undefined> {
+  const entries = await listCentralConfig(context.session.client);
+  if (!entries.some(({ name }) => name === "fs-data-erasure")) return undefined;
+  return (await context.map()).features.has("release-0-4") ? FS_DATA_POOL_NAME : undefined;
+}
+
+/** Throws unless the file system may be converted. Returns a function that starts the conversion. */
+export async function admitConversion(
+  context: OperationContext,
+  { environment, fileSystems }: FileSystemAccess,
+  name: string,
+  poolName: string,
+): Promise<() => Promise<FileSystemRecord>> {
+  await guardPool(context, FS_SERVICE, poolName);
+  const record = await fileSystems.require(name);
+  checkComplete(record);
+  const map = await context.map();
+  const pool = requireDestination(map, record, poolName);
+  const loss = describeLoss(map, bulkPoolOf(record), pool);
+  if (loss !== undefined) {
+    const action = `convert a file system to pool ${poolName}, which ${loss}`;
+    requireCli(context, action);
+    if (provisionerOf(context))
+      throw new OperationError("DENIED", `a provisioner cannot ${action}`);
+  }
+  await requireRoom(context, (await fileSystems.measure(record)).baseBytes, pool);
+  return async () => {
+    await environment.ensurePools(context.caller.author, poolName);
+    await environment.syncMap();
+    const updated = await fileSystems.setPool(record, pool);
+    if (loss === undefined) return updated;
+    const change = `is converting file system ${name} to pool ${poolName}, which ${loss}`;
+    await context.announce("protection", change);
+    context.caller.progress?.printLine(`kelp: pool ${poolName} ${loss}`);
+    return updated;
+  };
+}
+
+function requireDestination(map: OsdMap, { name, dataPool }: FileSystemRecord, poolName: string) {
+  const [pool] = [...map.poolSettings].find(([, each]) => each.name === poolName) ?? [];
+  if (pool === undefined) {
+    const hint = `Create it with kelp pool create ${poolName} --erasure K+M.`;
+    throw errorWithHint("NOT_FOUND", `pool ${poolName} does not exist`, hint);
+  }
+  if (pool === dataPool || map.erasureProfiles.has(pool)) return pool;
+  const replicated = map.poolSettings.get(dataPool)?.name ?? dataPool;
+  const hint = `Choose an erasure-coded pool, or ${replicated} to return to replicas.`;
+  throw errorWithHint(
+    "REJECTED",
+    `file system ${name} cannot move to another replicated pool`,
+    hint,
+  );
+}
+
+/** Says in which way `destination` is less redundant than `source`, if it is (invariant A5). */
+export function describeLoss(map: OsdMap, source: PoolId, destination: PoolId): string | undefined {
+  if (!map.pools.has(source)) return undefined;
+  for (const unit of ["disk", "host"] as const) {
+    const [before, after] = [
+      countTolerated(map, source, unit),
+      countTolerated(map, destination, unit),
+    ];
+    if (after < before)
+      return `survives the loss of ${formatQuantity(after, unit)} instead of ${before}`;
+  }
+  return undefined;
+}
+
+/** Returns how many disks or hosts can be lost at once, in the worst case, without losing data. */
+function countTolerated(map: OsdMap, pool: PoolId, unit: "disk" | "host"): number {
+  const neededCount = map.erasureProfiles.get(pool)?.k ?? 1;
+  const counts = samplePgs(map, pool).map((pg) => {
+    const osds = placementOf(map).pgToRaw(pg).osds.filter(isOsd);
+    const groups = Map.groupBy(osds, (osd) => (unit === "disk" ? osd : map.osds.get(osd)?.host));
+    const sizes = Array.from(groups.values(), ({ length }) => length).sort((a, b) => b - a);
+    const countLeft = (lostCount: number) => sizes.slice(lostCount).reduce((sum, n) => sum + n, 0);
+    return sizes.filter((_, position) => countLeft(position + 1) >= neededCount).length;
+  });
+  return Math.min(...counts);
+}
+
+/** A conversion deletes its sources as it proceeds, so it needs room only for the growth. */
+async function requireRoom(
+  context: OperationContext,
+  baseBytes: ReadonlyMap<PoolId, number> | undefined,
+  destination: PoolId,
+): Promise<void> {
+  const map = await context.map();
+  const factor = rawFactor(map, destination);
+  let growthBytes = 0;
+  for (const [pool, bytes] of baseBytes ?? [])
+    if (map.pools.has(pool)) growthBytes += bytes * (factor - rawFactor(map, pool));
+  if (growthBytes <= 0) return;
+  const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
+  const freeBytes =
+    (rows.find(({ pool }) => pool === destination)?.maxAvailBytes ?? Infinity) * factor;
+  if (growthBytes <= freeBytes) return;
+  const problem = `the conversion needs ${formatBytes(growthBytes)} more disk space, but only ${formatBytes(freeBytes)} are free`;
+  throw errorWithHint("FULL", problem, "Add disks or delete files, and repeat it.");
+}
