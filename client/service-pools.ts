@@ -77,7 +77,7 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
 }
 
 /** Returns the pool's ID, if it exists. Throws if the service cannot use it. */
-function checkPool(
+export function checkPool(
   service: Service,
   { poolSettings, erasureProfiles, features }: OsdMap,
   name: string,

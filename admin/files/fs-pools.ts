@@ -1,4 +1,6 @@
 /** Chooses the pool of a new file system, and admits the conversion of an existing one. */
+
+import { checkPool } from "../../client/service-pools.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
@@ -49,7 +51,6 @@ export async function admitConversion(
   await requireRoom(context, (await fileSystems.measure(record)).baseBytes, pool);
   return async () => {
     await environment.ensurePools(context.caller.author, poolName);
-    await environment.syncMap();
     const updated = await fileSystems.setPool(record, pool);
     if (loss === undefined) return updated;
     const change = `is converting file system ${name} to pool ${poolName}, which ${loss}`;
@@ -60,7 +61,8 @@ export async function admitConversion(
 }
 
 function requireDestination(map: OsdMap, { name, dataPool }: FileSystemRecord, poolName: string) {
-  const [pool] = [...map.poolSettings].find(([, each]) => each.name === poolName) ?? [];
+  const exists = [...map.poolSettings.values()].some((each) => each.name === poolName);
+  const pool = exists ? checkPool(FS_SERVICE, map, poolName) : undefined;
   if (pool === undefined) {
     const hint = `Create it with kelp pool create ${poolName} --erasure K+M.`;
     throw errorWithHint("NOT_FOUND", `pool ${poolName} does not exist`, hint);

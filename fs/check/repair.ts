@@ -199,8 +199,11 @@ class Repair {
 }
 
 /** Opens the tables outside a server. `client` must be the owner in the file system's record. */
-export function openStore(environment: FileSystemEnvironment, client: StoreClient, layout: Layout) {
-  const { clock, log } = environment;
+export function openStore(
+  { clock, log }: Pick<FileSystemEnvironment, "clock" | "log">,
+  client: StoreClient,
+  layout: Layout,
+) {
   return MetadataStore.open({
     client,
     layout,

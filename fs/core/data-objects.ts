@@ -140,7 +140,8 @@ export class DataObjects {
   /** Creates an object from writes in any order. `size` extends it with zeros. */
   async create(object: DataObject, writes: readonly StoredWrite[], size?: number): Promise<void> {
     const { steps, data } = toOperation(writes);
-    if (size !== undefined) steps.unshift({ type: "truncate", size });
+    if (size !== undefined)
+      steps.unshift({ type: "create", isExclusive: false }, { type: "truncate", size });
     checkResult(await this.#store.fence.create(this.#addressOf(object), steps, { data }));
   }
 

@@ -163,9 +163,10 @@ export class ExtentConverter {
     try {
       copy = await this.#write(task, data, blocks, pool);
     } catch (error) {
-      if (!isStall(error) && !(error instanceof FileError)) throw error;
-      // On a full cluster, other extents may still be converted, and make room.
-      if (!isCoded || (!isStall(error) && this.#measureSaving(task) <= 0)) return "postponed";
+      // If this copy saves nothing, a full cluster may still accept others, which make room.
+      const concernsAll =
+        error instanceof FileError ? this.#measureSaving(task) > 0 : isStall(error);
+      if (!isCoded || !concernsAll) throw error;
       bulkPool.reportFailure(error);
       return "refused";
     }

@@ -133,7 +133,10 @@ export class DirectSource implements SnapshotSource {
     return page;
   }
 
-  readonly refresh = coalesce(async () => void (await this.#readWholeJournal()));
+  readonly refresh = coalesce(async () => {
+    const { sequence } = await readHead(this.client, this.#layout);
+    if (sequence !== this.#sequence) await this.#readWholeJournal();
+  });
 
   /**
    * Presents the live files as a snapshot that contains every current item. It is not consistent:

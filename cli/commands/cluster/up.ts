@@ -88,7 +88,7 @@ function declareUp(program: Command) {
     .option("--hosts <n>", "number of simulated hosts (default: 4)", parsePositive)
     .option(
       "--erasure [k+m]",
-      "erasure-code S3 data, by default as 4+2 and on K+M+1 OSDs and hosts",
+      "erasure-code objects and files, by default as 4+2 on K+M+1 OSDs and hosts",
       parseErasure,
     )
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parseCount)
@@ -210,7 +210,7 @@ async function run(
     fail(new OperationError("FAILED", message));
   });
   notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
-  if (layout.erasure) notify(`S3 data uses erasure coding ${layout.erasure}`);
+  if (layout.erasure) notify(`objects and files use erasure coding ${layout.erasure}`);
   if (layout.listen && !isLoopbackHost(layout.listen) && !layout.tls)
     notify(`S3 and the dashboard use plain HTTP on ${layout.listen}; --tls enables HTTPS`);
   const started = cluster.start();

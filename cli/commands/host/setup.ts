@@ -114,7 +114,7 @@ export function registerBootstrap(program: Command): void {
     )
     .option(
       "--erasure <k+m>",
-      "erasure-code S3 data; needs K+M disks once all hosts have joined",
+      "erasure-code objects and files; needs K+M disks once all hosts have joined",
       parseErasure,
     )
     .option(
@@ -247,8 +247,8 @@ function requireProfile(map: OsdMap, profile: ErasureProfile): void {
 function describeRequirements({ k, m }: ErasureProfile): string[] {
   const hostsFor = (spareCount: number) => `needs ${Math.ceil((k + m) / spareCount)} hosts`;
   return [
-    `S3 data uses erasure coding ${formatProfile({ k, m })}, and spreads out as hosts join. It needs`,
-    `${k + m} disks; uploads over 16 KiB fail while there are fewer than ${k + 1}.`,
+    `Objects and files use erasure coding ${formatProfile({ k, m })}, and spread out as hosts join. That`,
+    `needs ${k + m} disks; uploads over 16 KiB fail while there are fewer than ${k + 1}.`,
     `  reading with one host down  ${hostsFor(m)}`,
     `  writing with one host down  ${m > 1 ? hostsFor(m - 1) : "is not possible, nor with one disk down"}`,
     "",

@@ -2,6 +2,10 @@
 import { useState } from "preact/hooks";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { formatMountCommand, splitServerAddress } from "../../../admin/view/mount-command.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
+import { FS_APPLICATION } from "../../../cluster/map/pool-info.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
 import { change, useConfirmation, useNameField } from "../../ui/forms.tsx";
 import { Notice } from "../../ui/layout.tsx";
@@ -26,16 +30,42 @@ function useClientsField(initial: readonly string[] = []) {
   return { field, clients: input.value.split(/[\s,]/).filter(Boolean) };
 }
 
+/** Offers the pools that file systems use or may use. `initial` is empty for a new file system. */
+function usePoolField(initial: string, hint: string) {
+  const input = useInput(initial);
+  const pools = useApi("GET /pools", {}).data?.pools ?? [];
+  const usable = pools.filter(
+    ({ application, erasure }) => application === FS_APPLICATION || (application === "" && erasure),
+  );
+  const field = (
+    <Field label="Pool" hint={hint}>
+      <select {...input}>
+        {!usable.some(({ name }) => name === initial) && (
+          <option value={initial}>{initial || "Default"}</option>
+        )}
+        {usable.map(({ name, erasure, size }) => (
+          <option key={name} value={name}>
+            {name} ({erasure ? formatProfile(erasure) : formatQuantity(size, "replica")})
+          </option>
+        ))}
+      </select>
+    </Field>
+  );
+  return { field, pool: input.value };
+}
+
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const { field, name } = useNameField();
   const { fields, quota } = useQuotaFields({}, "File limit");
   const { field: clientsField, clients } = useClientsField();
+  const { field: poolField, pool } = usePoolField("", "An erasure-coded pool saves space.");
   const owner = useInput("");
   const [uid, gid] = owner.value.split(":").map(Number);
   const root = owner.value === "" ? undefined : { uid, gid };
   const limits = { maxBytes: quota?.bytesMax, maxFiles: quota?.objectsMax };
   // An empty list would replace the default, which admits the server's own host.
-  const body = { name, root, clients: clients.length > 0 ? clients : undefined, ...limits };
+  const access = clients.length > 0 ? clients : undefined;
+  const body = { name, root, clients: access, pool: pool || undefined, ...limits };
   return (
     <FormDialog
       title="Create file system"
@@ -50,6 +80,7 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
         <input pattern="[0-9]+:[0-9]+" placeholder="0:0" {...owner} />
       </Field>
       {fields}
+      {poolField}
       {clients.length === 0 && (
         <p class="muted">Without clients, only the NFS server's own host can mount it.</p>
       )}
@@ -66,7 +97,12 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
   const [requiresPrivilegedPort, setRequiresPort] = useState(entry.requiresPrivilegedPort);
   const [trustsLoopback, setTrustsLoopback] = useState(entry.trustsLoopback);
   const { fields, quota } = useQuotaFields({ bytesMax, objectsMax }, "File limit");
+  const { field: poolField, pool } = usePoolField(
+    entry.pool,
+    "The data is converted in the background. A less redundant pool needs the CLI.",
+  );
   const settings = {
+    pool,
     clients,
     group: group.value.trim(),
     isReadOnly,
@@ -110,6 +146,7 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
         onChange={setTrustsLoopback}
       />
       {fields}
+      {poolField}
       <Field label="Server group" hint="Unmount the file system before you change its group.">
         <input required autocapitalize="none" spellcheck={false} {...group} />
       </Field>

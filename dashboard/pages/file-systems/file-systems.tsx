@@ -2,6 +2,7 @@
 import { FolderTree, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import { listErasureCoded } from "../../../admin/view/file-system-text.ts";
 import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import { formatSize, SIZE_LABELS } from "../../../admin/view/space.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
@@ -93,7 +94,7 @@ function ListPage() {
 }
 
 function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
-  const { name, state, group, servers } = entry;
+  const { name, state, group, servers, convertedPercent } = entry;
   const opener = (Dialog: ComponentType<FileSystemDialogProps>) => () =>
     openDialog((close) => <Dialog entry={entry} onClose={close} />);
   const isUsable = state !== "removing";
@@ -109,6 +110,9 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
   const actions = (
     <>
       {STATE_BADGES[state]}
+      {isUsable && convertedPercent !== undefined && (
+        <Badge tone="moving">Converting: {convertedPercent} %</Badge>
+      )}
       {isUsable && (
         <a class="button" href={linkToClients(name)}>
           Clients
@@ -146,6 +150,7 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
             ["Source port", entry.requiresPrivilegedPort ? `Below 1024${exception}` : "Any"],
             ["Allowed clients", listAllowedClients(entry).join(", ") || "None"],
             ["Pool", entry.pool],
+            ["Erasure-coded", listErasureCoded(entry).join(", ") || "Nothing"],
             ["Provisioner", entry.owner ?? "None"],
             ["Server group", group],
             ["Servers", servers.length === 0 ? "None" : serverRows],

@@ -23,7 +23,7 @@ clusterDomain: cluster.local
 # The replicas of an object are placed in different failure domains: osd, host (Node) or zone.
 # Applies only when the cluster is created.
 failureDomain: host
-# Erasure-codes S3 data with a profile K+M, such as "4+2", which needs K+M OSDs. If empty, the data
+# Erasure-codes objects and files with a profile K+M, such as "4+2", on K+M OSDs. If empty, the data
 # is replicated. Applies only when the cluster is created.
 erasure: ""
 # The Node label that names a zone. If empty, zones are ignored and no ClusterRole is created.

@@ -29,6 +29,7 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FORK_MUTANTS } from "./catalog/forks.ts";
+import { FS_CONVERSION_MUTANTS } from "./catalog/fs-conversion.ts";
 import { FS_FORK_MUTANTS } from "./catalog/fs-forks.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
 import { GROWTH_MUTANTS } from "./catalog/growth.ts";
@@ -177,6 +178,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...FILE_DATA_MUTANTS,
   ...WRITE_BUFFER_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
+  ...FS_CONVERSION_MUTANTS,
   ...FS_FORK_MUTANTS,
   ...FS_SNAPSHOT_MUTANTS,
   ...FILE_HISTORY_MUTANTS,

@@ -130,8 +130,8 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: "fs-snapshots/copy-overtakes-overwrite",
     invariant: "F18: a copy waits for the running overwrites of its source.",
     file: "fs/core/file-data.ts",
-    find: '(overwriteLock, "exclusive"',
-    replace: '(overwriteLock, "shared"',
+    find: 'await this.#withLock(overwriteLock, "exclusive"',
+    replace: 'await this.#withLock(overwriteLock, "shared"',
     killedBy: unit("starts meanwhile"),
   },
   {
