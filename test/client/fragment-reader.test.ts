@@ -135,6 +135,19 @@ test("reads only the data fragments that hold the range", async () => {
   expect([await s.read(190, 15), s.takeReads()]).toEqual(["ok", [[], [10], [5], [], [], []]]);
 });
 
+test("an operation reads the fragments if it knows the size, and otherwise asks the primary", async () => {
+  const s = await start();
+  const read = (immutableSize?: number) =>
+    s.zookeeper.until(
+      s.client.operate(ADDRESS, [{ type: "read", offset: 0, length: 100 }], { immutableSize }),
+    );
+  const result = await read(398);
+  expect(result.type === "done" && Buffer.from(result.data)).toEqual(
+    Buffer.from(s.fragments[0]?.data ?? []),
+  );
+  expect([await read(), await read(360)]).toMatchObject([{ type: "failed" }, { type: "failed" }]);
+});
+
 test("decodes only the range that an OSD which is down holds", async () => {
   const s = await start();
   await s.markDown(1);

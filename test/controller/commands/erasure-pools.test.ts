@@ -3,6 +3,7 @@ import { findSnapshotPool } from "../../../admin/recovery/snapshot-pool.ts";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf, placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
@@ -10,6 +11,7 @@ import { pgState } from "../../../cluster/map/pg-state.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
 import type { PgReport } from "../../../controller/commands/command-context.ts";
 import { listPgsAtStake } from "../../../controller/commands/osd-safety.ts";
+import { isMetadataPool } from "../../../controller/edit/pool-overrides.ts";
 import { RoutineBatch } from "../../../controller/membership/osd-requests.ts";
 import { withOsd } from "../stats/stats-fixture.ts";
 import {
@@ -123,7 +125,7 @@ describe("commands", () => {
     { minSize: 4 },
     { name: "gateway.index" },
     { name: "volumes" },
-    { application: "fs" },
+    { application: "block" },
   ])("refuses to create a pool with %j", (given) => {
     expect(runRejected(buildHosts([3, 3, 3]), create("4+2", given)).code).toBe("INVALID");
   });
@@ -147,6 +149,14 @@ describe("commands", () => {
     expect([measureSpread(dense), dense.pinnedPools.size]).toEqual([[6, 3], 1]);
     const restored = runCommand(dense, set({ rule: "auto" })).map;
     expect([restored.poolSettings, restored.pinnedPools.size]).toEqual([map.poolSettings, 0]);
+  });
+
+  test("file systems can use the pool only with the feature, and keep their own pool on all disks", () => {
+    const map = { ...buildErasureMap("4+2", [3, 3, 3]), features: ALL_FEATURES };
+    const tag = set({ application: "fs" });
+    const features = new Set([...ALL_FEATURES].filter((name) => name !== "release-0-4"));
+    expect(runRejected({ ...map, features }, tag).code).toBe("INVALID");
+    expect(isMetadataPool(runCommand(map, tag).map, "filesystems")).toBe(false);
   });
 
   test("applies the configured profile only to the S3 data pool, even without OSDs", () => {

@@ -331,9 +331,8 @@ describe("restores by reference", () => {
   test("a file that borrows the base during its copy is not left behind", async () => {
     const f = await createWithFile(OTHER_CODED);
     const snapshot = await f.take();
-    await f.restore(snapshot, "a", "b");
     const resume = await startCopy(f);
-    await f.restore(snapshot, "a", "c");
+    await f.restore(snapshot, "a", "b");
     resume();
     await f.settle();
     expect(f.bytes).toEqual([0, MIB, 0]);

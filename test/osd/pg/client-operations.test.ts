@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { call } from "../../../client/class/class-method.ts";
-import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
+import { ALLOW_WHEN_FULL, spaceClass } from "../../../client/class/space.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -170,6 +170,20 @@ test("a full OSD refuses a partial overwrite, unless the operation allows it", a
   expect(await execute("one", { type: "writeFull", length: 3 })).toMatchObject(accepted);
   expect(await execute("w", overwrite, ALLOW_WHEN_FULL)).toMatchObject(accepted);
   expect(await cluster.get("a")).toBe("owe");
+});
+
+test("an erasure-coded create that frees space is accepted up to the failsafe limit", async () => {
+  const cluster = await PgCluster.start({ osds: 4, erasure: { k: 2, m: 2 } });
+  const [primary, member] = cluster.acting as ThreeOsds;
+  const create = (name: string, ...steps: ObjectStep[]) =>
+    cluster.execute(name, [{ type: "writeFull", length: 3 }, ...steps], { data: "one" });
+  cluster.setFullness(member, "full");
+  await cluster.advance(10);
+  expect(await create("a")).toMatchObject({ code: "FULL" });
+  expect(await create("a", ALLOW_WHEN_FULL)).toMatchObject({ type: "operationResult" });
+  expect(await create("b", call(spaceClass.readTime, {}))).toMatchObject({ code: "INVALID" });
+  cluster.osd(primary).failsafeFullOsds.add(member);
+  expect(await create("b", ALLOW_WHEN_FULL)).toMatchObject({ code: "FULL" });
 });
 
 test("a full OSD accepts bucket index removals although they write omap entries", async () => {

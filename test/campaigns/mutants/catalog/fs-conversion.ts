@@ -154,7 +154,7 @@ export const FS_CONVERSION_MUTANTS: readonly Mutant[] = [
     file: "fs/core/conversion-plan.ts",
     find: " && family.every((each) => each.extent.object === extent.object)",
     replace: "",
-    killedBy: unit("forks stay replicated"),
+    killedBy: unit("a restored file shares the base"),
   },
   {
     name: "fs-conversion/shared-fork-converted",
@@ -227,6 +227,25 @@ export const FS_CONVERSION_MUTANTS: readonly Mutant[] = [
     find: "saving < 0 && describePool",
     replace: "saving < -9 && describePool",
     killedBy: unit("takes more space waits"),
+  },
+  {
+    name: "fs-conversion/ignores-failsafe",
+    invariant: "F31: a conversion stops at the failsafe limit.",
+    file: "osd/pg/client-operations.ts",
+    find: "allowedWhenFull && !erasure",
+    replace: "allowedWhenFull && (!erasure || isGrowing)",
+    killedBy: { test: "test/osd/pg/client-operations.test.ts", title: "up to the failsafe limit" },
+  },
+  {
+    name: "fs-conversion/before-upgrade",
+    invariant: "C18: file systems use an erasure-coded pool only once every daemon can.",
+    file: "cluster/map/validate.ts",
+    find: 'features.has("release-0-4")',
+    replace: "features",
+    killedBy: {
+      test: "test/controller/commands/erasure-pools.test.ts",
+      title: "only with the feature",
+    },
   },
   {
     name: "fs-conversion/api-reduces-redundancy",
