@@ -23,6 +23,7 @@ import {
   type SimulationResult,
 } from "./engine/simulation.ts";
 import { erasureInMemory } from "./erasure/erasure.ts";
+import { fileErasure, fileErasureInMemory } from "./fs/erasure.ts";
 import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { fileLocks, fileLocksOnCluster } from "./fs/locks.ts";
 import { fileSystemSnapshots } from "./fs/snapshots.ts";
@@ -74,6 +75,8 @@ const SCENARIOS: readonly Scenario[] = [
   fileLocksOnCluster(),
   fileWrites(),
   fileWritesOnCluster(),
+  fileErasure(),
+  fileErasureInMemory(),
   backup(),
   ...YEAR_SCENARIOS,
 ];

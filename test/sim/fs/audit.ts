@@ -1,5 +1,6 @@
 /** The checks of stored state. */
 import { readForks } from "../../../client/forks.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import { countBlocks, ORIGINAL_FORK } from "../../../cluster/message/fork-index.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
@@ -49,7 +50,8 @@ export async function expectEmpty(mount: Subject): Promise<void> {
   const { world, record } = mount;
   const { reportViolation } = world.simulation;
   await world.runCommand(async (environment) => {
-    await waitForCollection(mount, () => findDataObject(mount, environment));
+    const pools = [record.dataPool, ...(record.basePools ?? [])];
+    await waitForCollection(mount, () => findObject(mount, environment, pools));
     await expectConsistent(mount, environment);
     const { inodeCount, usedBytes } = await readUsage(environment.client, record);
     if (inodeCount !== 1 || usedBytes !== 0)
@@ -64,14 +66,15 @@ export function expectOnlyCurrentData(mount: Subject): Promise<void> {
   );
 }
 
-async function waitForCollection(
+export async function waitForCollection(
   { world, record }: Subject,
   findLeak: () => Promise<string | undefined>,
+  timeoutMs = COLLECTION_TIMEOUT_MS,
 ) {
   for (let waitedMs = 0; ; waitedMs += POLL_MS) {
     const leak = await findLeak();
     if (leak === undefined) return;
-    if (waitedMs > COLLECTION_TIMEOUT_MS)
+    if (waitedMs > timeoutMs)
       return world.simulation.reportViolation(`${leak} has leaked`);
     // Only the next tenure deletes an object whose creation has timed out.
     if (waitedMs === RESTART_AFTER_MS)
@@ -115,16 +118,17 @@ async function emptyDirectory(mount: Mount, directory: number): Promise<void> {
   });
 }
 
-async function findDataObject(
-  { record: { id, dataPool } }: Subject,
+/** Returns the name of a data object or base of the file system in one of the pools. */
+export async function findObject(
+  { record }: Subject,
   { client }: FileSystemEnvironment,
+  pools: readonly PoolId[],
 ) {
-  for (
-    let page = await client.list(dataPool);
-    ;
-    page = await client.list(dataPool, { cursor: page.cursor })
-  ) {
-    const found = page.objects.find(({ name }) => name.startsWith(`${id}.data.`));
-    if (found !== undefined || page.cursor === undefined) return found?.name;
-  }
+  for (const pool of pools)
+    for (let page = await client.list(pool); ; page = await client.list(pool, { cursor: page.cursor })) {
+      const found = page.objects.find(({ name }) => name.startsWith(`${record.id}.data.`));
+      if (found !== undefined) return found.name;
+      if (page.cursor === undefined) break;
+    }
+  return undefined;
 }

@@ -16,14 +16,14 @@ import { ZONES } from "./workload.ts";
 export async function checkRestore(source: Mount, { id }: Snapshot, target: Mount): Promise<void> {
   const { world, record } = target;
   const { prng, reportViolation } = world.simulation;
-  const expected = await run(source, async (fs) => describeTree(await fs.snapshots.open(id)));
+  const expected = await runOnce(source, async (fs) => describeTree(await fs.snapshots.open(id)));
   const origin = { ...source.record, snapshotId: id };
   if (randomInt(prng, 3) === 0)
     world.simulation.scheduleFault(randomInt(prng, 100), () => {
       const { server } = target.transport;
       if (server !== undefined) injectServerFault(world, [server]);
     });
-  const actual = await run(target, async (fs) => {
+  const actual = await runOnce(target, async (fs) => {
     world.count("restore attempts");
     const outcomes = await runRestore(fs, { origin, fileSystem: record.id, deletesNewer: true });
     if (Object.values(outcomes).includes("IO")) throw new FileError("IO");
@@ -38,7 +38,7 @@ export async function damageFiles(mount: Mount): Promise<void> {
   const { prng } = mount.world.simulation;
   const pick = () => ({ directory: ROOT_INO, name: randomPick(prng, [...NAMES, "image"]) });
   for (let count = 0; count < 3; count++)
-    await run(mount, async (fs) => {
+    await runOnce(mount, async (fs) => {
       const { ino = ROOT_INO } = (await fs.lookup(ROOT, pick())).inode ?? {};
       const change = randomPick(prng, [
         () => fs.write(ROOT, ino, randomPick(prng, ZONES), Uint8Array.of(1)),
@@ -52,11 +52,11 @@ export async function damageFiles(mount: Mount): Promise<void> {
 }
 
 export async function removeFiles(mount: Mount): Promise<void> {
-  await run(mount, (fs) => emptyDirectory(fs, ROOT_INO));
+  await runOnce(mount, (fs) => emptyDirectory(fs, ROOT_INO));
 }
 
 /** As with the polls of a restore, a retransmission joins the attempt that is running. */
-async function run<T>({ transport, world }: Mount, body: (fs: FileSystem) => Promise<T>) {
+export async function runOnce<T>({ transport, world }: Mount, body: (fs: FileSystem) => Promise<T>) {
   const attempts = new Map<FileSystem, Promise<T>>();
   let isDone = false;
   const join = async (fs: FileSystem) => {

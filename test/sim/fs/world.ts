@@ -34,15 +34,15 @@ export function isExpected(error: unknown): boolean {
   return error instanceof OperationError || isZooKeeperError(error);
 }
 
-export class World {
+export class World<Backend extends FileBackend = FileBackend> {
   readonly simulation: Simulation;
-  readonly backend: FileBackend;
+  readonly backend: Backend;
   readonly servers: Server[] = [];
   readonly counts = new Map<string, number>();
   readonly #streams: SimStreamNetwork;
   #time = 0;
 
-  constructor(simulation: Simulation, createBackend: (streams: SimStreamNetwork) => FileBackend) {
+  constructor(simulation: Simulation, createBackend: (streams: SimStreamNetwork) => Backend) {
     this.simulation = simulation;
     this.#streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10, resetsOnReboot: true });
     this.backend = createBackend(this.#streams);

@@ -12,7 +12,7 @@ import type { FencingEnvironment } from "../../../client/fencing.ts";
 import type { OperationResult } from "../../../client/pg-queue.ts";
 import { createCatalog } from "../../../client/record-catalog.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
-import { ClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
+import { ClusterError, isClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { type Epoch, epoch, fenceableName, type PeerName } from "../../../cluster/base/ids.ts";
 import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { ObjectStep, OperationFailure } from "../../../cluster/message/osd-op.ts";
@@ -64,8 +64,8 @@ export class MemoryBackend implements Backend {
   onRequest: ((steps: readonly ObjectStep[]) => OperationFailure | undefined) | undefined;
   /** Added to the time of the OSDs. */
   wallOffsetMs = 0;
+  protected readonly cluster: FakeCluster;
   readonly #simulation: Simulation;
-  readonly #cluster: FakeCluster;
   readonly #store: FakeClient;
   /** The epoch that added each entry. */
   readonly #blocklist = new Map<PeerName, Epoch>();
@@ -77,10 +77,10 @@ export class MemoryBackend implements Backend {
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    this.#cluster = new FakeCluster({
+    this.cluster = new FakeCluster({
       wallMs: () => simulation.scheduler.nowMs + this.wallOffsetMs,
     });
-    this.#store = new FakeClient(this.#cluster);
+    this.#store = new FakeClient(this.cluster);
     void createCatalog(this.#store, DATA_POOL);
   }
 
@@ -89,7 +89,7 @@ export class MemoryBackend implements Backend {
   }
 
   get isOmapFull(): boolean {
-    return this.#cluster.isFull;
+    return this.cluster.isFull;
   }
 
   async open(env: SimEnv<never>, options: ConnectionOptions): Promise<Connection> {
@@ -167,7 +167,7 @@ export class MemoryBackend implements Backend {
   /** Data objects and map pages are on different OSDs, which can be full independently. */
   setFull({ data, omap }: { data: boolean; omap: boolean }): void {
     this.#isDataFull = data;
-    this.#cluster.isFull = omap;
+    this.cluster.isFull = omap;
   }
 
   heal(): void {
@@ -198,6 +198,10 @@ export class MemoryBackend implements Backend {
             );
           const execute = () =>
             this.#refuse(sender, address, steps) ?? this.#store.operate(address, steps, options);
+          const onError = (error: unknown): void => {
+            if (!isClusterError(error, "PG_READ_ONLY")) throw error;
+            clock.after(0, () => pending.delete(reject) && reject(error));
+          };
           const failure = this.onRequest?.(steps);
           if (failure !== undefined) return void respond(failWith(failure));
           this.route({
@@ -206,7 +210,7 @@ export class MemoryBackend implements Backend {
             isMutation: !steps.every(({ type }) => READ_STEPS.has(type)),
             deliver: (delayMs) =>
               this.#simulation.scheduler.after(this.#drawLatencyMs(), () => {
-                void Promise.resolve(execute()).then((result) => respond(result, delayMs));
+                void Promise.resolve(execute()).then((result) => respond(result, delayMs), onError);
               }),
             refuse: (code) => respond(failWith(code)),
             refuseFor: (durationMs) =>
