@@ -125,6 +125,8 @@ const SCENARIOS = {
   "fs-locks": { first: 101, sample: 2, full: 500, seedSeconds: 2 },
   "fs-writes": { first: 101, sample: 6, full: 500, seedSeconds: 1 },
   "fs-writes-cluster": { first: 1, sample: 0, full: 50, seedSeconds: 10 },
+  "fs-erasure": { first: 1, sample: 1, full: 100, seedSeconds: 8 },
+  "fs-erasure-memory": { first: 7, sample: 0, full: 500, seedSeconds: 1 },
   backup: { first: 101, sample: 6, full: 1_000, seedSeconds: 1 },
   controllers: { first: 1, sample: 1, full: 100, seedSeconds: 3 },
 };
@@ -149,6 +151,7 @@ const FULL_CAMPAIGNS = {
   "damage/2": "--faults 250 --seed 2",
   "damage/3": "--faults 250 --seed 3",
   "damage/4": "--faults 250 --seed 4",
+  "damage/erasure": "--faults 60 --erasure",
   chaos: "--minutes 10",
   "power/store": "--store-cuts 300 --cluster-cuts 0",
   "power/erasure": "--store-cuts 0 --cluster-cuts 10 --pools erasure-coded",

@@ -1,7 +1,8 @@
-/** Keeps forks in the objects of a volume and a file, for the campaigns that inject faults. */
+/** Changes volumes and files that have snapshots, for the campaigns that inject faults. */
 import assert from "node:assert/strict";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { randomInt, randomPick } from "../../cluster/base/prng.ts";
+import { waitFor } from "./cluster/wait.ts";
 import {
   BLOCK_SIZE,
   IMAGE_KINDS,
@@ -13,17 +14,22 @@ import {
 
 /** The name of the volume and of the file system. */
 export const FORKED = "forked";
+/** The name of the erasure-coded file system, and the pools between which it converts. */
+export const CODED = "coded";
+export const CODED_POOLS = ["coded-a", "coded-b"];
 const RETAINED_SNAPSHOTS = 2;
 const SECTOR_SIZE = 512;
 /** Part of a block, a journaled write, and one that goes directly to the blob store. */
 const WRITE_SIZES = [SECTOR_SIZE, BLOCK_SIZE, 3 * BLOCK_SIZE, 36 * BLOCK_SIZE];
 /** Writes overlap within this range of each object, so that removing any snapshot frees blocks. */
 const HOT_SECTORS = 64;
+/** A conversion that a fault has interrupted resumes within two minutes. */
+const CONVERSION_WAIT = { timeoutMs: 240_000, intervalMs: 1_000 };
 
 export class SnapshotWorkload {
   readonly #images: readonly Image[];
 
-  private constructor(images: readonly Image[]) {
+  protected constructor(images: readonly Image[]) {
     this.#images = images;
   }
 
@@ -39,10 +45,7 @@ export class SnapshotWorkload {
       return new Image(cluster, kind, FORKED, mib, seed + index).create({ flags });
     });
     const workload = new SnapshotWorkload(await Promise.all(images));
-    for (let count = 0; count < RETAINED_SNAPSHOTS; count++) {
-      await workload.#forEach((image) => image.takeSnapshot());
-      await workload.write();
-    }
+    await workload.takeFirstSnapshots();
     await workload.assertForked();
     return workload;
   }
@@ -84,7 +87,65 @@ export class SnapshotWorkload {
     });
   }
 
+  protected async takeFirstSnapshots(): Promise<void> {
+    for (let count = 0; count < RETAINED_SNAPSHOTS; count++) {
+      await this.#forEach((image) => image.takeSnapshot());
+      await this.write();
+    }
+  }
+
   #forEach(task: (image: Image) => Promise<void>): Promise<unknown> {
     return waitForAll(this.#images.map(task));
+  }
+}
+
+/** A file in a 2+2 pool, whose small writes go to patches. The cluster needs four OSDs. */
+export class ErasureWorkload extends SnapshotWorkload {
+  readonly #image: Image;
+  #conversionCount = 0;
+
+  private constructor(image: Image) {
+    super([image]);
+    this.#image = image;
+  }
+
+  static override async create(
+    cluster: ImageCluster,
+    mib: number,
+    seed: number,
+    fsFlags: readonly string[] = [],
+  ) {
+    for (const pool of CODED_POOLS)
+      await cluster.kelp("pool", "create", pool, "2", "--erasure=2+2", "--yes");
+    const flags = [`--pool=${CODED_POOLS[0]}`, ...fsFlags];
+    const image = await new Image(cluster, "fs", CODED, mib, seed).create({ flags });
+    const workload = new ErasureWorkload(image);
+    await workload.takeFirstSnapshots();
+    await workload.assertConverted();
+    return workload;
+  }
+
+  /** Also starts a conversion to the other pool, which continues in the background. */
+  override async replaceSnapshot(): Promise<void> {
+    await super.replaceSnapshot();
+    const pool = CODED_POOLS[++this.#conversionCount % CODED_POOLS.length];
+    await this.#image.cluster.kelp("fs", "set", CODED, `--pool=${pool}`);
+  }
+
+  /** Waits until the chosen pool has every object of the file. */
+  async assertConverted(): Promise<void> {
+    const { cluster, size } = this.#image;
+    const pool = `${CODED_POOLS[this.#conversionCount % CODED_POOLS.length]}`;
+    const hasAll = async () =>
+      JSON.parse(await cluster.kelp("object", "ls", pool, "--json")).length >= size / MIB;
+    await waitFor(`pool ${pool} has the file`, hasAll, CONVERSION_WAIT);
+  }
+
+  /** Each object must fail to read, instead of returning zeros. */
+  async expectUnreadable(): Promise<void> {
+    await this.#image.disconnect();
+    for (const range of this.#image.split(MIB))
+      await assert.rejects(this.#image.read([range]), { code: "IO" });
+    await this.#image.disconnect();
   }
 }

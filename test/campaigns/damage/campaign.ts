@@ -16,8 +16,9 @@ import { type OsdProcess, TestCluster } from "../../harness/cluster/test-cluster
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { IMAGE_POOLS } from "../../harness/image.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
-import { SnapshotWorkload } from "../../harness/snapshot-workload.ts";
+import { ErasureWorkload, SnapshotWorkload } from "../../harness/snapshot-workload.ts";
 import { type FaultName, injectFault } from "./faults.ts";
+import { expectLossReported } from "./lost-fragments.ts";
 import { PG_COUNT, Workload } from "./workload.ts";
 
 /** More exits than this after one fault are a crash loop. */
@@ -42,8 +43,7 @@ export class Campaign {
   readonly #prng: Prng;
   /** The damaged OSD's processes that have exited during the current round. */
   #exited: Daemon[] = [];
-  /** Undefined with erasure coding, which volumes and files do not use. */
-  #snapshots: SnapshotWorkload | undefined;
+  #snapshots!: SnapshotWorkload;
   #faultCount = 0;
 
   private constructor(cluster: TestCluster, client: ClusterClient, pool: PoolId, prng: Prng) {
@@ -73,13 +73,15 @@ export class Campaign {
       const redundancy = isErasureCoded ? { erasure: { k: 2, m: 2 } } : { size: 3, minSize: 2 };
       const pool = await cluster.createPool({ name: "data", pgNum: PG_COUNT, ...redundancy });
       const campaign = new Campaign(cluster, await cluster.client(), pool, prng);
-      if (!isErasureCoded) await campaign.#addSnapshots();
+      await campaign.#addSnapshots(isErasureCoded ? ErasureWorkload : SnapshotWorkload);
       for (let pass = 0; pass < 4; pass++) await campaign.workload.write(1);
       await campaign.#addTablesAndLogs();
       await body(campaign);
       await victim.kill("SIGTERM");
       await campaign.#verify();
-      await campaign.#snapshots?.assertForked();
+      const snapshots = campaign.#snapshots;
+      if (snapshots instanceof ErasureWorkload) await expectLossReported(cluster, snapshots);
+      else await snapshots.assertForked();
     } finally {
       await cluster.close();
     }
@@ -127,21 +129,21 @@ export class Campaign {
     return outcome;
   }
 
-  async #addSnapshots(): Promise<void> {
+  async #addSnapshots(kind: Pick<typeof SnapshotWorkload, "create">): Promise<void> {
     const cluster = this.#cluster;
     for (const name of Object.values(IMAGE_POOLS))
       await cluster.createPool({ name, pgNum: PG_COUNT, size: 3, minSize: 2 });
     const site = { kelp: cluster.kelp.bind(cluster), info: await cluster.addNbdAndNfs() };
-    this.#snapshots = await SnapshotWorkload.create(site, IMAGE_MIB, randomU32(this.#prng));
+    this.#snapshots = await kind.create(site, IMAGE_MIB, randomU32(this.#prng));
   }
 
   async #changeForks(): Promise<void> {
-    if (this.#faultCount++ % FAULTS_PER_SNAPSHOT === 0) await this.#snapshots?.replaceSnapshot();
-    await this.#snapshots?.write();
+    if (this.#faultCount++ % FAULTS_PER_SNAPSHOT === 0) await this.#snapshots.replaceSnapshot();
+    await this.#snapshots.write();
   }
 
   #verify(): Promise<unknown> {
-    return Promise.all([this.workload.verify(), this.#snapshots?.verify()]);
+    return Promise.all([this.workload.verify(), this.#snapshots.verify()]);
   }
 
   /** Leaves overwritten and deleted records in a newer table, and more of them in the logs. */

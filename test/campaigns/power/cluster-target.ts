@@ -5,7 +5,12 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type Prng, randomBetween, randomU32 } from "../../../cluster/base/prng.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
-import { FORKED, SnapshotWorkload } from "../../harness/snapshot-workload.ts";
+import {
+  CODED,
+  ErasureWorkload,
+  FORKED,
+  SnapshotWorkload,
+} from "../../harness/snapshot-workload.ts";
 import { findAnomalies } from "../chaos/checker.ts";
 import type { ChaosCluster } from "../chaos/cluster.ts";
 import { ACCESS_FLAGS, checkFileSystem } from "../chaos/file-clients.ts";
@@ -31,6 +36,7 @@ export class ClusterTarget {
   readonly #workload: Workload;
   readonly #uploaders: readonly Uploader[];
   readonly #snapshots: SnapshotWorkload;
+  readonly #coded: ErasureWorkload;
   #cutCount = 0;
 
   static async create(cluster: ChaosCluster, disks: VolatileDisks, prng: Prng) {
@@ -42,18 +48,22 @@ export class ClusterTarget {
       directory: cluster.directory,
       credential: { name: CLIENT_NAME, tls },
     };
-    const snapshots = await SnapshotWorkload.create(site, IMAGE_MIB, randomU32(prng), ACCESS_FLAGS);
-    return new ClusterTarget(cluster, storage, snapshots, disks, prng);
+    const [snapshots, coded] = await Promise.all([
+      SnapshotWorkload.create(site, IMAGE_MIB, randomU32(prng), ACCESS_FLAGS),
+      ErasureWorkload.create(site, IMAGE_MIB, randomU32(prng), ACCESS_FLAGS),
+    ]);
+    return new ClusterTarget(cluster, storage, { snapshots, coded }, disks, prng);
   }
 
   private constructor(
     cluster: ChaosCluster,
     storage: Storage,
-    snapshots: SnapshotWorkload,
+    { snapshots, coded }: { snapshots: SnapshotWorkload; coded: ErasureWorkload },
     disks: VolatileDisks,
     prng: Prng,
   ) {
     this.#snapshots = snapshots;
+    this.#coded = coded;
     this.#cluster = cluster;
     this.#disks = disks;
     this.#prng = prng;
@@ -73,21 +83,22 @@ export class ClusterTarget {
     const hasAllSizes = () => this.#uploaders.every((each) => each.acknowledgedCount > 0);
     this.#workload.start();
     await waitFor("every protocol has written", hasAllProtocols, PATIENT);
-    await this.#snapshots.replaceSnapshot();
+    await Promise.all([this.#snapshots.replaceSnapshot(), this.#coded.replaceSnapshot()]);
     const uploaded = Promise.all(this.#uploaders.map((each) => each.run(() => disks.isCut)));
     await waitFor("every size has been uploaded", hasAllSizes, PATIENT);
     const pids = daemons.map(({ name }) => assertDefined(supervisor.pidOf(name), name));
     await disks.scheduleCut(randomBetween(this.#prng, 1, MAX_FLUSHES), pids);
-    const forked = this.#writeForksUntilCut();
+    const written = [this.#snapshots, this.#coded].map((each) => this.#writeUntilCut(each));
     await waitFor("the power is cut", () => disks.isCut);
     // NFS and iSCSI clients repeat their last request until the servers are back.
     const ended = this.#workload.end();
-    await Promise.all([uploaded, forked, ...daemons.map(({ name }) => supervisor.kill(name))]);
+    await Promise.all([uploaded, ...written, ...daemons.map(({ name }) => supervisor.kill(name))]);
     await disks.reboot();
     await this.#restart();
     await Promise.all([
       ended.then(() => this.#audit()),
       this.#snapshots.verify(),
+      this.#coded.verify(),
       ...this.#uploaders.map((each) => each.verify("new")),
     ]);
     this.#cutCount += 1;
@@ -106,6 +117,9 @@ export class ClusterTarget {
     await this.#snapshots.verify();
     await this.#snapshots.assertForked();
     await cluster.kelp("check", `fs:${FORKED}`);
+    await this.#coded.assertConverted();
+    await this.#coded.verify();
+    await cluster.kelp("check", `fs:${CODED}`);
     let problem: string | undefined;
     const isHealthy = async () => {
       problem = cluster.whyUnhealthy(await cluster.status());
@@ -117,9 +131,9 @@ export class ClusterTarget {
       await verifyStoreFiles(storeDirectory(join(cluster.directory, `osd.${id}`)));
   }
 
-  async #writeForksUntilCut(): Promise<void> {
+  async #writeUntilCut(workload: SnapshotWorkload): Promise<void> {
     try {
-      while (!this.#disks.isCut) await this.#snapshots.write();
+      while (!this.#disks.isCut) await workload.write();
     } catch (error) {
       // The cut kills the daemons just before it is reported.
       await waitFor("the power is cut", () => this.#disks.isCut, { details: () => `${error}` });

@@ -74,8 +74,7 @@ export async function waitForCollection(
   for (let waitedMs = 0; ; waitedMs += POLL_MS) {
     const leak = await findLeak();
     if (leak === undefined) return;
-    if (waitedMs > timeoutMs)
-      return world.simulation.reportViolation(`${leak} has leaked`);
+    if (waitedMs > timeoutMs) return world.simulation.reportViolation(`${leak} has leaked`);
     // Only the next tenure deletes an object whose creation has timed out.
     if (waitedMs === RESTART_AFTER_MS)
       await world.servers.find((server) => server.findOpen(record.name))?.restart();
@@ -125,7 +124,11 @@ export async function findObject(
   pools: readonly PoolId[],
 ) {
   for (const pool of pools)
-    for (let page = await client.list(pool); ; page = await client.list(pool, { cursor: page.cursor })) {
+    for (
+      let page = await client.list(pool);
+      ;
+      page = await client.list(pool, { cursor: page.cursor })
+    ) {
       const found = page.objects.find(({ name }) => name.startsWith(`${record.id}.data.`));
       if (found !== undefined) return found.name;
       if (page.cursor === undefined) break;

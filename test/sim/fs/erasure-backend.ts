@@ -13,7 +13,12 @@ import { poolCreateCommand } from "../controller/daemons.ts";
 import type { SimEnv } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { type Connection, type FileBackend, FullFileCluster, MemoryFileCluster } from "./backend.ts";
+import {
+  type Connection,
+  type FileBackend,
+  FullFileCluster,
+  MemoryFileCluster,
+} from "./backend.ts";
 import type { World } from "./world.ts";
 
 export const PROFILES = { wide: { k: 4, m: 2 }, narrow: { k: 2, m: 2 } };

@@ -44,7 +44,8 @@ export function fileErasure(): Scenario {
   return {
     ...fileSystems(),
     name: "fs-erasure",
-    description: "a file system that converts between pools, on a full cluster that loses two disks",
+    description:
+      "a file system that converts between pools, on a full cluster that loses two disks",
     convergeMs: 2 * CONVERSION_TIMEOUT_MS,
     build: (simulation) =>
       build(simulation, (streams) => new FullErasureCluster(simulation, streams), [0, 0, 2_500]),
@@ -56,10 +57,10 @@ export function fileErasureInMemory(): Scenario {
     ...fileSystemsInMemory(),
     name: "fs-erasure-memory",
     description: "a file system that converts between pools, on an in-memory cluster",
-    faultPhaseMs: { min: 100_000, max: 200_000 },
+    faultPhaseMs: { min: 50_000, max: 100_000 },
     convergeMs: 2 * CONVERSION_TIMEOUT_MS,
     build: (simulation) =>
-      build(simulation, () => new MemoryErasureCluster(simulation), [0, 0, 100, 3_000, 15_000]),
+      build(simulation, () => new MemoryErasureCluster(simulation), [0, 100, 3_000, 10_000]),
   };
 }
 

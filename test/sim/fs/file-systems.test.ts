@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
+import { fileErasureInMemory } from "./erasure.ts";
 import { fileSystems, fileSystemsInMemory } from "./file-systems.ts";
 import { fileSystemSnapshots } from "./snapshots.ts";
 import { fileWrites } from "./writes.ts";
@@ -27,6 +28,14 @@ const WRITE_OUTCOMES = [
   "writes kept through a planned stop",
   "writes kept through an idle period",
 ];
+const CONVERSION_OUTCOMES = [
+  "direct writes",
+  "merges",
+  "moves",
+  "patches",
+  "shared bases",
+  "stale direct reads",
+];
 
 describe("file system simulations", () => {
   test("the fs scenario passes its first seeds", async () => {
@@ -50,6 +59,12 @@ describe("file system simulations", () => {
   test("the fs-writes scenario loses, resends and refuses uncommitted writes", async () => {
     const summaries = await runSeeds(fileWrites, seedsUpTo(8 * SCALE));
     for (const outcome of WRITE_OUTCOMES)
+      expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
+  });
+
+  test("the fs-erasure-memory scenario converts data in every way", async () => {
+    const summaries = await runSeeds(fileErasureInMemory, seedsUpTo(6 * SCALE));
+    for (const outcome of CONVERSION_OUTCOMES)
       expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
   });
 

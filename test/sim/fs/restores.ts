@@ -56,7 +56,10 @@ export async function removeFiles(mount: Mount): Promise<void> {
 }
 
 /** As with the polls of a restore, a retransmission joins the attempt that is running. */
-export async function runOnce<T>({ transport, world }: Mount, body: (fs: FileSystem) => Promise<T>) {
+export async function runOnce<T>(
+  { transport, world }: Mount,
+  body: (fs: FileSystem) => Promise<T>,
+) {
   const attempts = new Map<FileSystem, Promise<T>>();
   let isDone = false;
   const join = async (fs: FileSystem) => {

@@ -9,12 +9,14 @@ const [KIB, MIB] = [1 << 10, 1 << 20];
 const BOUNDS: Readonly<Record<string, number>> = {
   // The data of the usual workload, with its versions and history.
   "pool gateway.data": 10 * MIB,
-  "pool filesystems": 4 * MIB,
+  "pool filesystems": 6 * MIB,
+  // Two files, and those that they have replaced within the history.
+  "pool media": 6 * MIB,
   "pool volumes": 8 * MIB,
-  "OSD extents": 3 * 26 * MIB,
+  "OSD extents": 3 * 31 * MIB,
   "OSD keys o": 256 * KIB,
-  // Up to 60 locked backups, each with a changed volume of 4 MiB.
-  remote: 60 * 4 * MIB,
+  // Up to 60 locked backups, each with a changed volume of 4 MiB and two changed files of 1 MiB.
+  remote: 60 * 6 * MIB,
   // Mostly the charts, which keep a year.
   "pool gateway.index": 5 * MIB,
   "OSD keys r": 8 * MIB,

@@ -23,6 +23,10 @@ export interface Client {
   close(): void;
 }
 
+interface ShareClient extends Client {
+  overwrite(name: string, offset: number, data: Uint8Array): Promise<void>;
+}
+
 export async function withClient<T>(
   site: Site,
   target: string,
@@ -88,7 +92,7 @@ async function openVolume(site: Site, name: string): Promise<Client> {
 }
 
 /** A file is saved under a temporary name, so that a failed write leaves the old contents. */
-async function openShare(site: Site, name: string): Promise<Client> {
+export async function openShare(site: Site, name: string): Promise<ShareClient> {
   const nfs = await NfsClient.mountOver(connectRpc(site), `/${name}`);
   const { root } = nfs;
   const TEMPORARY = "unsaved";
@@ -99,6 +103,7 @@ async function openShare(site: Site, name: string): Promise<Client> {
       await nfs.write(await nfs.create(root, TEMPORARY), 0, data);
       await nfs.rename(root, TEMPORARY, root, file);
     },
+    overwrite: async (file, offset, data) => nfs.write(await nfs.lookup(root, file), offset, data),
     remove: (file) => nfs.remove(root, file),
     async readAll() {
       const contents = new Map<string, string>();

@@ -17,6 +17,7 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import { NO_STREAM_FAULTS, type SimStreamNetwork } from "../engine/stream-network.ts";
 import { type Client, connectS3, PAGE_BYTES, PAGE_COUNT, S3_URL, withClient } from "./clients.ts";
+import { Media } from "./media.ts";
 import { digestOf, Model } from "./model.ts";
 import { Site, type SiteOptions } from "./site.ts";
 import { SkippingTime } from "./time.ts";
@@ -71,6 +72,8 @@ export class World {
   readonly inbox: Notice[] = [];
   site!: Site;
   remote!: Site;
+  /** The scenarios of single events have no erasure-coded file system. */
+  media: Media | undefined;
   readonly #simulation: Simulation;
   readonly #streams: SimStreamNetwork;
   #itemCount = 0;
@@ -122,6 +125,12 @@ export class World {
     await this.site.run(enableBackups, { target: BACKUP_TARGET });
   }
 
+  async addMedia(): Promise<void> {
+    this.media = await Media.create(this);
+    this.subjects.push(this.media.subject);
+    await this.media.work();
+  }
+
   /** Replaces the cluster with an empty one that knows the remote. */
   async buildSite(name: string): Promise<void> {
     const { remote } = this;
@@ -132,7 +141,7 @@ export class World {
   /** Makes a few changes to each subject. */
   async work(): Promise<void> {
     for (const subject of this.subjects) {
-      if (subject.isAbandoned) continue;
+      if (subject.isAbandoned || subject === this.media?.subject) continue;
       const { nameCount, maxBytes, model } = subject;
       const isVolume = subject === this.volume;
       await withClient(this.site, subject.target, async (client) => {
@@ -152,30 +161,43 @@ export class World {
         }
       });
     }
+    await this.media?.work();
   }
 
-  /** Writes an item, or deletes it if `size` is 0. Only a full cluster may refuse a write. */
+  /** Writes an item, or deletes it if `size` is 0. */
   async change(subject: Subject, client: Client, name: string, size: number): Promise<void> {
     const data = size > 0 ? generateData(this.prng, size) : undefined;
+    const write = () => (data ? client.put(name, data) : client.remove(name));
+    await this.apply(subject, client, { name, data }, write);
+  }
+
+  /** Returns whether `write` has given the item this data. Only a full cluster may refuse a write. */
+  async apply(
+    subject: Subject,
+    client: Client,
+    { name, data }: { name: string; data: Uint8Array | undefined },
+    write: () => Promise<unknown>,
+  ): Promise<boolean> {
     const fromMs = this.nowMs;
     const digest = data && digestOf(data);
     try {
-      await (data ? client.put(name, data) : client.remove(name));
+      await write();
       this.count("changes");
     } catch (error) {
       // Zeroing a page that a snapshot shares needs space too.
       if (!this.site.wasFull || (!data && subject !== this.volume)) throw error;
       this.count("refused writes");
-      if ((await client.readAll()).get(name) !== digest) return;
+      if ((await client.readAll()).get(name) !== digest) return false;
     }
     subject.model.record(name, { fromMs, untilMs: this.nowMs, digest });
-    if (subject.nameCount) return;
+    if (subject.nameCount) return true;
     const expiryMs = fromMs + LOG_DAYS * DAY_MS;
     subject.model.record(name, {
       fromMs: expiryMs,
       untilMs: expiryMs + LIFECYCLE_DELAY_DAYS * DAY_MS,
       digest: undefined,
     });
+    return true;
   }
 
   /** Reads a subject or its copy, and expects what the subject contained between the two times. */
@@ -228,7 +250,7 @@ export class World {
 }
 
 /** Returns incompressible bytes. A key stream is much faster than the generator itself. */
-function generateData(prng: Prng, size: number): Uint8Array {
+export function generateData(prng: Prng, size: number): Uint8Array {
   const cipher = createCipheriv("aes-128-ctr", randomBytes(prng, 16), new Uint8Array(16));
   return cipher.update(new Uint8Array(size));
 }

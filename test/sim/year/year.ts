@@ -78,9 +78,10 @@ export class Year {
   }
 
   /** Resolves when the cluster has its first backups. */
-  static async start(world: World): Promise<Year> {
+  static async start(world: World, { hasMedia = false } = {}): Promise<Year> {
     const year = new Year(world);
     await world.start();
+    if (hasMedia) await world.addMedia();
     await year.#owner.subscribe();
     await year.#live(3);
     return year;
@@ -105,6 +106,7 @@ export class Year {
     const recentBulk = this.#bulkTimes.filter((atMs) => world.nowMs - atMs < MAX_REMOTE_MS);
     const kept = { remoteBytes: recentBulk.length * BULK_BYTES, orphanBytes: this.#orphanBytes };
     checkNone(await listOversizedTables(world, kept), "tables have outgrown their bounds");
+    await world.media?.expectConverted();
     await this.#expectEndsAnnounced();
     await this.#loseEverything();
     for (const drill of ["restored times", "restored backups"])
@@ -385,10 +387,12 @@ export class Year {
   }
 }
 
-/** Creates and removes enough objects to overrun SHORT_LOGS in every PG. */
+/** Creates and removes enough objects to overrun SHORT_LOGS in every replicated PG. */
 async function overrunLogs(context: OperationContext): Promise<void> {
   const client = await openOsds(context);
   for (const [pool, { pgNum }] of (await context.map()).pools) {
+    // The erasure-coded pool is read-only while an OSD is down.
+    if (client.isErasureCoded(pool)) continue;
     for (let index = 0; index < SCRATCH_OBJECTS_PER_PG * pgNum; index++) {
       const scratch = { pool, object: `scratch.${index}` };
       await client.operate(scratch, [{ type: "writeFull", length: 0 }]);
