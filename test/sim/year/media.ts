@@ -3,9 +3,9 @@ import { changeMap } from "../../../admin/cluster/cluster.ts";
 import { createFileSystem } from "../../../admin/files/file-systems.ts";
 import { randomChance, randomInt } from "../../../cluster/base/prng.ts";
 import { openShare } from "./clients.ts";
-import { Model } from "./model.ts";
+import { generateData, Model } from "./model.ts";
 import { check } from "./violation.ts";
-import { generateData, type Subject, type World } from "./world.ts";
+import type { Subject, World } from "./world.ts";
 
 const NAME = "media";
 const FILE_COUNT = 2;

@@ -1,5 +1,6 @@
 /** What each object, page or file of a subject has contained at any time. */
-import { hash } from "node:crypto";
+import { createCipheriv, hash } from "node:crypto";
+import { type Prng, randomBytes } from "../../../cluster/base/prng.ts";
 
 /** Digests by the name of the item. */
 export type Contents = ReadonlyMap<string, string>;
@@ -13,6 +14,12 @@ interface Change {
 }
 
 export const digestOf = (data: Uint8Array): string => hash("md5", data);
+
+/** Returns incompressible bytes. A key stream is much faster than the generator itself. */
+export function generateData(prng: Prng, size: number): Uint8Array {
+  const cipher = createCipheriv("aes-128-ctr", randomBytes(prng, 16), new Uint8Array(16));
+  return cipher.update(new Uint8Array(size));
+}
 
 export class Model {
   readonly #changes = new Map<string, Change[]>();

@@ -1,24 +1,17 @@
 /** A cluster, its remote, and the users whose work the models record. */
-import { createCipheriv } from "node:crypto";
 import type { Notice } from "../../../admin/alerts/alert-state.ts";
 import { enableBackups } from "../../../admin/backup/enable.ts";
 import { createFileSystem } from "../../../admin/files/file-systems.ts";
 import { createRemote } from "../../../admin/s3/remotes.ts";
 import { createVolume } from "../../../admin/volumes/volumes.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import {
-  type Prng,
-  randomBytes,
-  randomChance,
-  randomInt,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { type Prng, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import { NO_STREAM_FAULTS, type SimStreamNetwork } from "../engine/stream-network.ts";
 import { type Client, connectS3, PAGE_BYTES, PAGE_COUNT, S3_URL, withClient } from "./clients.ts";
 import { Media } from "./media.ts";
-import { digestOf, Model } from "./model.ts";
+import { digestOf, generateData, Model } from "./model.ts";
 import { Site, type SiteOptions } from "./site.ts";
 import { SkippingTime } from "./time.ts";
 import { checkNone } from "./violation.ts";
@@ -247,10 +240,4 @@ export class World {
     );
     s3.close();
   }
-}
-
-/** Returns incompressible bytes. A key stream is much faster than the generator itself. */
-export function generateData(prng: Prng, size: number): Uint8Array {
-  const cipher = createCipheriv("aes-128-ctr", randomBytes(prng, 16), new Uint8Array(16));
-  return cipher.update(new Uint8Array(size));
 }
