@@ -9,14 +9,12 @@ const [KIB, MIB] = [1 << 10, 1 << 20];
 const BOUNDS: Readonly<Record<string, number>> = {
   // The data of the usual workload, with its versions and history.
   "pool gateway.data": 10 * MIB,
-  "pool filesystems": 6 * MIB,
-  // Two files, and those that they have replaced within the history.
-  "pool media": 6 * MIB,
+  "pool filesystems": 4 * MIB,
   "pool volumes": 8 * MIB,
-  "OSD extents": 3 * 31 * MIB,
+  "OSD extents": 3 * 26 * MIB,
   "OSD keys o": 256 * KIB,
-  // Up to 60 locked backups, each with a changed volume of 4 MiB and two changed files of 1 MiB.
-  remote: 60 * 6 * MIB,
+  // Up to 60 locked backups, each with a changed volume of 4 MiB.
+  remote: 60 * 4 * MIB,
   // Mostly the charts, which keep a year.
   "pool gateway.index": 5 * MIB,
   "OSD keys r": 8 * MIB,
@@ -30,6 +28,14 @@ const BOUNDS: Readonly<Record<string, number>> = {
   "znodes in /kelp/event": 256 * KIB,
   "znodes in /kelp/map": MIB,
   "znodes in /kelp/security": 64 * KIB,
+};
+/** The erasure-coded file system adds this much to the bounds. */
+const MEDIA_BOUNDS: Readonly<Record<string, number>> = {
+  // Two files, those that they have replaced within the history, and their patches.
+  "pool media": 7 * MIB,
+  "pool filesystems": MIB,
+  "OSD extents": 1.5 * 7 * MIB + 3 * MIB,
+  remote: 60 * 2.2 * MIB,
 };
 const DEFAULT_BOUND = 16 * KIB;
 /** An empty znode still costs memory. */
@@ -51,7 +57,7 @@ export async function listOversizedTables(
   subtract("OSD keys o", HEAD_BYTES_PER_BYTE * orphanBytes);
   const lines = Array.from(census, ([table, bytes]) => ({
     line: `${table}: ${Math.round(bytes / KIB)} KiB`,
-    isOver: bytes > (BOUNDS[table] ?? DEFAULT_BOUND),
+    isOver: bytes > (BOUNDS[table] ?? DEFAULT_BOUND) + ((world.media && MEDIA_BOUNDS[table]) ?? 0),
   }));
   world.trace(lines.map(({ line }) => line).join(", "));
   return lines.filter(({ isOver }) => isOver).map(({ line }) => line);

@@ -14,7 +14,7 @@ export const YEAR_SCENARIOS: readonly Scenario[] = [
   toScenario("year", "120 days of a cluster and its remote", (world) => live(world, 120)),
   toScenario("year-365", "the same for 365 days", (world) => live(world, 365)),
   toScenario("year-short", "the same for 30 days, with one event", async (world) => {
-    await (await Year.start(world, { hasMedia: true })).run(30, ["lost shard"]);
+    await (await Year.start(world)).run(30, ["lost shard"]);
   }),
   ...EVENTS.map((event) =>
     toScenario(`year-${event.replace(" ", "-")}`, "one event of the year", async (world) => {

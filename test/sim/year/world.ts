@@ -65,7 +65,7 @@ export class World {
   readonly inbox: Notice[] = [];
   site!: Site;
   remote!: Site;
-  /** The scenarios of single events have no erasure-coded file system. */
+  /** Only the long runs have an erasure-coded file system. */
   media: Media | undefined;
   readonly #simulation: Simulation;
   readonly #streams: SimStreamNetwork;
