@@ -6,6 +6,7 @@ import { waitFor } from "./cluster/wait.ts";
 import {
   BLOCK_SIZE,
   IMAGE_KINDS,
+  IMAGE_POOLS,
   Image,
   type ImageCluster,
   listDataObjects,
@@ -41,7 +42,8 @@ export class SnapshotWorkload {
     fsFlags: readonly string[] = [],
   ) {
     const images = IMAGE_KINDS.map((kind, index) => {
-      const flags = kind === "fs" ? fsFlags : [];
+      // The default pool of file systems may be erasure-coded.
+      const flags = kind === "fs" ? [`--pool=${IMAGE_POOLS.fs}`, ...fsFlags] : [];
       return new Image(cluster, kind, FORKED, mib, seed + index).create({ flags });
     });
     const workload = new SnapshotWorkload(await Promise.all(images));
