@@ -56,6 +56,8 @@ export interface OsdNode {
   diskCount: number;
   /** The contents of osd.json, which is not on the simulated disk. Undefined for an empty disk. */
   identity?: DataIdentity | undefined;
+  /** Whether the disk has failed for good. The process then starts no daemon. */
+  hasFailed?: boolean;
   /** The utilization that the store reports. */
   usedRatio: number;
   running: { readonly osd: Osd; readonly store: ObjectStore } | undefined;
@@ -81,6 +83,7 @@ export interface OsdNodeOptions {
 export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
   const { osdNode, coordinator, wrapHandler, onSend } = options;
   osdNode.running = undefined;
+  if (osdNode.hasFailed) return;
   if (osdNode.diskCount > 0 && !hasJoined(osdNode)) await reassignId(env, coordinator, osdNode);
   const interceptor: MessageInterceptor<OsdMessage> = {
     wrapHandler: (handler) => wrapHandler?.(osdNode, handler) ?? handler,

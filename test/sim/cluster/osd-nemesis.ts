@@ -66,15 +66,6 @@ export interface OsdNemesisOptions {
   readonly coordinators: readonly PeerName[];
 }
 
-/** Stops an OSD and gives it an empty disk. */
-export function replaceDisk(osdNode: OsdNode, process: SimNode): void {
-  process.crash("silence");
-  osdNode.running = undefined;
-  osdNode.identity = undefined;
-  osdNode.diskCount += 1;
-  process.disk.wipe();
-}
-
 export class OsdNemesis {
   /** The only OSD whose disk is corrupted or replaced. */
   readonly faultyOsd: OsdNode;
@@ -101,8 +92,13 @@ export class OsdNemesis {
   /** Replaces the faulty OSD's disk with an empty one. */
   replaceDisk(): void {
     const { faultyOsd } = this;
+    const process = this.#processOf(faultyOsd);
     this.hasReplaced = true;
-    replaceDisk(faultyOsd, this.#processOf(faultyOsd));
+    process.crash("silence");
+    faultyOsd.running = undefined;
+    faultyOsd.identity = undefined;
+    faultyOsd.diskCount += 1;
+    process.disk.wipe();
     this.#start(faultyOsd, 1_000);
   }
 

@@ -8,7 +8,6 @@ import { randomExponential } from "../../harness/exponential.ts";
 import { whyNotClean } from "../cluster/audit.ts";
 import { SINGLE_MONITOR } from "../cluster/daemons.ts";
 import { createPools } from "../cluster/operator.ts";
-import { replaceDisk } from "../cluster/osd-nemesis.ts";
 import { poolCreateCommand } from "../controller/daemons.ts";
 import type { SimEnv } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
@@ -22,6 +21,8 @@ import {
 import type { World } from "./world.ts";
 
 export const PROFILES = { wide: { k: 4, m: 2 }, narrow: { k: 2, m: 2 } };
+/** The widest pool can be rebuilt after two disks have failed. */
+const OSD_COUNT = 8;
 const PG_COUNT = 2;
 const NEARFULL_RATIO = 0.87;
 const FAULT_INTERVAL_MS_MEAN = 8_000;
@@ -37,7 +38,7 @@ export interface ErasureBackend extends FileBackend {
 
 export class FullErasureCluster extends FullFileCluster implements ErasureBackend {
   constructor(simulation: Simulation, streams: SimStreamNetwork) {
-    super(simulation, streams, { osdCount: simulation.choose("OSDs", 6, 7) });
+    super(simulation, streams, { osdCount: OSD_COUNT });
     const pools = Object.entries(PROFILES).map(([name, erasure]) => ({
       ...poolCreateCommand(name, PG_COUNT),
       size: undefined,
@@ -57,8 +58,8 @@ export class FullErasureCluster extends FullFileCluster implements ErasureBacken
   }
 
   /**
-   * Stops two OSDs at a time, which makes the PGs that have both read-only. Once, both lose their
-   * disks. That happens while all PGs are clean, so no data may be lost.
+   * Stops two OSDs at a time, which makes the PGs that have both read-only. Once, both fail for
+   * good. That happens while all PGs are clean, so no data may be lost.
    */
   async runPoolFaults(world: World): Promise<void> {
     const { prng, scheduler, isHealed } = world.simulation;
@@ -68,8 +69,8 @@ export class FullErasureCluster extends FullFileCluster implements ErasureBacken
       while (losesDisks && !this.#isClean) await world.sleep(POLL_MS);
       if (!losesDisks && isHealed()) return;
       for (const [osd, node] of randomShuffle(prng, [...this.osds]).slice(0, 2)) {
-        if (losesDisks) replaceDisk(osd, node);
-        else node.crash("silence");
+        osd.hasFailed ||= losesDisks;
+        node.crash("silence");
         scheduler.after(randomExponential(prng, OUTAGE_MS_MEAN), () => node.start());
         world.count(losesDisks ? "lost disks" : "outages");
       }
