@@ -5,7 +5,7 @@ import { randomChance, randomInt } from "../../../cluster/base/prng.ts";
 import { openShare } from "./clients.ts";
 import { generateData, Model } from "./model.ts";
 import { check } from "./violation.ts";
-import type { Subject, World } from "./world.ts";
+import type { CodedShare, Subject, World } from "./world.ts";
 
 const NAME = "media";
 const FILE_COUNT = 2;
@@ -14,7 +14,7 @@ const FILE_BYTES = (1 << 20) + 100_000;
 const MAX_EDIT_BYTES = 20_000;
 const REPLACEMENT_CHANCE = 0.02;
 
-export class Media {
+export class Media implements CodedShare {
   readonly subject: Subject = {
     target: `fs:${NAME}`,
     model: new Model(),

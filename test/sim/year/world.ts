@@ -10,7 +10,6 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import { NO_STREAM_FAULTS, type SimStreamNetwork } from "../engine/stream-network.ts";
 import { type Client, connectS3, PAGE_BYTES, PAGE_COUNT, S3_URL, withClient } from "./clients.ts";
-import { Media } from "./media.ts";
 import { digestOf, generateData, Model } from "./model.ts";
 import { Site, type SiteOptions } from "./site.ts";
 import { SkippingTime } from "./time.ts";
@@ -34,6 +33,13 @@ export interface Subject {
   readonly maxBytes: number;
   /** Whether users have stopped working on it, because it is lost or encrypted. */
   isAbandoned?: boolean;
+}
+
+/** An erasure-coded file system with a workload of its own. */
+export interface CodedShare {
+  readonly subject: Subject;
+  work(): Promise<void>;
+  expectConverted(): Promise<void>;
 }
 
 export class World {
@@ -66,7 +72,7 @@ export class World {
   site!: Site;
   remote!: Site;
   /** Only the long runs have an erasure-coded file system. */
-  media: Media | undefined;
+  media: CodedShare | undefined;
   readonly #simulation: Simulation;
   readonly #streams: SimStreamNetwork;
   #itemCount = 0;
@@ -118,8 +124,8 @@ export class World {
     await this.site.run(enableBackups, { target: BACKUP_TARGET });
   }
 
-  async addMedia(): Promise<void> {
-    this.media = await Media.create(this);
+  async addMedia(media: CodedShare): Promise<void> {
+    this.media = media;
     this.subjects.push(this.media.subject);
     await this.media.work();
   }

@@ -21,6 +21,7 @@ import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
 import { listOversizedTables } from "./census.ts";
 import { type Client, withClient } from "./clients.ts";
 import { Drills, TOLERANCE_MS } from "./drills.ts";
+import { Media } from "./media.ts";
 import { deleteBulk, Owner, SILENT_CHECK } from "./owner.ts";
 import { HISTORY_DAYS } from "./site.ts";
 import { check, checkNone, Violation } from "./violation.ts";
@@ -81,7 +82,7 @@ export class Year {
   static async start(world: World, { hasMedia = false } = {}): Promise<Year> {
     const year = new Year(world);
     await world.start();
-    if (hasMedia) await world.addMedia();
+    if (hasMedia) await world.addMedia(await Media.create(world));
     await year.#owner.subscribe();
     await year.#live(3);
     return year;
