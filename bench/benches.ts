@@ -12,6 +12,7 @@ import { replicationBench } from "./cluster/replication.ts";
 import { s3Bench } from "./cluster/s3.ts";
 import { swiftBench } from "./cluster/swift.ts";
 import { volumesBench } from "./cluster/volumes.ts";
+import { fileErasureBench } from "./file-erasure/file-erasure.ts";
 import { scrubBench } from "./growth/scrub.ts";
 import { healingBench } from "./healing/healing.ts";
 import { crushBench } from "./micro/crush.ts";
@@ -38,6 +39,7 @@ export const BENCHES: readonly Bench[] = [
   replicationBench,
   backupBench,
   erasureBench,
+  fileErasureBench,
   growthBench,
   agingBench,
   footprintBench,

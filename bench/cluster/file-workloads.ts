@@ -193,7 +193,7 @@ const LARGE_FILE_WORKLOADS: readonly FileWorkload[] = [
 ];
 
 /** Stores a range as Linux does: FILE_SYNC if one WRITE holds it, or else UNSTABLE and a COMMIT. */
-async function flushRange(file: MountedFile, start: number, length: number): Promise<void> {
+export async function flushRange(file: MountedFile, start: number, length: number): Promise<void> {
   if (length <= MIB) return await write(file, start, length, "FILE_SYNC");
   await repeat(Math.ceil(length / MIB), (index) =>
     write(file, start + index * MIB, Math.min(MIB, length - index * MIB), "UNSTABLE"),

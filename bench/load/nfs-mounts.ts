@@ -9,6 +9,8 @@ import { Nfs4Client, op } from "../../test/fs/nfs4/nfs4-client.ts";
 export interface NfsServer {
   readonly address: string;
   readonly mountAddress?: string;
+  /** The default is "bench". */
+  readonly fileSystem?: string;
 }
 
 export type Stability = "UNSTABLE" | "FILE_SYNC";
@@ -23,7 +25,7 @@ export interface MountedFile {
   close(): Promise<unknown>;
 }
 
-/** A new directory in the export /bench. */
+/** A new directory in the server's export. */
 export interface MountedDirectory {
   open(name: string, mode: "create" | "read"): Promise<MountedFile>;
   /** Looks the name up, and then revalidates its attributes. */
@@ -74,8 +76,10 @@ export class WriteChecker {
   }
 }
 
+const pathOf = ({ fileSystem = "bench" }: NfsServer) => `/${fileSystem}`;
+
 export async function mountNfs3(server: NfsServer, name: string): Promise<MountedDirectory> {
-  const client = await NfsClient.mount(server.address, "/bench", server);
+  const client = await NfsClient.mount(server.address, pathOf(server), server);
   const directory = await client.mkdir(client.root, name);
   return {
     async open(name, mode) {
@@ -102,7 +106,7 @@ export async function mountNfs3(server: NfsServer, name: string): Promise<Mounte
 }
 
 export async function mountNfs4(server: NfsServer, name: string): Promise<MountedDirectory> {
-  const client = await Nfs4Client.mount(server.address, "/bench", { minorVersion: 1 });
+  const client = await Nfs4Client.mount(server.address, pathOf(server), { minorVersion: 1 });
   const directory = await client.mkdir(client.root, name);
   const putDirectory = op.putfh({ handle: directory });
   // If a renewal fails, the next operation reports the problem.

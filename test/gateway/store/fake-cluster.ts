@@ -148,6 +148,18 @@ export class FakeCluster {
     return Array.from(forks, ({ id }) => id);
   }
 
+  /** Returns the bytes of one copy of a pool's data, attributes and omap entries. */
+  measure(pool: PoolId): number {
+    let bytes = 0;
+    for (const [name, { data, attributes, omapEntries }] of this.#objects) {
+      if (!name.startsWith(`${pool}/`)) continue;
+      bytes += data.length;
+      for (const [key, value] of [...attributes, ...omapEntries])
+        bytes += key.length + value.length;
+    }
+    return bytes;
+  }
+
   sizeOf(pool: PoolId, name: string): number {
     return this.#objects.get(`${pool}/${name}`)?.data.byteLength ?? 0;
   }
