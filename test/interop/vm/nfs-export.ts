@@ -13,9 +13,9 @@ export const VERSION_3 = "vers=3,proto=tcp,port=2049,mountport=2049,nolock";
 
 /** The file system `name` must be in a group of the same name. */
 export async function exportToGuest(cluster: LocalCluster, net: NetHosts, name: string) {
-  const startServer = async () => {
+  const startServer = async ({ directory } = cluster) => {
     const args = ["nfs", "run", "--group", name, "--listen", `${net.ipOf(SERVER)}:2049`];
-    const server = spawnKelp(args, { env: { ...process.env, KELP_DIR: cluster.directory } });
+    const server = spawnKelp(args, { env: { ...process.env, KELP_DIR: directory } });
     onTestFinished(() => server.kill());
     await server.waitForLine(/2049/);
     return server;
