@@ -41,7 +41,7 @@ export async function admitConversion(
   checkComplete(record);
   const map = await context.map();
   const pool = requireDestination(map, record, poolName);
-  const loss = describeLoss(map, bulkPoolOf(record), pool);
+  const loss = describeLoss(map, bulkPoolOf(record, environment.isPoolDeleted), pool);
   if (loss !== undefined) {
     const action = `convert a file system to pool ${poolName}, which ${loss}`;
     requireCli(context, action);
@@ -51,12 +51,13 @@ export async function admitConversion(
   await requireRoom(context, (await fileSystems.measure(record)).baseBytes, pool);
   return async () => {
     await environment.ensurePools(context.caller.author, poolName);
-    const updated = await fileSystems.setPool(record, pool);
-    if (loss === undefined) return updated;
-    const change = `is converting file system ${name} to pool ${poolName}, which ${loss}`;
-    await context.announce("protection", change);
-    context.caller.progress?.printLine(`kelp: pool ${poolName} ${loss}`);
-    return updated;
+    // The announcement comes first, because a repeated request would find no loss (invariant A15).
+    if (loss !== undefined) {
+      const change = `is converting file system ${name} to pool ${poolName}, which ${loss}`;
+      await context.announce("protection", change);
+      context.caller.progress?.printLine(`kelp: pool ${poolName} ${loss}`);
+    }
+    return await fileSystems.setPool(record, pool);
   };
 }
 
@@ -78,8 +79,7 @@ function requireDestination(map: OsdMap, { name, dataPool }: FileSystemRecord, p
 }
 
 /** Says in which way `destination` is less redundant than `source`, if it is (invariant A5). */
-export function describeLoss(map: OsdMap, source: PoolId, destination: PoolId): string | undefined {
-  if (!map.pools.has(source)) return undefined;
+function describeLoss(map: OsdMap, source: PoolId, destination: PoolId): string | undefined {
   for (const unit of ["disk", "host"] as const) {
     const [before, after] = [
       countTolerated(map, source, unit),

@@ -69,7 +69,7 @@ export async function describeFileSystem(
     owner: record.provisioner,
     origin: record.origin?.name,
     isCloning: record.isCloning,
-    pool: namePool(map, bulkPoolOf(record)),
+    pool: namePool(map, findBulkPool(map, record)),
     ...(counters && describeConversion(map, record, counters)),
     createdMs,
     ...options,
@@ -82,6 +82,8 @@ export async function describeFileSystem(
   };
 }
 
+const findBulkPool = (map: OsdMap, record: FileSystemRecord) =>
+  bulkPoolOf(record, (pool) => pool <= map.poolIdMax && !map.pools.has(pool));
 const namePool = (map: OsdMap, pool: PoolId) => map.poolSettings.get(pool)?.name ?? `${pool}`;
 
 /** The progress is an estimate: small files stay replicated, and restored files can share data. */
@@ -90,9 +92,10 @@ export function describeConversion(
   record: FileSystemRecord,
   { conversion, baseBytes, usedBytes, snapshotBytes = 0 }: Counters,
 ): Pick<FileSystemEntry, "erasureCoded" | "convertedPercent"> {
-  const { bulkPool, dataPool, isInitialized } = record;
-  if (bulkPool === undefined && baseBytes === undefined) return {};
-  const bytesByPool = new Map([[bulkPoolOf(record), 0], ...(baseBytes ?? [])]);
+  const { dataPool, isInitialized } = record;
+  if (record.bulkPool === undefined && baseBytes === undefined) return {};
+  const bulkPool = findBulkPool(map, record);
+  const bytesByPool = new Map([[bulkPool, 0], ...(baseBytes ?? [])]);
   bytesByPool.delete(dataPool);
   const erasureCoded = Array.from(bytesByPool, ([pool, bytes]) => {
     const profile = map.erasureProfiles.get(pool);
@@ -102,8 +105,8 @@ export function describeConversion(
       bytes,
     };
   });
-  if (bulkPool === undefined || !isInitialized) return { erasureCoded };
-  const others = [...bytesByPool].filter(([pool]) => pool !== bulkPool);
+  if (bulkPool !== record.bulkPool || !isInitialized) return { erasureCoded };
+  const others = [...bytesByPool].filter(([pool]) => pool !== bulkPool && map.pools.has(pool));
   const otherBytes = others.reduce((sum, [, bytes]) => sum + bytes, 0);
   const hasPassed = conversion?.pool === bulkPool && conversion.nextIno === END_KEY;
   if (hasPassed && otherBytes === 0) return { erasureCoded };

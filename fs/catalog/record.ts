@@ -6,7 +6,7 @@ import {
   RecordCatalog,
 } from "../../client/record-catalog.ts";
 import { equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
-import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
+import { type Epoch, type PoolId, parsePeerName } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
@@ -225,8 +225,13 @@ export class Catalog extends RecordCatalog<FileSystemRecord> {
 /** A removed file system is kept as `~NAME~RANDOM`, which sorts last and is not a valid name. */
 export const formerNameOf = ({ name }: FileSystemRecord) => name.split("~")[1] ?? name;
 
-/** Returns the pool in which the file system's data ends up. */
-export const bulkPoolOf = ({ bulkPool, dataPool }: FileSystemRecord) => bulkPool ?? dataPool;
+/** Returns the pool in which the data ends up. If the chosen one has been deleted, it stays replicated. */
+export function bulkPoolOf(
+  { bulkPool, dataPool }: FileSystemRecord,
+  isPoolDeleted: (pool: PoolId) => boolean = () => false,
+): PoolId {
+  return bulkPool === undefined || isPoolDeleted(bulkPool) ? dataPool : bulkPool;
+}
 
 export function changeMarker(digest: Uint8Array): string {
   return `#${toHex(digest)}\n`;

@@ -1,8 +1,9 @@
 /**
  * The pool that holds a file system's bulk data, as writes and conversions see it.
  *
- * Data that awaits conversion takes more space than `df` has promised. Once the disks are nearly full,
- * conversion is therefore *urgent*, and writes wait for the space that it frees (invariant F31).
+ * New data that awaits conversion takes more space than `df` has promised, so it may fill only a part
+ * of the free space. Conversion becomes *urgent* at half that limit, and writes wait at the limit
+ * (invariant F31).
  */
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
@@ -11,19 +12,21 @@ import type { FileSystemOptions } from "./types.ts";
 
 /** After a failure, new data goes to replicas for this long, and conversions pause. */
 export const FAILURE_PAUSE_MS = 30_000;
-/** A write waits at most this long, so that a stalled conversion cannot stop it. */
-const MAX_WRITE_DELAY_MS = 5_000;
-/** Limits the burst of writes that earlier conversions allow. */
-const MAX_CREDIT_BYTES = 16 << 20;
+/** The share of the replicated pool's free space that waiting data may take. */
+const MAX_WAITING_SHARE = 1 / 16;
+/** The limit on nearly full disks, and its minimum. It keeps all conversions busy. */
+export const MIN_WAITING_BYTES = 16 << 20;
+/** A write waits at most this long. No write waits if no conversion has ended for this long. */
+export const MAX_WRITE_DELAY_MS = 5_000;
 
 export class BulkPool {
   readonly #store: MetadataStore;
   readonly #options: FileSystemOptions;
-  readonly #conversionEnded = new Waiters();
-  /** The running conversions that will free space. */
-  #runningCount = 0;
-  /** The disk space that conversions have freed, and that writes have not taken yet. */
-  #creditBytes = 0;
+  readonly #progress = new Waiters();
+  #waitingBytes = 0;
+  #freeBytes = Number.POSITIVE_INFINITY;
+  /** When data was last converted, or was last written within the limit. */
+  #progressAtMs = Number.NEGATIVE_INFINITY;
   #failedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(store: MetadataStore, options: FileSystemOptions) {
@@ -32,9 +35,14 @@ export class BulkPool {
   }
 
   get isUrgent(): boolean {
-    const { layout, describePool } = this.#options;
     if (!this.#store.counters.conversion?.isErasureCoded) return false;
-    return describePool(layout.dataPool)?.isNearlyFull === true;
+    return this.#isNearlyFull || this.#waitingBytes > this.#limitBytes / 2;
+  }
+
+  get isOverLimit(): boolean {
+    if (this.#waitingBytes <= MIN_WAITING_BYTES || this.findForWrites() === undefined) return false;
+    const isStalled = this.#options.clock.nowMs() >= this.#progressAtMs + MAX_WRITE_DELAY_MS;
+    return this.#waitingBytes > this.#limitBytes && !isStalled;
   }
 
   /** Returns the erasure-coded pool, unless there is none or it has just failed. */
@@ -52,26 +60,45 @@ export class BulkPool {
     this.#failedAtMs = clock.nowMs();
   }
 
-  /** Runs a conversion that should free this much disk space, which writes may then take. */
-  async creditWriters<T>(freedBytes: number, convert: () => Promise<T>): Promise<T> {
-    this.#runningCount += 1;
-    try {
-      return await convert();
-    } finally {
-      this.#creditBytes = Math.min(this.#creditBytes + freedBytes, MAX_CREDIT_BYTES);
-      this.#runningCount -= 1;
-      this.#conversionEnded.wakeAll();
-    }
+  /** Call this when a write has added replicated data that will be converted. */
+  countWaiting(addedBytes: number): void {
+    const { clock, layout, readFreeBytes } = this.#options;
+    if (addedBytes === 0) return;
+    if (this.#waitingBytes <= this.#limitBytes) this.#progressAtMs = clock.nowMs();
+    this.#waitingBytes += addedBytes;
+    void readFreeBytes(layout.dataPool).then((bytes) => {
+      this.#freeBytes = bytes ?? this.#freeBytes;
+    });
   }
 
-  /** Waits until conversions have freed the space that a write takes, or until none is running. */
-  async paceWrite(length: number): Promise<void> {
-    const { clock, layout, describePool } = this.#options;
-    const neededBytes = length * (describePool(layout.dataPool)?.rawFactor ?? 1);
+  countConverted(bytes: number): void {
+    this.limitWaiting(Math.max(0, this.#waitingBytes - bytes));
+  }
+
+  /** Corrects the count, once at most this much data can still be waiting. */
+  limitWaiting(maxBytes: number): void {
+    if (maxBytes >= this.#waitingBytes) return;
+    this.#waitingBytes = maxBytes;
+    this.#progressAtMs = this.#options.clock.nowMs();
+    this.#progress.wakeAll();
+  }
+
+  /** Waits until the waiting data is within its limit. */
+  async paceWrite(): Promise<void> {
+    const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + MAX_WRITE_DELAY_MS;
-    while (this.#runningCount > 0 && this.#creditBytes < neededBytes && clock.nowMs() < deadlineMs)
-      await this.#conversionEnded.waitWithTimeout(clock, deadlineMs - clock.nowMs());
-    this.#creditBytes = Math.max(0, this.#creditBytes - neededBytes);
+    while (this.isOverLimit && clock.nowMs() < deadlineMs)
+      await this.#progress.waitWithTimeout(clock, deadlineMs - clock.nowMs());
+  }
+
+  get #limitBytes(): number {
+    const shareBytes = this.#isNearlyFull ? 0 : this.#freeBytes * MAX_WAITING_SHARE;
+    return Math.max(MIN_WAITING_BYTES, shareBytes);
+  }
+
+  get #isNearlyFull(): boolean {
+    const { layout, describePool } = this.#options;
+    return Boolean(describePool(layout.dataPool)?.nearlyFullOsds.length);
   }
 
   get #hasFailedRecently(): boolean {

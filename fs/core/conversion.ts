@@ -39,8 +39,10 @@ export const MAX_CONCURRENT_CONVERSIONS = 8;
 export const COOLING_MS = MINUTE_MS;
 /** The period while conversion is urgent, and the interval of the job while extents are cooling. */
 const URGENT_COOLING_MS = 1_000;
+/** The period and the interval while writes are waiting. */
+const BLOCKED_COOLING_MS = 50;
 const MAX_RETRY_MS = HOUR_MS;
-/** Beside clients or a rebuild, each step is followed by a pause of this many times its duration. */
+/** During client calls or a rebuild, each step is followed by a pause of this many times its duration. */
 const PAUSE_FACTOR = 15;
 const MAX_PAUSE_MS = 10_000;
 const FILES_PER_BATCH = 512;
@@ -67,7 +69,7 @@ export class Conversion {
   #hasReadMarks = false;
 
   constructor(options: ConversionOptions) {
-    const { store, jobs, name } = options;
+    const { store, jobs, name, bulkPool } = options;
     this.#options = options;
     this.#store = store;
     this.#converter = new ExtentConverter(options);
@@ -80,8 +82,12 @@ export class Conversion {
     };
     this.#job = jobs.start(job, store.counters.conversion === undefined ? Infinity : 0);
     store.onCommit = ({ convertibleExtents }) => {
-      for (const key of convertibleExtents) this.#recent.add(key);
-      if (convertibleExtents.length > 0) this.#job.wake(URGENT_COOLING_MS);
+      for (const extent of convertibleExtents) {
+        this.#recent.add(extent);
+        this.#recent.addedBytes += extent.addedBytes;
+        bulkPool.countWaiting(extent.addedBytes);
+      }
+      if (convertibleExtents.length > 0) this.#job.wake(this.#computeIntervalMs());
     };
   }
 
@@ -106,8 +112,15 @@ export class Conversion {
   }
 
   #computeIntervalMs(): number {
-    if (!this.#recent.isEmpty || !this.#cooling.isEmpty) return URGENT_COOLING_MS;
+    if (!this.#recent.isEmpty || !this.#cooling.isEmpty)
+      return Math.min(this.#computePeriodMs(), URGENT_COOLING_MS);
     return Math.max(0, this.#retryAtMs - this.#options.clock.nowMs());
+  }
+
+  #computePeriodMs(): number {
+    const { isOverLimit, isUrgent } = this.#options.bulkPool;
+    if (isOverLimit) return BLOCKED_COOLING_MS;
+    return isUrgent ? URGENT_COOLING_MS : COOLING_MS;
   }
 
   async #run(signal: AbortSignal): Promise<void> {
@@ -135,13 +148,17 @@ export class Conversion {
 
   async #convertCooled(signal: AbortSignal): Promise<void> {
     const { clock, bulkPool } = this.#options;
-    const periodMs = bulkPool.isUrgent ? URGENT_COOLING_MS : COOLING_MS;
-    if (clock.nowMs() < this.#periodStartMs + periodMs) return;
+    if (clock.nowMs() < this.#periodStartMs + this.#computePeriodMs()) return;
     const cooled = this.#cooling;
     this.#cooling = this.#recent;
     this.#recent = new ExtentSet();
     this.#periodStartMs = clock.nowMs();
-    await this.#convertSet(cooled, signal);
+    try {
+      await this.#convertSet(cooled, signal);
+    } finally {
+      // Some of the cooled data has been deleted, or has to stay replicated.
+      bulkPool.limitWaiting(this.#recent.addedBytes + this.#cooling.addedBytes);
+    }
   }
 
   /** The delay grows while extents stay postponed, and with the time that an attempt takes. */
@@ -237,6 +254,8 @@ export class Conversion {
         let result = await this.#convertExtent(key, signal);
         while (result === "refused") {
           await pause(this.#options.clock, FAILURE_PAUSE_MS, signal);
+          // The pool may have been deleted.
+          await this.followChoice();
           result = await this.#convertExtent(key, signal);
         }
         if (result === "settled") return;
@@ -250,7 +269,8 @@ export class Conversion {
 
   /** An unreadable extent is postponed, so that it does not hold up the others. */
   async #convertExtent(key: ExtentKey, signal: AbortSignal): Promise<ConversionResult> {
-    const { clock, bulkPool, countCalls, isRecovering, report } = this.#options;
+    const { clock, allocator, bulkPool, countCalls, isRecovering, report } = this.#options;
+    await allocator.waitForReplaced(signal);
     signal.throwIfAborted();
     const [startMs, callCount] = [clock.nowMs(), countCalls()];
     const isHot = this.#recent.has(key) || this.#cooling.has(key);

@@ -115,29 +115,33 @@ export class ExtentConverter {
   }
 
   async #convertFamily(key: FamilyKey, watch: Watch): Promise<ConversionResult> {
-    const { bulkPool, describePool } = this.#options;
+    const { describePool } = this.#options;
     const { plan, target, inos, metadataBytes } = await this.#store.transact((transaction) => {
       const planned = this.#plan(transaction, key);
       return { ...planned, metadataBytes: measureFamily(transaction, planned.inos, key.index) };
     });
     if (plan === undefined) return "settled";
     const task = { ...key, plan, target, inos, watch };
-    const saving = this.#measureSaving(task);
     if (metadataBytes > MAX_FAMILY_BYTES) return "postponed";
-    if (saving < 0 && describePool(target.pool)?.isNearlyFull) return "postponed";
+    const isNearlyFull = Boolean(describePool(target.pool)?.nearlyFullOsds.length);
+    if (isNearlyFull && this.#measureSaving(task) < 0) return "postponed";
     if (plan.type === "merge" && (await this.#isSharedWithOtherFiles(plan.extent)))
       return "postponed";
-    if (plan.type === "move" || saving <= 0) return await this.#copyAndCommit(task);
-    return await bulkPool.creditWriters(saving * plan.extent.length, () =>
-      this.#copyAndCommit(task),
-    );
+    return await this.#copyAndCommit(task);
   }
 
   /** Returns the disk space that each byte of the family saves in the target pool. */
-  #measureSaving({ plan, target }: Task): number {
-    const base = plan.type === "merge" ? plan.extent.layers?.base : plan.base;
+  #measureSaving(task: Task): number {
     const factorOf = (pool: PoolId) => this.#options.describePool(pool)?.rawFactor ?? 0;
-    return factorOf(base?.pool ?? target.dataPool) - factorOf(target.pool);
+    return factorOf(findSourcePool(task)) - factorOf(task.target.pool);
+  }
+
+  /** Whether the conversion frees space on each nearly full OSD that it writes to (invariant F31). */
+  #makesRoom(task: Task): boolean {
+    const osdsOf = (pool: PoolId) => this.#options.describePool(pool)?.nearlyFullOsds ?? [];
+    const relieved = osdsOf(findSourcePool(task));
+    const isRelieved = osdsOf(task.target.pool).every((osd) => relieved.includes(osd));
+    return isRelieved && this.#measureSaving(task) > 0;
   }
 
   /** A restore by reference gives other files forks in the same object, which would keep its blocks. */
@@ -164,9 +168,8 @@ export class ExtentConverter {
       copy = await this.#write(task, data, blocks, pool);
     } catch (error) {
       // If this copy saves nothing, a full cluster may still accept others, which make room.
-      const concernsAll =
-        error instanceof FileError ? this.#measureSaving(task) > 0 : isStall(error);
-      if (!isCoded || !concernsAll) throw error;
+      const shouldPauseAll = error instanceof FileError ? this.#makesRoom(task) : isStall(error);
+      if (!isCoded || !shouldPauseAll) throw error;
       bulkPool.reportFailure(error);
       return "refused";
     }
@@ -221,7 +224,7 @@ export class ExtentConverter {
         owner: plan.type === "move" ? plan.base.owner : task.ino,
         blocks: blocks === selectBlocks(0, packed.length) ? undefined : blocks,
       };
-      await objects.createBase(base, packed, isCoded && this.#measureSaving(task) > 0);
+      await objects.createBase(base, packed, isCoded && this.#makesRoom(task));
       return { ...reserved, base };
     } catch (error) {
       // After a timeout the object may still appear, so it stays reserved until the next open.
@@ -243,7 +246,7 @@ export class ExtentConverter {
     if (!this.#isCurrent(transaction, task)) return false;
     const { plan, index, family, inos } = task;
     const move = (extent: Extent): Extent =>
-      familyOf(extent) === family ? relocate(extent, plan, copy) : extent;
+      familyOf(extent) === family ? pointAtCopy(extent, plan, copy) : extent;
     for (const ino of inos) {
       moveExtents(transaction, { ino, index }, move);
       markConvertible(transaction, { ino, index }, listAll(transaction, ino, index));
@@ -255,9 +258,20 @@ export class ExtentConverter {
       countBaseBytes(transaction.counters, copy.base.pool, copy.base.size);
       setBorrowers(transaction, copy.base, inos);
     }
-    transaction.onCommit = () => this.#options.allocator.collectAfterCheckpoint();
+    const replaced = transaction.changes.filter(({ table }) => table === GARBAGE_TABLE);
+    for (const { key, item } of replaced)
+      transaction.put(GARBAGE_TABLE, key, { ...item, isReplaced: true });
+    transaction.onCommit = () => {
+      this.#options.allocator.collectReplaced(replaced.map(({ key }) => key));
+      if (plan.type === "merge") this.#options.bulkPool.countConverted(plan.extent.length);
+    };
     return true;
   }
+}
+
+function findSourcePool({ plan, target }: Task): PoolId {
+  const base = plan.type === "merge" ? plan.extent.layers?.base : plan.base;
+  return base?.pool ?? target.dataPool;
 }
 
 function listFamily(transaction: MetadataTransaction, key: FamilyKey): FileVersion[] {
@@ -276,7 +290,7 @@ function measureFamily(transaction: MetadataTransaction, inos: readonly number[]
 }
 
 /** Returns a member of the family as it is after the conversion. */
-function relocate(extent: Extent, plan: ConversionPlan, copy: Copy | undefined): Extent {
+function pointAtCopy(extent: Extent, plan: ConversionPlan, copy: Copy | undefined): Extent {
   const { length, stamp, layers } = extent;
   if (plan.type === "move")
     return { ...extent, layers: { ...assertDefined(layers, "the layers"), base: copy?.base } };

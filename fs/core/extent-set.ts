@@ -7,6 +7,8 @@ const MAX_EXTENTS = 50_000;
 export class ExtentSet {
   /** False if extents are missing, because the set is full or an earlier server had them. */
   isComplete = true;
+  /** How much the extents have grown, including the missing ones. */
+  addedBytes = 0;
   readonly #byIno = new Map<number, Set<number>>();
   #size = 0;
 

@@ -128,7 +128,7 @@ export abstract class FileReader {
   }
 
   /** Looks up an extent again, after one of its objects has turned out to be missing. */
-  protected relocate({ ino, index }: ExtentKey): Promise<Extent | undefined> {
+  protected reloadExtent({ ino, index }: ExtentKey): Promise<Extent | undefined> {
     return this.#store.transact((transaction) => transaction.get(extentTable(ino), index));
   }
 
@@ -182,7 +182,9 @@ export abstract class FileReader {
     } catch (error) {
       if (!(error instanceof DamageError)) throw error;
       // A write or a conversion may have replaced an object, after which that can be deleted.
-      const current = await waitForAll(ranges.map(({ index }) => this.relocate({ ino, index })));
+      const current = await waitForAll(
+        ranges.map(({ index }) => this.reloadExtent({ ino, index })),
+      );
       if (extents.every((old, position) => haveSameObjects(old, current[position]))) throw error;
       return await this.#read(caller, ino, range);
     }

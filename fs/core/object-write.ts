@@ -46,7 +46,6 @@ export function tracksChanges({ home, layers }: Extent): boolean {
   return home !== undefined || layers !== undefined;
 }
 
-export type RestoreSource = NonNullable<ObjectWrite["source"]>;
 type Sharing = Pick<Extent, "changes" | "lender">;
 
 /** Returns what a fork shares with old versions after a write (see retained-bytes.ts). */
@@ -62,7 +61,7 @@ export function trackSharing(transaction: MetadataTransaction, write: ObjectWrit
 function trackRestore(
   transaction: MetadataTransaction,
   { ino, index }: ObjectWrite,
-  source: RestoreSource,
+  source: SnapshotExtent,
 ): Sharing {
   const previous = transaction.get(extentTable(ino), index);
   // Once the snapshot is deleted, a write may have changed the source before it was forked.
@@ -78,14 +77,14 @@ function trackRestore(
   return { changes, lender: source.ino };
 }
 
-export function findSource(transaction: MetadataTransaction, source: RestoreSource): Extent {
+export function findSource(transaction: MetadataTransaction, source: SnapshotExtent): Extent {
   const snapshot = requireSnapshot(transaction, source.snapshotId);
   const extent = findInSnapshot(transaction, snapshot, source);
   if (extent === undefined) throw new DamageError(`inode ${source.ino} has lost a version`);
   return extent;
 }
 
-export function requireUnmoved(transaction: MetadataTransaction, source: RestoreSource): void {
+export function requireUnmoved(transaction: MetadataTransaction, source: SnapshotExtent): void {
   if (!haveSameObjects(findSource(transaction, source), source.extent))
     throw new ExtentMovedError();
 }

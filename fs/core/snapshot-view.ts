@@ -82,7 +82,7 @@ export class SnapshotView extends FileReader {
   }
 
   /** Bypasses the caches, which can be older than a conversion (invariant F19). */
-  protected override async relocate({ ino, index }: ExtentKey): Promise<Extent | undefined> {
+  protected override async reloadExtent({ ino, index }: ExtentKey): Promise<Extent | undefined> {
     await this.source.refresh();
     const { items } = await this.tables.readPage(extentTable(ino), index, index + 1);
     this.tables.clear();
@@ -99,7 +99,7 @@ export class SnapshotView extends FileReader {
       return await read(extent);
     } catch (error) {
       if (!(error instanceof DamageError)) throw error;
-      const current = await this.relocate(key);
+      const current = await this.reloadExtent(key);
       if (current === undefined || haveSameObjects(extent, current)) throw error;
       return await this.#follow(key, current, read);
     }

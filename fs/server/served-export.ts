@@ -115,7 +115,7 @@ export class ServedExport implements Export {
 
   async capacity(): Promise<Capacity> {
     const { settings } = this.#record;
-    const pool = bulkPoolOf(this.#record);
+    const pool = bulkPoolOf(this.#record, this.#context.environment.isPoolDeleted);
     const poolBytes = (await this.#context.environment.readFreeBytes(pool)) ?? UNLIMITED_BYTES;
     const { usedBytes, inodeCount } = (await this.fileSystem()).usage;
     const totalBytes = Math.min(

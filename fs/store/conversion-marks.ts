@@ -24,8 +24,9 @@ export function markConvertible(
   transaction: MetadataTransaction,
   key: ExtentKey,
   extents: readonly Extent[],
+  addedBytes = 0,
 ): void {
   if (!extents.some((extent) => mayNeedConversion(transaction.counters, extent))) return;
-  transaction.convertibleExtents.push({ ino: key.ino, index: key.index });
+  transaction.convertibleExtents.push({ ino: key.ino, index: key.index, addedBytes });
   transaction.put(CONVERSION_TABLE, key.ino, MARKER);
 }

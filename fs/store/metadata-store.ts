@@ -186,12 +186,15 @@ export class MetadataStore {
     return [...shards].sort((left, right) => left - right);
   }
 
-  /** Waits until the shards have every earlier change, so that losing the journal undoes none. */
-  async flush(): Promise<void> {
+  /**
+   * Waits until the shards have every earlier change, so that losing the journal undoes none.
+   * Returns false if a shard is not accepting changes.
+   */
+  async waitForCheckpoint(): Promise<boolean> {
     await this.#runningCheckpoint;
     if (this.#isDirty) await this.#startCheckpoint();
     this.#throwIfStopped();
-    if (this.#carriedBytes > 0) throw this.#createLagError();
+    return this.#carriedBytes === 0;
   }
 
   /** Runs a last checkpoint and stops. Rejects if a timed-out write may still execute. */
@@ -263,11 +266,7 @@ export class MetadataStore {
     if (this.#carriedBytes < Math.min(THROTTLE_CARRIED_BYTES, maxDirtyBytes)) return undefined;
     const isLagging = changes.some(({ table }) => this.#shards.isLagging(shardOf(table)));
     if (!isLagging && this.#carriedBytes < MAX_CARRIED_BYTES) return undefined;
-    throw this.#createLagError();
-  }
-
-  #createLagError(): PgUnavailableError {
-    return new PgUnavailableError("a shard is not accepting changes", async (signal) => {
+    throw new PgUnavailableError("a shard is not accepting changes", async (signal) => {
       if (this.#isDirty && this.#stopReason === undefined) await this.#checkpointEnded.wait(signal);
     });
   }

@@ -291,6 +291,8 @@ const unusedObject = extendedRecord(
     pool: optional(poolIdCodec),
     /** Set for a base that has been in use, and that other extents may still use (invariant F29). */
     base: optional(record({ owner: u53, index: u53, size: u32 })),
+    /** Set for the source of a conversion, whose deletion waits for a checkpoint (invariant F28). */
+    isReplaced: optional(bool),
   },
 );
 export type UnusedObject = TypeOf<typeof unusedObject> & DataObject;

@@ -39,8 +39,8 @@ export interface ExtentKey {
 export class MetadataTransaction {
   readonly changes: ItemChange[] = [];
   readonly replies: Reply[] = [];
-  /** The extents that this transaction may have made worth converting. */
-  readonly convertibleExtents: ExtentKey[] = [];
+  /** The extents that this transaction may have made worth converting, and how much each has grown. */
+  readonly convertibleExtents: (ExtentKey & { readonly addedBytes: number })[] = [];
   readonly counters: { -readonly [Name in keyof Counters]: Counters[Name] };
   /** The last journal record on which the items that were read may depend. */
   readSequence = 0;

@@ -43,6 +43,8 @@ export class ConversionFixture extends MemoryStorage {
   options: Partial<FileSystemOptions> = {};
   chosenPool: PoolId | undefined;
   isNearlyFull = false;
+  poolOnOtherDisks: PoolId | undefined;
+  freeBytes: number | undefined;
   isRecovering = false;
   fs!: FileSystem;
 
@@ -62,8 +64,9 @@ export class ConversionFixture extends MemoryStorage {
       chosenPool: () => this.chosenPool,
       describePool: (pool) => ({
         ...describePool(this.cluster, pool),
-        isNearlyFull: this.isNearlyFull,
+        nearlyFullOsds: this.isNearlyFull ? [pool === this.poolOnOtherDisks ? 1 : 0] : [],
       }),
+      readFreeBytes: async () => this.freeBytes,
       isRecovering: async () => this.isRecovering,
       ...this.options,
     });

@@ -3,13 +3,16 @@ import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { openStore } from "../../../fs/check/repair.ts";
-import { COOLING_MS } from "../../../fs/core/conversion.ts";
+import { MIN_WAITING_BYTES } from "../../../fs/core/bulk-pool.ts";
+import { COOLING_MS, MAX_CONCURRENT_CONVERSIONS } from "../../../fs/core/conversion.ts";
 import { releaseExtents } from "../../../fs/core/extents.ts";
+import { MAX_REPLACED_OBJECTS } from "../../../fs/core/object-allocator.ts";
 import { listChangedShards } from "../../../fs/core/snapshot-changes.ts";
 import { MIN_CODED_BYTES } from "../../../fs/store/conversion-marks.ts";
 import {
@@ -109,6 +112,16 @@ describe("new data", () => {
     await f.settle();
     expect(f.bytes).toEqual([0, 3 * MIB, 0]);
     await f.audit();
+  });
+
+  test("the job ends if its pool is deleted", async () => {
+    const f = await ConversionFixture.create(CODED);
+    const missing = () => Promise.reject(new ClusterError("POOL_MISSING", "deleted"));
+    f.intercept = ({ pool }, _, send) => (pool === CODED ? missing() : send());
+    await f.write("a", 0, randomBytes(MIB));
+    f.chosenPool = REPLICAS;
+    await f.settle();
+    expect([f.fs.isIdle, f.fs.usage.conversion?.pool]).toEqual([true, REPLICAS]);
   });
 
   test("the next server deletes a base whose creation has timed out", async () => {
@@ -571,21 +584,63 @@ describe("pacing", () => {
     expect(urgentMs).toBeLessThan(2 * idleMs);
   });
 
-  test("on nearly full disks, data converts at once, and writes wait for the space", async () => {
+  test("on nearly full disks, data converts at once", async () => {
     const f = await ConversionFixture.create(CODED);
     await f.write("a", 0, randomBytes(HALF));
     f.isNearlyFull = true;
-    const { isReached, resume } = holdNext(f, "writeFull");
-    await f.run(5_000, isReached);
-    let isWritten = false;
-    void f.write("b", 0, randomBytes(MIN_CODED_BYTES)).then(() => {
-      isWritten = true;
-    });
-    await f.run(2_000);
-    expect([isReached(), isWritten]).toEqual([true, false]);
-    resume();
-    await f.run(1_000, () => isWritten);
-    expect(isWritten).toBe(true);
+    await f.run(5_000);
+    expect(f.bytes).toEqual([0, HALF, 0]);
+  });
+
+  /** Imports 48 MiB of files that pass through replicas. Returns the most that these have held. */
+  async function importFiles(copy: (f: ConversionFixture) => Promise<unknown>) {
+    const f = await ConversionFixture.create(CODED);
+    f.freeBytes = 16 * MIN_WAITING_BYTES;
+    f.intercept = async (_, steps, send) => {
+      if (hasStep(steps, "writeFull")) await copy(f);
+      return await send();
+    };
+    const [data, ino] = [randomBytes(HALF), await f.inoOf("a")];
+    let [count, maxBytes] = [0, 0];
+    const write = async () => {
+      for (; count < 96; count++) {
+        await f.fs.write(ROOT, ino, count * MIB, data);
+        maxBytes = Math.max(maxBytes, count * HALF - f.bytesIn(CODED));
+      }
+    };
+    void write();
+    await f.run(COOLING_MS / 2, () => count === 96, 10);
+    return { count, maxBytes };
+  }
+
+  test("an import waits while too much of it awaits conversion", async () => {
+    const { count, maxBytes } = await importFiles(({ clock }) => sleep(clock, 1_000));
+    expect(count).toBe(96);
+    expect(maxBytes).toBeLessThanOrEqual(MIN_WAITING_BYTES + MIB);
+  });
+
+  test("an import does not wait for conversions that hang", async () => {
+    expect(await importFiles(() => new Latch().released)).toMatchObject({ count: 96 });
+  });
+
+  test("conversions wait for the deletion of their sources, but other garbage does not", async () => {
+    const f = await ConversionFixture.create();
+    const [data, ino] = [randomBytes(MIN_CODED_BYTES), await f.inoOf("a")];
+    for (let index = 0; index < 2 * MAX_REPLACED_OBJECTS; index++)
+      await f.fs.write(ROOT, ino, index * MIB, data);
+    await f.write("small", 0, randomBytes(1));
+    await f.run(10_000);
+    const stall = () => Promise.reject(new PgUnavailableError("down", async () => {}));
+    f.intercept = ({ object }, steps, send) =>
+      object.includes(".shard.") && hasStep(steps, "setOmapValues") ? stall() : send();
+    await f.choose(CODED);
+    await f.run(COOLING_MS);
+    await f.remove("small");
+    await f.run(COOLING_MS);
+    expect(f.bytesIn(REPLICAS)).toBe(2 * MAX_REPLACED_OBJECTS * MIN_CODED_BYTES);
+    const convertedCount = f.bytesIn(CODED) / MIN_CODED_BYTES;
+    expect(convertedCount).toBeGreaterThanOrEqual(MAX_REPLACED_OBJECTS);
+    expect(convertedCount).toBeLessThan(MAX_REPLACED_OBJECTS + MAX_CONCURRENT_CONVERSIONS);
   });
 
   test("a full cluster converts, but only if that frees space", async () => {
@@ -595,7 +650,11 @@ describe("pacing", () => {
       const addsData = hasStep(steps, "write") || hasStep(steps, "writeFull");
       return addsData && !steps.includes(ALLOW_WHEN_FULL) ? failWith("FULL")() : send();
     };
+    f.poolOnOtherDisks = CODED;
     await f.choose(CODED);
+    await f.run(COOLING_MS, undefined, 1_000);
+    expect(f.bytes).toEqual([MIB, 0, 0]);
+    f.poolOnOtherDisks = undefined;
     await f.settle();
     expect(f.bytes).toEqual([0, MIB, 0]);
     await f.choose(OTHER_CODED);

@@ -27,7 +27,7 @@ export const LAYOUT: Layout = { id: "test", metadataPool: INDEX_POOL, dataPool: 
 
 /** Pools have three replicas, or the profile 4+2. */
 export function describePool({ erasurePools }: FakeCluster, pool: PoolId): PoolState {
-  return { rawFactor: erasurePools.has(pool) ? 1.5 : 3, isNearlyFull: false };
+  return { rawFactor: erasurePools.has(pool) ? 1.5 : 3, nearlyFullOsds: [] };
 }
 
 export class MemoryStorage {
@@ -58,6 +58,7 @@ export class MemoryStorage {
       isDataPoolFull: () => false,
       chosenPool: () => undefined,
       describePool: (pool) => describePool(this.cluster, pool),
+      readFreeBytes: async () => undefined,
       isRecovering: async () => false,
       conversionSlots: new Semaphore(MAX_CONCURRENT_CONVERSIONS),
       waitForLease: () => undefined,

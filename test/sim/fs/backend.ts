@@ -82,7 +82,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
       ensurePools: async () => DATA_POOL,
       listPools: () => [DATA_POOL],
       isErasureCoded: () => false,
-      describePool: () => ({ rawFactor: 3, isNearlyFull: false }),
+      describePool: () => ({ rawFactor: 3, nearlyFullOsds: [] }),
       isRecovering: async () => false,
       isPoolDeleted: () => false,
       inodeGeneration: 7,

@@ -108,7 +108,7 @@ export class MemoryErasureCluster extends MemoryFileCluster implements ErasureBa
       isErasureCoded: (pool) => this.cluster.erasurePools.has(pool),
       describePool: (pool) => ({
         rawFactor: assertDefined(this.#rawFactors.get(pool), `pool ${pool}`),
-        isNearlyFull: this.#isNearlyFull,
+        nearlyFullOsds: this.#isNearlyFull ? [0] : [],
       }),
     };
     return { ...connection, environment };
