@@ -375,7 +375,29 @@ components:
           description: Set until a clone has all its files.
         pool:
           type: string
-          description: The name of the data pool, or its ID if it was deleted.
+          description: The pool for its bulk data. A deleted pool is named by its ID.
+        erasureCoded:
+          type: array
+          items:
+            type: object
+            required:
+              - pool
+              - profile
+              - bytes
+            properties:
+              pool:
+                type: string
+              profile:
+                type: string
+              bytes:
+                type: integer
+                minimum: 0
+                maximum: 9007199254740991
+          description: The data in each erasure-coded pool, without parity. The rest is
+            replicated.
+        convertedPercent:
+          type: integer
+          description: The percentage of the data that is in `pool`, during a conversion.
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
@@ -5188,6 +5210,10 @@ paths:
                   type: integer
                   minimum: 0
                   description: 0 means no limit.
+                pool:
+                  type: string
+                  description: Converts the data to an erasure-coded pool, or back to its
+                    replicated pool.
       parameters:
         - schema:
             type: string
