@@ -79,12 +79,6 @@ install_applications() {
     bun=1.3.11 litestream=0.5.10 python=3.12 deltalake=1.5.0 polars=1.44.2
 }
 
-# The file system exerciser, for test/interop/vm. Debian does not package it.
-install_fsx() {
-  export KELP_CARGO_TOOLS=$SCRATCH/cargo
-  cargo install --quiet --locked --root "$KELP_CARGO_TOOLS" fsx@0.3.2
-}
-
 # The class paths of test/interop/java.
 install_java_libraries() {
   local project

@@ -123,7 +123,6 @@ stage_nova() {
 
 stage_vm() {
   install_debian_packages system linux-guest vm nbd-clients
-  install_fsx
   unpack_guest_kernel
   run_tests "$@"
 }

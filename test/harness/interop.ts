@@ -24,10 +24,6 @@ export type InteropTool = {
       readonly condaPackage: string;
     }
   | {
-      /** Must also be installed by .ci/run. */
-      readonly cargoPackage: string;
-    }
-  | {
       /** A Debian kernel package, which .ci/run must unpack. */
       readonly guestKernelPackage: string;
     }
@@ -93,13 +89,6 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
     return {
       install: `install conda-forge's ${condaPackage} in the prefix named by KELP_CONDA_TOOLS`,
       ciEntry: `${condaPackage} to the conda-forge packages in .ci/install.sh`,
-    };
-  }
-  if ("cargoPackage" in tool) {
-    const { cargoPackage } = tool;
-    return {
-      install: `cargo install ${cargoPackage} in the root named by KELP_CARGO_TOOLS`,
-      ciEntry: `${cargoPackage} to the crates in .ci/install.sh`,
     };
   }
   if ("guestKernelPackage" in tool) {
