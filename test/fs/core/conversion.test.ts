@@ -47,11 +47,11 @@ async function createWithFile(pool?: typeof CODED) {
   return f;
 }
 
-/** Holds the next operation that has this step. `reached` is released when it is about to be sent. */
-function holdNext(f: ConversionFixture, type: ObjectStep["type"]) {
+/** Holds the next operation on `pool` that has this step, just before it is sent. */
+function holdNext(f: ConversionFixture, type: ObjectStep["type"], pool = REPLICAS) {
   const [reached, resumed] = [new Latch(), new Latch()];
-  f.intercept = async (_, steps, send) => {
-    if (hasStep(steps, type) && !reached.isReleased) {
+  f.intercept = async (address, steps, send) => {
+    if (address.pool === pool && hasStep(steps, type) && !reached.isReleased) {
       reached.release();
       await resumed.released;
     }
@@ -62,7 +62,7 @@ function holdNext(f: ConversionFixture, type: ObjectStep["type"]) {
 
 /** Starts converting to `pool`, and holds the copy after it has been read. */
 async function startCopy(f: ConversionFixture, pool = CODED) {
-  const { isReached, resume } = holdNext(f, "writeFull");
+  const { isReached, resume } = holdNext(f, "writeFull", pool);
   await f.choose(pool);
   await f.run(COOLING_MS, isReached);
   expect(isReached()).toBe(true);
@@ -344,8 +344,9 @@ describe("restores by reference", () => {
   test("a file that borrows the base during its copy is not left behind", async () => {
     const f = await createWithFile(OTHER_CODED);
     const snapshot = await f.take();
-    const resume = await startCopy(f);
     await f.restore(snapshot, "a", "b");
+    const resume = await startCopy(f);
+    await f.restore(snapshot, "a", "c");
     resume();
     await f.settle();
     expect(f.bytes).toEqual([0, MIB, 0]);
@@ -516,7 +517,7 @@ describe("crashes and damage", () => {
     await f.write("b", 0, randomBytes(MIB));
     await f.choose(CODED);
     await f.run(COOLING_MS, () => f.bytesIn(CODED) > 0);
-    const { isReached } = holdNext(f, "writeFull");
+    const { isReached } = holdNext(f, "writeFull", CODED);
     await f.run(COOLING_MS, isReached);
     await f.crash();
     expect(f.fs.usage.conversion?.nextIno).toBe(await f.inoOf("b"));
