@@ -8,6 +8,7 @@ import type { OperationResult } from "../../client/pg-queue.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { FORK_BLOCK_SIZE as BLOCK_SIZE, ORIGINAL_FORK } from "../../cluster/message/fork-index.ts";
 import type { Failure, ObjectStep } from "../../cluster/message/osd-op.ts";
 import { DamageError, ForkLimitError, ignoring } from "../store/errors.ts";
@@ -297,15 +298,21 @@ export class DataObjects {
     return data ?? (await this.#throwMissing(ino, source));
   }
 
-  /** Returns undefined if the object is missing or too short. */
+  /** Returns undefined if the object is missing or too short, or if the pool of a base was deleted. */
   async #fetch(part: StoredPart, { offset, length }: ByteRange): Promise<Uint8Array | undefined> {
     const address = this.#addressOf(part);
     await this.#store.fence.settle(address);
     const steps = inFork(address, [{ type: "read", offset, length }]);
     const immutableSize = part.pool === undefined ? undefined : part.length;
-    const result = await this.#store.client.operate(address, steps, { immutableSize });
-    const data = checkResult(result, "NOT_FOUND")?.data;
-    return data?.byteLength === length ? data : undefined;
+    try {
+      const result = await this.#store.client.operate(address, steps, { immutableSize });
+      const data = checkResult(result, "NOT_FOUND")?.data;
+      return data?.byteLength === length ? data : undefined;
+    } catch (error) {
+      // A backup reads without a server, and must still save the other files.
+      if (part.pool !== undefined && isClusterError(error, "POOL_MISSING")) return undefined;
+      throw error;
+    }
   }
 
   /** Throws STALE if the file has been removed meanwhile, and otherwise reports lost data. */

@@ -448,6 +448,17 @@ describe("races", () => {
     expect([f.files.get("a")?.equals(data), f.damage]).toEqual([true, []]);
   });
 
+  test("a direct reader treats a base in a deleted pool as damage to its file", async () => {
+    const f = await createWithFile(CODED);
+    const view = await openDirectly(f, await f.take(), {
+      operate: (address, ...rest) =>
+        address.pool === CODED
+          ? Promise.reject(new ClusterError("POOL_MISSING", "deleted"))
+          : f.client.operate(address, ...rest),
+    });
+    await expect(readFile(view, A)).rejects.toMatchObject({ code: "IO" });
+  });
+
   test("a check does not report the source of a concurrent conversion", async () => {
     const f = await createWithFile();
     await f.take();
