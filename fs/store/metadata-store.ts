@@ -8,7 +8,7 @@
  */
 
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
-import { ClusterError, isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
+import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
@@ -25,7 +25,7 @@ import {
   readSavedReplies,
   readShardList,
 } from "./journal.ts";
-import { isStall, type StoreClient } from "./objects.ts";
+import { isPoolLoss, isStall, type StoreClient, translatePoolLoss } from "./objects.ts";
 import { type Page, type PageCache, type PageContents, PageIndex, setItem } from "./page-cache.ts";
 import { PageLoader } from "./page-loader.ts";
 import { type Reply, ReplyCache, type ReplyGroup } from "./reply-cache.ts";
@@ -271,16 +271,18 @@ export class MetadataStore {
     });
   }
 
-  /** Stops the store after any error but a stall, and sends nothing once it has stopped. */
+  /**
+   * Stops the store after any error but a stall, and sends nothing once it has stopped. The loss of a
+   * pool of bases affects only their data.
+   */
   readonly #operate: StoreClient["operate"] = async (address, steps, options) => {
     this.#throwIfStopped();
     try {
       return await this.#options.client.operate(address, steps, options);
     } catch (error) {
       const { metadataPool, dataPool } = this.#options.layout;
-      // Deleting a pool of bases loses their data, but not the file system.
-      if (isClusterError(error, "POOL_MISSING") && ![metadataPool, dataPool].includes(address.pool))
-        return { type: "failed", failure: { code: "NOT_FOUND", step: 0, detail: error.message } };
+      const isBase = address.pool !== metadataPool && address.pool !== dataPool;
+      if (isBase && isPoolLoss(error)) return translatePoolLoss(error, steps);
       if (!isStall(error)) this.#fail(error);
       throw error;
     }

@@ -4,8 +4,9 @@ import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.t
 import { readForks } from "../../client/forks.ts";
 import { createChecks } from "../../client/service.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
+import { type ClusterError, isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;
@@ -48,6 +49,21 @@ export function isStall(error: unknown): boolean {
 export function isRefusal(error: unknown): boolean {
   if (isClusterError(error, "PG_READ_ONLY")) return true;
   return error instanceof PgUnavailableError || isClusterError(error, "OVERLOADED");
+}
+
+/** Whether an operation failed because its pool was deleted, or given to another application. */
+export function isPoolLoss(error: unknown): error is ClusterError {
+  return isClusterError(error, "POOL_MISSING") || isClusterError(error, "FORBIDDEN");
+}
+
+/**
+ * Returns the result of an operation on a base in a lost pool. A forbidden base may still exist, so
+ * only its removal treats it as missing: reserved numbers name a pool even after it has been emptied.
+ */
+export function translatePoolLoss({ code, message }: ClusterError, steps: readonly ObjectStep[]) {
+  const isRemoval = steps.some(({ type }) => type === "remove");
+  if (code === "FORBIDDEN" && !isRemoval) throw new FileError("IO", message);
+  return { type: "failed", failure: { code: "NOT_FOUND", step: 0, detail: message } } as const;
 }
 
 /** Returns whether `task` succeeds in time. A slower task keeps running. Errors are discarded. */

@@ -124,6 +124,27 @@ describe("new data", () => {
     expect([f.fs.isIdle, f.fs.usage.conversion?.pool]).toEqual([true, REPLICAS]);
   });
 
+  test("a former pool can be given to another application", async () => {
+    const f = await createWithFile(CODED);
+    await f.choose(REPLICAS);
+    await f.settle();
+    const forbidden = () => Promise.reject(new ClusterError("FORBIDDEN", "no access"));
+    f.intercept = ({ pool }, _, send) => (pool === CODED ? forbidden() : send());
+    await f.crash();
+    await f.settle();
+    await f.audit();
+  });
+
+  test("a pool that denies access fails the reads of its bases, which are not damaged", async () => {
+    const f = await createWithFile(CODED);
+    const forbidden = () => Promise.reject(new ClusterError("FORBIDDEN", "no access"));
+    f.intercept = ({ pool }, _, send) => (pool === CODED ? forbidden() : send());
+    await expect(readFile(f.fs, A)).rejects.toMatchObject({ code: "IO" });
+    await f.write("b", 0, randomBytes(MIB));
+    f.intercept = (_address, _steps, send) => send();
+    await f.audit();
+  });
+
   test("the next server deletes a base whose creation has timed out", async () => {
     const f = await ConversionFixture.create(CODED);
     f.client.dropResponseTo((steps) => hasStep(steps, "writeFull"));
