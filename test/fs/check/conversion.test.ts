@@ -166,3 +166,18 @@ test("a removal deletes the bases in a former pool too", async () => {
   await fileSystems.finishRemoval(await fileSystems.startRemoval("test"));
   expect(f.bytes).toEqual([0, 0, 0]);
 });
+
+test("a removal skips a former pool that belongs to another application", async () => {
+  const { f } = await createConverted(OTHER_CODED);
+  await f.fs.close();
+  const { environment } = await addToCatalog(f);
+  const list: typeof f.client.list = (pool, options) =>
+    pool === CODED
+      ? Promise.reject(new ClusterError("FORBIDDEN", "no access"))
+      : f.client.list(pool, options);
+  const client = { ...environment.client, list };
+  const listPools = () => environment.listPools().filter((pool) => pool !== CODED);
+  const fileSystems = new FileSystems({ ...environment, client, listPools });
+  await fileSystems.finishRemoval(await fileSystems.startRemoval("test"));
+  expect([await fileSystems.catalog.read("test"), f.bytesIn(OTHER_CODED)]).toEqual([undefined, 0]);
+});
