@@ -34,9 +34,14 @@ export class BulkPool {
     this.#options = options;
   }
 
+  get isNearlyFull(): boolean {
+    const { layout, describePool } = this.#options;
+    return Boolean(describePool(layout.dataPool)?.nearlyFullOsds.length);
+  }
+
   get isUrgent(): boolean {
     if (!this.#store.counters.conversion?.isErasureCoded) return false;
-    return this.#isNearlyFull || this.#waitingBytes > this.#limitBytes / 2;
+    return this.isNearlyFull || this.#waitingBytes > this.#limitBytes / 2;
   }
 
   get isOverLimit(): boolean {
@@ -92,13 +97,8 @@ export class BulkPool {
   }
 
   get #limitBytes(): number {
-    const shareBytes = this.#isNearlyFull ? 0 : this.#freeBytes * MAX_WAITING_SHARE;
+    const shareBytes = this.isNearlyFull ? 0 : this.#freeBytes * MAX_WAITING_SHARE;
     return Math.max(MIN_WAITING_BYTES, shareBytes);
-  }
-
-  get #isNearlyFull(): boolean {
-    const { layout, describePool } = this.#options;
-    return Boolean(describePool(layout.dataPool)?.nearlyFullOsds.length);
   }
 
   get #hasFailedRecently(): boolean {

@@ -270,7 +270,8 @@ export class Conversion {
   /** An unreadable extent is postponed, so that it does not hold up the others. */
   async #convertExtent(key: ExtentKey, signal: AbortSignal): Promise<ConversionResult> {
     const { clock, allocator, bulkPool, countCalls, isRecovering, report } = this.#options;
-    await allocator.waitForReplaced(signal);
+    // With enough space, data must be able to leave a read-only pool, which deletes nothing.
+    if (bulkPool.isNearlyFull) await allocator.waitForReplaced(signal);
     signal.throwIfAborted();
     const [startMs, callCount] = [clock.nowMs(), countCalls()];
     const isHot = this.#recent.has(key) || this.#cooling.has(key);

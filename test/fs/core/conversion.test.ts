@@ -366,9 +366,17 @@ describe("restores by reference", () => {
     const f = await createWithFile(OTHER_CODED);
     const snapshot = await f.take();
     await f.restore(snapshot, "a", "b");
-    const resume = await startCopy(f);
+    // The pass converts the base for both files at the same time, so both copies must be held.
+    const [reached, resumed] = [new Latch(), new Latch()];
+    f.intercept = async ({ pool }, _steps, send) => {
+      if (pool !== CODED) return await send();
+      reached.release();
+      return await resumed.released.then(send);
+    };
+    await f.choose(CODED);
+    await f.run(COOLING_MS, () => reached.isReleased);
     await f.restore(snapshot, "a", "c");
-    resume();
+    resumed.release();
     await f.settle();
     expect(f.bytes).toEqual([0, MIB, 0]);
     await f.audit();
@@ -656,8 +664,9 @@ describe("pacing", () => {
     expect(await importFiles(() => new Latch().released)).toMatchObject({ count: 96 });
   });
 
-  test("conversions wait for the deletion of their sources, but other garbage does not", async () => {
+  test("on nearly full disks, conversions wait for the deletion of their sources", async () => {
     const f = await ConversionFixture.create();
+    f.isNearlyFull = true;
     const [data, ino] = [randomBytes(MIN_CODED_BYTES), await f.inoOf("a")];
     for (let index = 0; index < 2 * MAX_REPLACED_OBJECTS; index++)
       await f.fs.write(ROOT, ino, index * MIB, data);
@@ -674,6 +683,23 @@ describe("pacing", () => {
     const convertedCount = f.bytesIn(CODED) / MIN_CODED_BYTES;
     expect(convertedCount).toBeGreaterThanOrEqual(MAX_REPLACED_OBJECTS);
     expect(convertedCount).toBeLessThan(MAX_REPLACED_OBJECTS + MAX_CONCURRENT_CONVERSIONS);
+  });
+
+  test("all data leaves a read-only pool, which is emptied once it is writable", async () => {
+    const f = await ConversionFixture.create(CODED);
+    const count = 3 * MAX_REPLACED_OBJECTS;
+    for (let at = 0; at < count; at++) await f.write(`${at}`, 0, randomBytes(MIN_CODED_BYTES));
+    await f.settle();
+    const stall = () => Promise.reject(new PgUnavailableError("read-only", async () => {}));
+    f.intercept = ({ pool }, steps, send) =>
+      pool === CODED && hasStep(steps, "remove") ? stall() : send();
+    await f.choose(OTHER_CODED);
+    await f.run(COOLING_MS);
+    expect(f.bytes).toEqual([0, count * MIN_CODED_BYTES, count * MIN_CODED_BYTES]);
+    f.intercept = (_address, _steps, send) => send();
+    await f.settle();
+    expect(f.bytesIn(CODED)).toBe(0);
+    await f.audit();
   });
 
   test("a full cluster converts, but only if that frees space", async () => {

@@ -237,6 +237,14 @@ export const FS_CONVERSION_MUTANTS: readonly Mutant[] = [
     killedBy: unit("wait for the deletion"),
   },
   {
+    name: "fs-conversion/cannot-leave-read-only-pool",
+    invariant: "F31: only nearly full disks make conversions wait for deletions.",
+    file: "fs/core/conversion.ts",
+    find: "if (bulkPool.isNearlyFull) await",
+    replace: "await",
+    killedBy: unit("leaves a read-only pool"),
+  },
+  {
     name: "fs-conversion/fills-other-disks",
     invariant: "F31: a conversion writes to a full OSD only if it frees space there.",
     file: "fs/core/extent-converter.ts",
