@@ -55,7 +55,8 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
     case "nbd":
     case "nfs":
       // A standby also uses this query to check that it can reach the controller.
-      return message.type === "queryPoolDf" || isFencing(message);
+      if (message.type === "queryPoolDf" || isFencing(message)) return true;
+      return message.type === "queryProgress" && principal.role === "nfs";
     case "client":
       // kelp disk erase uses the agent's credential on a storage-only host.
       return message.type === "queryPgMap" && principal.name.startsWith("agent.");

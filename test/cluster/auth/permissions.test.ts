@@ -22,10 +22,11 @@ const CONTROLLER: Table = {
   "monitor admin osd": "probe connectBack queryPgs",
   "monitor admin gateway": "queryHealth audit",
   "monitor admin nbd nfs": "queryPoolDf",
+  "monitor admin nfs": "queryProgress",
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
   "monitor admin": `
     command preview mute unmute
-    queryStatus queryOsdDf queryProgress queryQuorum queryPgMap queryEpisode episode
+    queryStatus queryOsdDf queryQuorum queryPgMap queryEpisode episode
     queryLoad load loadRecorded
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,
