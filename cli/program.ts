@@ -45,6 +45,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     env: async () => (await import("./commands/s3/env.ts")).registerEnv,
   },
   Maintain: {
+    plan: async () => (await import("./commands/cluster/plan.ts")).registerPlan,
     disk: async () => (await import("./commands/osd/disk.ts")).registerDisk,
     host: async () => (await import("./commands/host/host.ts")).registerHost,
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,

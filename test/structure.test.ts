@@ -21,7 +21,7 @@ const COMMON = cluster(
   "base wire config net auth runtime erasure map message jobs zookeeper coordination",
 );
 
-const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer"), "client"];
+const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer plan"), "client"];
 const DAEMONS = ["monitor", "controller", "osd", "gateway", "block", "fs"];
 
 const LAYERS: Layers = {
@@ -36,6 +36,7 @@ const LAYERS: Layers = {
   "cluster/erasure": cluster("base wire"),
   "cluster/map": ["crush", ...cluster("base wire erasure")],
   "cluster/balancer": ["crush", ...cluster("base map")],
+  "cluster/plan": ["crush", ...cluster("base map balancer erasure")],
   "bench/placement": ["crush", ...cluster("base map balancer erasure")],
   "cluster/message": cluster("base wire erasure map"),
   "cluster/jobs": cluster("base message"),
@@ -43,7 +44,7 @@ const LAYERS: Layers = {
   "cluster/coordination": COMMON,
   client: COMMON,
   monitor: [...COMMON, "cluster/kv"],
-  controller: ["crush", ...COMMON, ...cluster("kv balancer")],
+  controller: ["crush", ...COMMON, ...cluster("kv balancer plan")],
   osd: [...COMMON, "cluster/kv", "client"],
   gateway: [...COMMON, "client"],
   block: [...COMMON, "cluster/kv", "client"],
@@ -52,7 +53,7 @@ const LAYERS: Layers = {
   dashboard: [
     "admin",
     "crush",
-    ...cluster("base erasure map balancer message coordination"),
+    ...cluster("base erasure map balancer plan message coordination"),
     "bench/placement",
   ],
   "bench/s3-load": ["client", "cluster/base"],

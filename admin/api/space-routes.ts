@@ -7,6 +7,7 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { runOperation } from "../core/operation.ts";
 import { getSpace, type SpaceAccount } from "../space/account.ts";
 import { scanSpace } from "../space/scan.ts";
+import { getSurvey } from "../space/survey.ts";
 import { json } from "../view/json-schema.ts";
 import { toErrorResponse } from "./errors.ts";
 import { formatEvent, startEventStream } from "./live-feed.ts";
@@ -25,6 +26,7 @@ export function createSpaceRoutes() {
   return {
     // All callers share one cached result, so the key is constant.
     "GET /space": serve(getSpace, { respond: (run) => accounts.get("", run) }),
+    "GET /space/survey": serve(getSurvey),
     "GET /space/scan": defineRoute({
       ...describeOperation(scanSpace),
       openApi: { description: DESCRIPTION },

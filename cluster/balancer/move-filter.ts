@@ -13,7 +13,7 @@ interface SharedScope extends MoveScope {
   slotCount: number;
   /**
    * For each CRUSH item at this level, the number of slots that cannot move there because their PG
-   * already has a replica in it.
+   * already has as many replicas in it as the rule allows.
    */
   readonly blockedCounts: Map<number, number>;
 }
@@ -106,8 +106,10 @@ export class MoveFilter {
 
   #add(scope: SharedScope, slot: number): void {
     scope.slotCount++;
-    const { block, level, blockedCounts } = scope;
+    const { block, level, limit, blockedCounts } = scope;
     const items = this.#table.siblingOsds(slot, block).map((osd) => level.itemOf[osd] ?? NONE);
-    for (const item of new Set(items)) blockedCounts.set(item, (blockedCounts.get(item) ?? 0) + 1);
+    for (const item of new Set(items))
+      if (limit === 1 || items.filter((other) => other === item).length >= limit)
+        blockedCounts.set(item, (blockedCounts.get(item) ?? 0) + 1);
   }
 }

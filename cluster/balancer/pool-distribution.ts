@@ -77,7 +77,11 @@ export class PoolDistribution {
   #subtractTargets(positions: ReadonlyMap<RuleBlock, number>, surpluses: Float64Array): void {
     const targets = new Float64Array(surpluses.length);
     for (const [block, count] of positions) {
-      addTargets(targets, block, { pgCount: this.table.pgCount, positions: count });
+      addTargets(targets, block, {
+        pgCount: this.table.pgCount,
+        positions: count,
+        isRounded: true,
+      });
     }
     for (const osd of this.osds) {
       const target = targets[osd] as number;

@@ -31,6 +31,8 @@ export interface MoveScope {
   readonly block: RuleBlock;
   readonly level: RuleLevel;
   readonly parentLevel: RuleLevel | undefined;
+  /** The slot cannot move to an item that has this many other slots of its PG. */
+  readonly limit: number;
 }
 
 export class SlotTable {
@@ -110,17 +112,17 @@ export class SlotTable {
   }
 
   canMove(slot: number, to: number): boolean {
-    const { block, level, parentLevel } = this.scopeOf(slot);
+    const { block, level, parentLevel, limit } = this.scopeOf(slot);
     if ((block.weights[to] ?? 0) === 0) return false;
     if (
       parentLevel !== undefined &&
       parentLevel.itemOf[to] !== parentLevel.itemOf[this.osdAt(slot)]
     )
       return false;
-    if (this.siblingOsds(slot, block).some((osd) => level.itemOf[osd] === level.itemOf[to])) {
-      return false;
-    }
-    return !this.isUsedByPg(slot, to);
+    let count = 0;
+    for (const osd of this.siblingOsds(slot, block))
+      if (level.itemOf[osd] === level.itemOf[to]) count++;
+    return count < limit && !this.isUsedByPg(slot, to);
   }
 
   /** Whether another position of the PG uses the OSD, now or in the raw mapping. */
@@ -134,17 +136,21 @@ export class SlotTable {
 
   /**
    * Returns the slot's widest move scope: the highest level at which no other replica of the PG
-   * shares its CRUSH item.
+   * shares its CRUSH item. If the rule only limits the fragments per host, any host with room will do.
    */
   scopeOf(slot: number): MoveScope {
     const osd = this.osdAt(slot);
     const block = this.blockOf(slot);
+    const [outer, ...inner] = block.levels;
+    if (outer && inner.length === 1 && block.levels.every(({ maxItems }) => maxItems >= this.size))
+      return { block, level: outer, parentLevel: undefined, limit: outer.maxPositions };
     const siblings = this.siblingOsds(slot, block);
     const depth = block.levels.findIndex(
       ({ itemOf }) => !siblings.some((other) => itemOf[other] === itemOf[osd]),
     );
     assert(depth >= 0, `osd.${osd} is in PG ${this.seedOf(slot)} twice`);
-    return { block, level: block.levels[depth] as RuleLevel, parentLevel: block.levels[depth - 1] };
+    const [level, parentLevel] = [block.levels[depth] as RuleLevel, block.levels[depth - 1]];
+    return { block, level, parentLevel, limit: 1 };
   }
 
   /** The OSDs at the other positions of the PG within the block. */

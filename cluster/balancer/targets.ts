@@ -2,8 +2,10 @@
  * Computes the target number of slots (PG replicas) per OSD: proportional to weight, within the
  * limits of the CRUSH rule.
  *
- * A host that outweighs all others still holds only one replica of each PG, so its excess goes to
- * the other hosts. Unreachable targets would keep the balancer busy forever.
+ * All OSDs fill to the same *level*, in slots per unit of weight, except where the rule forbids it.
+ * A host that outweighs all others still holds only one replica of each PG, and a large disk only one
+ * fragment. Their excess is spread over all other OSDs, which keeps the fullest one as empty as
+ * possible. Unreachable targets would keep the balancer busy forever.
  */
 import { groupByItem, type RuleBlock } from "../map/rule-constraints.ts";
 
@@ -11,36 +13,97 @@ export interface SlotDemand {
   readonly pgCount: number;
   /** The number of slots to distribute for the block, across all PGs. */
   readonly positions: number;
+  /** Keeps small OSDs from being rounded up, if larger ones can take those slots. */
+  readonly isRounded?: boolean;
 }
 
-/** A CRUSH item and the OSDs under it. */
+/** OSDs of about the same size may round in either direction, so that several pools even out. */
+const ROUNDING_SLACK = 1.02;
+const BISECTION_STEPS = 16;
+
+/** A CRUSH item. One without children is an OSD. */
 interface Subtree {
-  readonly osds: readonly number[];
+  readonly id: number;
+  readonly children: readonly Subtree[];
   readonly weight: number;
-  /** The maximum number of slots that the item can hold. */
+  /** The maximum number of slots that the rule allows in the item. */
   readonly capacity: number;
+}
+
+/** The slots that subtrees hold at a level, and the weight of their OSDs that could hold more. */
+interface Fill {
+  readonly slots: number;
+  readonly openWeight: number;
 }
 
 /** Adds each OSD's target for one rule block to `targets`. */
 export function addTargets(targets: Float64Array, block: RuleBlock, demand: SlotDemand): void {
-  const distribute = (osds: readonly number[], depth: number, positions: number): void => {
-    if (depth === block.levels.length) {
-      for (const osd of osds) targets[osd] = (targets[osd] ?? 0) + positions;
-      return;
-    }
-    const subtrees = buildSubtrees(block, depth, osds, demand.pgCount);
-    let remaining = positions;
-    let weight = subtrees.reduce((sum, subtree) => sum + subtree.weight, 0);
-    // Visit the subtrees that fill up first, so that their excess goes to the remaining ones.
-    for (const subtree of subtrees.sort((a, b) => a.capacity / a.weight - b.capacity / b.weight)) {
-      const amount = Math.min(subtree.capacity, (remaining * subtree.weight) / weight);
-      distribute(subtree.osds, depth + 1, amount);
-      remaining -= amount;
-      weight -= subtree.weight;
+  const distribute = (subtrees: readonly Subtree[], positions: number): void => {
+    const level = findLevel(subtrees, positions);
+    for (const subtree of subtrees) {
+      const { id, children } = subtree;
+      const { slots } = fillSubtree(subtree, level);
+      if (children.length > 0) distribute(children, slots);
+      else targets[id] = (targets[id] ?? 0) + slots;
     }
   };
   const osds = [...block.weights.keys()].filter((osd) => (block.weights[osd] as number) > 0);
-  distribute(osds, 0, demand.positions);
+  const subtrees = buildSubtrees(block, 0, osds, demand.pgCount);
+  const { positions, isRounded } = demand;
+  distribute(isRounded ? limitRounding(subtrees, positions) : subtrees, positions);
+}
+
+/**
+ * One more slot can be a tenth of a small OSD, which would then be full long before the others. This
+ * limits each OSD to the whole slots that it has at the lowest level with enough of them.
+ */
+function limitRounding(subtrees: readonly Subtree[], positions: number): readonly Subtree[] {
+  const limitTo = (level: number, items = subtrees): Subtree[] =>
+    items.map((item) =>
+      item.children.length > 0
+        ? { ...item, children: limitTo(level, item.children) }
+        : { ...item, capacity: Math.min(item.capacity, Math.floor(level * item.weight)) },
+    );
+  const countSlots = (items: readonly Subtree[]) => fillAll(items, Infinity).slots;
+  const wanted = Math.min(positions, countSlots(subtrees));
+  const suffices = (level: number) => countSlots(limitTo(level)) >= wanted;
+  let low = findLevel(subtrees, wanted);
+  let high = low;
+  if (wanted === 0) return subtrees;
+  while (!suffices(high)) [low, high] = [high, 2 * high];
+  for (let step = 0; step < BISECTION_STEPS; step++) {
+    const middle = (low + high) / 2;
+    if (suffices(middle)) high = middle;
+    else low = middle;
+  }
+  return limitTo(high * ROUNDING_SLACK);
+}
+
+/** Returns the lowest level at which the subtrees hold `positions` slots, or all that they can. */
+function findLevel(subtrees: readonly Subtree[], positions: number): number {
+  // Each step either reaches the level, or fills another item and so lowers the open weight.
+  for (let [level, previousWeight] = [0, 0]; ;) {
+    const { slots, openWeight } = fillAll(subtrees, level);
+    if (openWeight === 0 || openWeight === previousWeight || slots >= positions) return level;
+    level += (positions - slots) / openWeight;
+    previousWeight = openWeight;
+  }
+}
+
+function fillSubtree({ children, weight, capacity }: Subtree, level: number): Fill {
+  const fill =
+    children.length > 0 ? fillAll(children, level) : { slots: weight * level, openWeight: weight };
+  return fill.slots < capacity ? fill : { slots: capacity, openWeight: 0 };
+}
+
+function fillAll(subtrees: readonly Subtree[], level: number): Fill {
+  let [slots, openWeight] = [0, 0];
+  for (const subtree of subtrees) {
+    const fill = fillSubtree(subtree, level);
+    slots += fill.slots;
+    openWeight += fill.openWeight;
+  }
+  return { slots, openWeight };
 }
 
 function buildSubtrees(
@@ -51,15 +114,10 @@ function buildSubtrees(
 ): Subtree[] {
   const level = block.levels[depth];
   if (level === undefined) return [];
-  return [...groupByItem(level.itemOf, osds).values()].map((list) => {
-    const weight = list.reduce((sum, osd) => sum + (block.weights[osd] as number), 0);
-    const ownCapacity = pgCount * level.maxPositions;
-    const below = buildSubtrees(block, depth + 1, list, pgCount);
-    const capacityBelow = below.reduce((sum, { capacity }) => sum + capacity, 0);
-    return {
-      osds: list,
-      weight,
-      capacity: below.length === 0 ? ownCapacity : Math.min(ownCapacity, capacityBelow),
-    };
-  });
+  return Array.from(groupByItem(level.itemOf, osds), ([id, members]) => ({
+    id,
+    children: buildSubtrees(block, depth + 1, members, pgCount),
+    weight: members.reduce((sum, osd) => sum + (block.weights[osd] as number), 0),
+    capacity: pgCount * level.maxPositions,
+  }));
 }

@@ -17,6 +17,11 @@ export interface PoolLayout {
   readonly perDomain: number;
 }
 
+export const DEFAULT_SIZE = 3;
+/** The autoscaler divides this many PG replicas for each OSD among the pools. */
+export const PGS_PER_OSD = 100;
+/** The min_size with which no write is acknowledged from a single disk. */
+export const SAFE_MIN_SIZE = 2;
 /** A suggested profile has at most this many fragments, unless the requested one has more. */
 const SUGGESTED_SIZE = 6;
 
@@ -87,6 +92,22 @@ export function findMinPerDomain(osdCounts: readonly number[], size: number): nu
   let perDomain = 1;
   while (countPlaces(osdCounts, perDomain) < wanted) perDomain += 1;
   return perDomain;
+}
+
+/** Chooses the number of replicas for hosts with these numbers of OSDs, and their limit per host. */
+export function spreadReplicas(osdCounts: readonly number[], wanted: number) {
+  const hosts = osdCounts.length;
+  const perDomain = findMinPerDomain(osdCounts, wanted);
+  if (perDomain === 1) return { perDomain, size: Math.max(1, Math.min(wanted, hosts)) };
+  if (hosts === 1) return { perDomain, size: perDomain };
+  // Enough replicas to reach every host, and to keep SAFE_MIN_SIZE without any one of them.
+  const size = Math.max(wanted, perDomain * (hosts - 1) + 1, perDomain + SAFE_MIN_SIZE);
+  return { perDomain, size: Math.min(size, countPlaces(osdCounts, perDomain)) };
+}
+
+/** Single-copy writes are allowed only if the loss of one failure domain would otherwise stop I/O. */
+export function minSizeOf({ size, perDomain }: { size: number; perDomain: number }): number {
+  return size - perDomain >= SAFE_MIN_SIZE ? SAFE_MIN_SIZE : 1;
 }
 
 /** The worst case among all mappings that the rule allows, so it also holds for future PGs. */

@@ -26,6 +26,7 @@ import {
   placementPool,
   scalingOf,
 } from "../../cluster/map/pool-info.ts";
+import { DEFAULT_SIZE, minSizeOf } from "../../cluster/map/pool-layout.ts";
 import { MAX_PG_COUNT, MAX_POOL_SIZE } from "../../cluster/map/validate.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
@@ -51,14 +52,7 @@ import {
 } from "./layout-rules.ts";
 import { rejectUnknownRule } from "./lookup.ts";
 import { CATALOG_SERVICES } from "./pool-hazards.ts";
-import {
-  DEFAULT_SIZE,
-  fitPool,
-  minSizeOf,
-  planNewPool,
-  releasePool,
-  surveyHardware,
-} from "./replication.ts";
+import { fitPool, planNewPool, releasePool, surveyHardware } from "./replication.ts";
 
 const MAX_POOL_NAME_LENGTH = 128;
 

@@ -15,9 +15,13 @@ import {
 } from "../../cluster/map/pool-info.ts";
 import {
   countPlaces,
+  DEFAULT_SIZE,
   findMinPerDomain,
+  minSizeOf,
   type PoolLayout,
   readLayout,
+  SAFE_MIN_SIZE,
+  spreadReplicas,
 } from "../../cluster/map/pool-layout.ts";
 import { countSpareHosts, type Tolerance } from "../../cluster/map/tolerance.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
@@ -29,9 +33,6 @@ import type { CommandContext, CommandSettings } from "./command-context.ts";
 import { isRejection } from "./format.ts";
 import { findTemplateId, weighDomains, withLayout, withRule } from "./layout-rules.ts";
 
-export const DEFAULT_SIZE = 3;
-/** The min_size with which no write is acknowledged from a single disk. */
-const SAFE_MIN_SIZE = 2;
 /**
  * CRUSH gives up on a replica after 50 draws. If the hosts that it may still choose have less than
  * this share of the weight, that happens to more than one PG in 100,000.
@@ -85,12 +86,9 @@ function planReplication({ base, osdCounts, parity }: Hardware, name: string): R
   // replica also keeps it available without those disks.
   const m = name === GATEWAY_POOL_NAMES.index ? parity : 0;
   const wanted = Math.max(DEFAULT_SIZE, hosts > m + 2 ? m + 2 : m + 1);
-  const perDomain = findMinPerDomain(osdCounts, wanted);
-  if (perDomain === 1) return { ...base, size: Math.max(1, Math.min(wanted, hosts)) };
-  if (hosts === 1) return { ...base, domainType: 0, size: perDomain };
-  // Enough replicas to reach every host, and to keep SAFE_MIN_SIZE without any one of them.
-  const size = Math.max(wanted, perDomain * (hosts - 1) + 1, perDomain + SAFE_MIN_SIZE);
-  return { ...base, perDomain, size: Math.min(size, countPlaces(osdCounts, perDomain)) };
+  const { size, perDomain } = spreadReplicas(osdCounts, wanted);
+  if (perDomain === 1) return { ...base, size };
+  return hosts === 1 ? { ...base, domainType: 0, size } : { ...base, perDomain, size };
 }
 
 /** Also counts OSDs that are about to start, so that the first writes do not go to a single disk. */
@@ -124,11 +122,6 @@ export function listImprovements(
     candidates.push({ ...target, size, perDomain });
   }
   return candidates.filter((each) => compareReplication(hardware, each, current) > 0);
-}
-
-/** Single-copy writes are allowed only if the loss of one failure domain would otherwise stop I/O. */
-export function minSizeOf({ size, perDomain }: Replication): number {
-  return size - perDomain >= SAFE_MIN_SIZE ? SAFE_MIN_SIZE : 1;
 }
 
 /** Returns undefined if the pool's rule is not derived from the default rule. */

@@ -13,7 +13,12 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { isInState, pgState } from "../../cluster/map/pg-state.ts";
 import type { PoolSettings } from "../../cluster/map/pool-info.ts";
 import { rawFactor } from "../../cluster/map/pool-info.ts";
-import { countPlaces, findMinPerDomain, layoutOf } from "../../cluster/map/pool-layout.ts";
+import {
+  countPlaces,
+  findMinPerDomain,
+  layoutOf,
+  minSizeOf,
+} from "../../cluster/map/pool-layout.ts";
 import { isRejection } from "../commands/format.ts";
 import { countPlaced, surveyDomains, withLayout } from "../commands/layout-rules.ts";
 import { withSettings } from "../commands/pool.ts";
@@ -22,7 +27,6 @@ import {
   fitPool,
   type Hardware,
   listImprovements,
-  minSizeOf,
   readReplication,
   suitsTemplate,
   surveyHardware,

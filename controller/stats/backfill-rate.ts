@@ -5,10 +5,9 @@
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { isOsd, type OsdOrNone } from "../../cluster/map/placement.ts";
 import type { Impact } from "../../cluster/message/command.ts";
+import { DISK_BYTES_PER_SECOND } from "../../cluster/plan/movement.ts";
 import { type MappingCache, poolMappings } from "./mapping-cache.ts";
 
-/** About half of what a hard disk or a 1 Gbit/s link delivers. */
-const ASSUMED_BYTES_PER_SECOND = 50 << 20;
 /** A shorter backfill mostly measures peering. */
 const MIN_OBSERVED_MS = 5_000;
 /** A sample loses half of its weight in about ten minutes of backfill. */
@@ -41,7 +40,7 @@ export class BackfillRate {
   /** The time that one OSD takes to receive this much. */
   estimate(bytes: number): Impact["duration"] {
     const isMeasured = this.#observedMs >= MIN_OBSERVED_MS;
-    const rate = isMeasured ? (1_000 * this.#bytes) / this.#targetMs : ASSUMED_BYTES_PER_SECOND;
+    const rate = isMeasured ? (1_000 * this.#bytes) / this.#targetMs : DISK_BYTES_PER_SECOND;
     return { seconds: Math.ceil(bytes / rate), bytesPerSecond: rate, isMeasured };
   }
 }

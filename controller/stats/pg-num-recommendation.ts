@@ -9,13 +9,12 @@
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { fragmentShare, scalingOf } from "../../cluster/map/pool-info.ts";
-import { readPoolLayout } from "../../cluster/map/pool-layout.ts";
+import { PGS_PER_OSD, readPoolLayout } from "../../cluster/map/pool-layout.ts";
 import { isMetadataPool } from "../edit/pool-overrides.ts";
 import { ratio } from "./osd-df.ts";
 import type { PgSummary } from "./pg-stats.ts";
 import { osdFractions } from "./pool-df.ts";
 
-const PGS_PER_OSD = 100;
 /** Each pool may keep this many PGs, however little it stores. */
 const RESERVED_PG_NUM = 32;
 const THRESHOLD_FACTOR = 3;

@@ -93,7 +93,7 @@ function measureStage(
   }
   const targets = new Float64Array(isEligible.length);
   for (const [block, count] of positions) {
-    addTargets(targets, block, { pgCount: primaries.length, positions: count });
+    addTargets(targets, block, { pgCount: primaries.length, positions: count, isRounded: true });
   }
   return compareToTargets(targets, counts, isEligible);
 }

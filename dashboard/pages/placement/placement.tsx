@@ -27,10 +27,12 @@ import { useApi } from "../../client/use-query.ts";
 import { Button, Field, Icon, useInput } from "../../ui/controls.tsx";
 import { Card, Empty, Loaded, Notice, Page, Tabs } from "../../ui/layout.tsx";
 import { Simulation } from "./simulation.tsx";
+import { SpacePlan } from "./space-plan.tsx";
 import "./placement.css";
 
 export function PlacementPage() {
-  const isMadeUp = useStore(route).item !== "live";
+  const { item } = useStore(route);
+  const tab = item === "live" || item === "space" ? item : undefined;
   return (
     <Page
       title="Placement"
@@ -42,13 +44,16 @@ export function PlacementPage() {
       }
     >
       <Tabs
-        label="Cluster to simulate"
+        label="What to simulate"
         tabs={[
-          { label: "Made-up cluster", href: linkTo("placement"), isCurrent: isMadeUp },
-          { label: "Live cluster", href: linkTo("placement", "live"), isCurrent: !isMadeUp },
+          { label: "Made-up cluster", href: linkTo("placement"), isCurrent: !tab },
+          { label: "Live cluster", href: linkTo("placement", "live"), isCurrent: tab === "live" },
+          { label: "Space", href: linkTo("placement", "space"), isCurrent: tab === "space" },
         ]}
       />
-      {isMadeUp ? <MadeUpCluster /> : <LiveCluster />}
+      {tab === undefined && <MadeUpCluster />}
+      {tab === "live" && <LiveCluster />}
+      {tab === "space" && <SpacePlan />}
     </Page>
   );
 }

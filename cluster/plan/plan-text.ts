@@ -1,0 +1,97 @@
+/** Describes a plan in the same words for the CLI and the dashboard. */
+import { formatBytes, formatDuration, formatQuantity } from "../base/format.ts";
+import type { Tolerance } from "../map/tolerance.ts";
+import { type Inventory, listDisks, measureHost, sumBy } from "./inventory.ts";
+import { formatLayout } from "./layout.ts";
+import type { Limit, Upgrade } from "./limits.ts";
+import type { Option, Plan, Space } from "./plan.ts";
+
+const MAX_NAMES = 3;
+const MIN_DURATION_MS = 60_000;
+
+export function describeInventory(inventory: Inventory): string {
+  const hosts = formatQuantity(inventory.length, "host");
+  const disks = formatQuantity(listDisks(inventory).length, "disk");
+  return `${hosts} with ${disks}, ${formatBytes(sumBy(inventory, measureHost))} in all`;
+}
+
+export function formatRebuildable({ rebuildableBytes }: Space): string {
+  return rebuildableBytes === undefined ? "-" : formatBytes(rebuildableBytes);
+}
+
+export function formatTolerance({ hosts, disks }: Tolerance): string {
+  if (disks === 0) return "nothing";
+  const hostPart = hosts > 0 ? `${formatQuantity(hosts, "host")} or ` : "";
+  return `${hostPart}${formatQuantity(disks, "disk")}`;
+}
+
+export function listLabels({ isCurrent, isRecommended }: Option): string[] {
+  return [isCurrent ? "current" : [], isRecommended ? "recommended" : []].flat();
+}
+
+/** Returns sentences about what limits a layout, and what it takes to get there. */
+export function describeOption(option: Option, plan: Plan): string[] {
+  const { limit, upgrades, rebuildableBytes, layout } = option;
+  const canRebuild = rebuildableBytes !== undefined || layout.m === 0;
+  return [
+    limit ? describeLimit(limit) : "The disks fill evenly.",
+    ...upgrades.map((upgrade) => describeUpgrade(upgrade, option)),
+    ...(canRebuild ? [] : ["A failed disk is rebuilt only once you replace it."]),
+    ...describeMovement(option, plan),
+  ];
+}
+
+/** Returns sentences that apply to all layouts. */
+export function describePlan({ volumes, options, lacksMonitors, inventory }: Plan): string[] {
+  const { usableBytes, rebuildableBytes } = volumes;
+  const rebuild =
+    rebuildableBytes === undefined
+      ? ""
+      : `, or ${formatRebuildable(volumes)} with room for a rebuild`;
+  const remedy = inventory.length === 2 ? "a third monitor, such as a witness" : "three monitors";
+  return [
+    ...(options.some(({ layout }) => layout.k > 1)
+      ? [
+          `Volumes stay replicated. The same disks hold ${formatBytes(usableBytes)} of them${rebuild}.`,
+        ]
+      : []),
+    ...(lacksMonitors ? [`Writes survive the loss of a host only with ${remedy}.`] : []),
+  ];
+}
+
+function describeLimit({ fullest, strandedBytes, emptiest }: Limit): string {
+  const more = fullest.length > MAX_NAMES ? [`${fullest.length - MAX_NAMES} more`] : [];
+  const names = new Intl.ListFormat("en-GB").format([...fullest.slice(0, MAX_NAMES), ...more]);
+  return `Limited by ${names}. That leaves ${formatBytes(strandedBytes)} of disk space unused, the largest part on ${emptiest}.`;
+}
+
+function describeUpgrade(
+  { diskBytes, from, toHost, gain }: Upgrade,
+  { usableBytes }: Option,
+): string {
+  const size = formatBytes(diskBytes);
+  const disk = from ? `Moving a disk of ${size} from ${from.host}` : `Adding a disk of ${size}`;
+  const place = toHost === undefined ? "in a new host" : `to ${toHost}`;
+  return `${disk} ${place} would gain about ${formatBytes((gain - 1) * usableBytes)}.`;
+}
+
+function describeMovement(
+  { movement, isCurrent, layout }: Option,
+  { nearfullRatio }: Plan,
+): string[] {
+  if (movement === undefined) return [];
+  const { writtenBytes, durationMs, peakUtilization } = movement;
+  if (peakUtilization === undefined)
+    return ["The present data does not fit: a pool would have too few disks."];
+  if (peakUtilization >= nearfullRatio)
+    return [
+      `The present data does not fit: it needs ${Math.round(100 * peakUtilization)}% of the fullest disk.`,
+    ];
+  if (writtenBytes === 0) return [];
+  const action = isCurrent ? "The change of hardware" : `Changing to ${formatLayout(layout)}`;
+  const duration =
+    durationMs < MIN_DURATION_MS
+      ? "under a minute"
+      : `roughly ${formatDuration(Math.round(durationMs / MIN_DURATION_MS) * MIN_DURATION_MS)}`;
+  return [`${action} would write ${formatBytes(writtenBytes)}, in ${duration} on idle hard disks.`];
+}

@@ -1,0 +1,159 @@
+/** Answers how much an inventory can store and what may fail, for each sensible layout. */
+import { BLANK_MAP } from "../map/osd-map.ts";
+import type { Tolerance } from "../map/tolerance.ts";
+import { computeCapacity, computeIdealCapacity, computeMappedShares } from "./capacity.ts";
+import { changeHardware, type HardwareChange, type Inventory } from "./inventory.ts";
+import {
+  assessSurvival,
+  chooseReplicas,
+  type Layout,
+  listCodedLayouts,
+  minTolerance,
+  type Survival,
+  sizeOf,
+  survivesAtLeast,
+} from "./layout.ts";
+import {
+  computeRebuildCapacity,
+  findLimit,
+  findUpgrades,
+  type Limit,
+  type Upgrade,
+} from "./limits.ts";
+import { estimateMovement, followHardware, type Movement, type StoredData } from "./movement.ts";
+
+/** What a plan needs to know about an existing cluster. */
+export interface Survey {
+  readonly inventory: Inventory;
+  /** The first entry that is convertible counts as the present layout. */
+  readonly stored: readonly StoredData[];
+  readonly monitorCount: number;
+  readonly nearfullRatio: number;
+}
+
+export interface Space {
+  /** The data that fits before a disk is nearly full. */
+  readonly usableBytes: number;
+  /** The part of it that leaves room to rebuild a failed disk. Undefined if none can be rebuilt. */
+  readonly rebuildableBytes: number | undefined;
+}
+
+/** A layout for objects and files. */
+export interface Option extends Space {
+  readonly layout: Layout;
+  readonly isCurrent: boolean;
+  readonly isRecommended: boolean;
+  readonly survival: Survival;
+  readonly limit: Limit | undefined;
+  readonly upgrades: readonly Upgrade[];
+  /** Undefined without a cluster. */
+  readonly movement: Movement | undefined;
+}
+
+export interface Plan {
+  readonly inventory: Inventory;
+  readonly nearfullRatio: number;
+  /** Volumes are always replicated. */
+  readonly volumes: Space;
+  readonly options: readonly Option[];
+  /** Whether writes would survive the loss of a host if there were three monitors. */
+  readonly lacksMonitors: boolean;
+}
+
+/** A layout that is slower or survives less must hold this much more. */
+const MIN_GAIN = 1.15;
+/** Each further fragment makes reads and rebuilds slower, so it must add this much capacity. */
+const FRAGMENT_COST = 1.04;
+/** The monitors with which a quorum survives the loss of a host. */
+const QUORUM_HOSTS = 3;
+const NEW_CLUSTER: Survey = {
+  inventory: [],
+  stored: [],
+  monitorCount: 0,
+  nearfullRatio: BLANK_MAP.ratios.nearfull,
+};
+const TWO_DISKS: Tolerance = { hosts: 0, disks: 2 };
+const ONE_DISK: Tolerance = { hosts: 0, disks: 1 };
+
+/** Without a survey, the plan is for a new cluster. Throws a usage error if the change is invalid. */
+export function createPlan(survey: Survey | undefined, change: HardwareChange): Plan {
+  const { inventory: before, stored, monitorCount, nearfullRatio } = survey ?? NEW_CLUSTER;
+  const inventory = changeHardware(before, change);
+  // The first three hosts get a monitor by default.
+  const hasQuorum = monitorCount + Math.max(0, inventory.length - before.length) >= QUORUM_HOSTS;
+  const replicas = chooseReplicas(inventory);
+  const follow = (data: StoredData) => followHardware(data, before, inventory);
+  const main = stored.find(({ isConvertible }) => isConvertible);
+  const current = main && follow(main);
+  const metadata = stored
+    .filter(({ hasMetadata }) => hasMetadata)
+    .map((data) => follow(data) ?? data.layout);
+  const { recommended, largest } = chooseLayouts(inventory, hasQuorum);
+  const volumes = measureSpace(inventory, replicas, nearfullRatio);
+
+  const describe = (layout: Layout): Option => {
+    const isCurrent = layout === current;
+    const { data, writes } = assessSurvival(inventory, layout, [replicas, ...metadata]);
+    const conversion = { before, after: inventory, stored, layout, converts: !isCurrent };
+    return {
+      layout,
+      isCurrent,
+      isRecommended: isSame(layout, recommended),
+      ...(isSame(layout, replicas) ? volumes : measureSpace(inventory, layout, nearfullRatio)),
+      survival: { data, writes: hasQuorum ? writes : { ...writes, hosts: 0 } },
+      limit: findLimit(inventory, layout),
+      upgrades: findUpgrades(inventory, layout),
+      movement: survey && estimateMovement(conversion),
+    };
+  };
+  const options = [current ?? replicas, replicas, recommended, largest]
+    .filter((layout, at, all) => all.findIndex((other) => isSame(layout, other)) === at)
+    .map(describe)
+    .sort((left, right) => left.usableBytes - right.usableBytes);
+  const lacksMonitors = !hasQuorum && assessSurvival(inventory, replicas).writes.hosts > 0;
+  return { inventory, nearfullRatio, volumes, options, lacksMonitors };
+}
+
+function measureSpace(inventory: Inventory, layout: Layout, nearfullRatio: number): Space {
+  const capacity = computeCapacity(inventory, computeMappedShares(inventory, layout));
+  const usableBytes = Math.floor(nearfullRatio * capacity);
+  const rebuildCapacity = computeRebuildCapacity(inventory, layout);
+  if (rebuildCapacity === undefined) return { usableBytes, rebuildableBytes: undefined };
+  // The rounding to whole PGs costs a rebuilt cluster about as much as the present one.
+  const share = Math.min(1, rebuildCapacity / computeIdealCapacity(inventory, layout));
+  return { usableBytes, rebuildableBytes: Math.floor(share * usableBytes) };
+}
+
+/**
+ * Recommends a layout whose data survives two disks or a host, and whose writes survive a disk or a
+ * host, as far as replicas do. `largest` may give up the hosts.
+ */
+function chooseLayouts(inventory: Inventory, hasQuorum: boolean) {
+  const replicas = chooseReplicas(inventory);
+  const { data, writes } = assessSurvival(inventory, replicas);
+  // Two hosts stop with either of them, unless they have a witness. More hosts can add monitors.
+  const hosts = hasQuorum || inventory.length >= QUORUM_HOSTS ? 1 : 0;
+  const candidates = listCodedLayouts(inventory).map((layout) => {
+    const capacity = computeIdealCapacity(inventory, layout);
+    const score = capacity / FRAGMENT_COST ** sizeOf(layout);
+    return { layout, capacity, score, survival: assessSurvival(inventory, layout) };
+  });
+  candidates.sort((left, right) => right.score - left.score);
+  const choose = (fallback: Layout, required: Survival): Layout => {
+    const minCapacity = MIN_GAIN * computeIdealCapacity(inventory, fallback);
+    const best = candidates.find(
+      ({ capacity, survival }) => capacity >= minCapacity && survivesAtLeast(survival, required),
+    );
+    return best?.layout ?? fallback;
+  };
+  const recommended = choose(replicas, {
+    data: minTolerance(data, { ...TWO_DISKS, hosts: 1 }),
+    writes: minTolerance(writes, { ...ONE_DISK, hosts }),
+  });
+  const disksOnly = { data: minTolerance(data, TWO_DISKS), writes: minTolerance(writes, ONE_DISK) };
+  return { recommended, largest: choose(recommended, disksOnly) };
+}
+
+function isSame(left: Layout, right: Layout): boolean {
+  return (["k", "m", "perHost", "minSize"] as const).every((key) => left[key] === right[key]);
+}

@@ -1,0 +1,196 @@
+import { describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { changeHardware } from "../../../cluster/plan/inventory.ts";
+import { adaptLayout, formatLayout, type Layout } from "../../../cluster/plan/layout.ts";
+import type { StoredData } from "../../../cluster/plan/movement.ts";
+import { createPlan, type Plan, type Survey } from "../../../cluster/plan/plan.ts";
+import { computeOptimum, generateHosts, growPool } from "./fixture.ts";
+
+const TB = 1e12;
+const NEARFULL = 0.85;
+const { KELP_LONG } = process.env;
+const SEEDS = Array.from({ length: KELP_LONG ? 200 : 20 }, (_, index) => index + 1);
+
+const planNew = (hosts: string) => createPlan(undefined, { add: hosts.split(" "), remove: [] });
+const recommend = ({ options }: Plan) =>
+  assertDefined(
+    options.find((each) => each.isRecommended),
+    "a recommendation",
+  );
+const findOption = ({ options }: Plan, name: string) =>
+  assertDefined(
+    options.find(({ layout }) => formatLayout(layout) === name),
+    name,
+  );
+const inTb = (bytes = Number.NaN) => Math.round((10 * bytes) / TB) / 10;
+
+/** A cluster whose one pool has this much data, in Kelp's own choice of `coding`. */
+function survey(
+  hosts: string,
+  bytes: number,
+  coding = { k: 1, m: 2 },
+  given: Partial<StoredData> = {},
+): Survey {
+  const inventory = changeHardware([], { add: hosts.split(" "), remove: [] });
+  const layout = assertDefined(adaptLayout(inventory, coding), "the layout");
+  const data = {
+    bytes,
+    layout,
+    isConvertible: true,
+    hasMetadata: false,
+    isPinned: false,
+    ...given,
+  };
+  return {
+    inventory,
+    stored: [data],
+    monitorCount: Math.min(3, inventory.length),
+    nearfullRatio: NEARFULL,
+  };
+}
+
+/** The pieces that the worst PG has left after the loss of its `count` most important hosts. */
+function countSurvivors(pgs: readonly number[][], count: number): number {
+  const survivorsOf = (hosts: number[]) =>
+    Array.from(Map.groupBy(hosts, (host) => host).values(), ({ length }) => length)
+      .sort((left, right) => right - left)
+      .slice(count)
+      .reduce((sum, each) => sum + each, 0);
+  return Math.min(...pgs.map(survivorsOf));
+}
+
+test.each(SEEDS)("the controller's mapping of random hosts keeps the promises: seed %i", (seed) => {
+  const plan = planNew(generateHosts(seed).join(" "));
+  for (const { layout, usableBytes, survival } of plan.options) {
+    const { capacity, hosts, settings } = growPool(plan.inventory, layout);
+    expect(Math.abs(usableBytes / NEARFULL / capacity - 1)).toBeLessThan(0.05);
+    expect(capacity / computeOptimum(plan.inventory, layout)).toBeGreaterThan(0.9);
+    expect(countSurvivors(hosts, survival.data.hosts)).toBeGreaterThanOrEqual(layout.k);
+    expect(countSurvivors(hosts, survival.writes.hosts)).toBeGreaterThanOrEqual(settings.minSize);
+    expect(countSurvivors(hosts, 0) - survival.data.disks).toBeGreaterThanOrEqual(layout.k);
+    expect(countSurvivors(hosts, 0) - survival.writes.disks).toBeGreaterThanOrEqual(
+      settings.minSize,
+    );
+  }
+  const { data, writes } = recommend(plan).survival;
+  const diskCount = plan.inventory.flatMap(({ disks }) => disks).length;
+  expect(data.disks).toBeGreaterThanOrEqual(Math.min(2, diskCount - 1));
+  expect(writes.hosts).toBeGreaterThanOrEqual(Number(plan.inventory.length >= 3));
+});
+
+describe("a new cluster", () => {
+  test.each([
+    ["8TB", "1 replica"],
+    ["3x8TB", "3 replicas"],
+    ["4x8TB", "2+2"],
+    ["6x8TB", "4+2"],
+    ["3x8TB 3x8TB", "2+2"],
+    ["8TB 8TB 8TB", "3 replicas"],
+    ["2x8TB 2x8TB 2x8TB", "3+3"],
+    ["8TB 8TB 8TB 8TB 8TB", "3+2"],
+    // Every PG of 2+2 would need the small disk.
+    ["8TB 8TB 8TB 1TB", "3 replicas"],
+  ])("of %s gets %s", (hosts, name) => {
+    expect(formatLayout(recommend(planNew(hosts)).layout)).toBe(name);
+  });
+
+  test("shows what three hosts gain by stopping writes at a reboot", () => {
+    const { options, volumes } = planNew("2x8TB 2x8TB 2x8TB");
+    const rows = options.map(({ layout, usableBytes, rebuildableBytes, survival }) => [
+      formatLayout(layout),
+      inTb(usableBytes),
+      rebuildableBytes && inTb(rebuildableBytes),
+      survival.writes.hosts,
+    ]);
+    expect(rows).toEqual([
+      ["3 replicas", 13.6, 6.8, 1],
+      ["3+3", 20.4, undefined, 1],
+      ["4+2", 27.2, undefined, 0],
+    ]);
+    expect(inTb(volumes.usableBytes)).toBe(13.6);
+  });
+
+  test("claims no more than its replicated metadata survives, or its monitors", () => {
+    expect(recommend(planNew("2x8TB 2x8TB 2x8TB")).survival.data.disks).toBe(2);
+    const plan = planNew("2x8TB 2x8TB");
+    expect([plan.lacksMonitors, findOption(plan, "4 replicas").survival.writes.hosts]).toEqual([
+      true,
+      0,
+    ]);
+  });
+
+  test("names the host that limits it, and a disk to move", () => {
+    const { limit, upgrades } = findOption(planNew("4x2TB 2x2TB 2TB,8TB"), "3 replicas");
+    expect(limit).toMatchObject({ fullest: ["host2"], emptiest: "host3" });
+    expect(inTb(limit?.strandedBytes)).toBe(10);
+    expect(upgrades).toMatchObject([
+      { from: expect.anything(), toHost: "host2", diskBytes: 2 * TB, gain: expect.closeTo(1.5) },
+      { toHost: "host2", diskBytes: 8 * TB, gain: expect.closeTo(2) },
+    ]);
+    expect(findOption(planNew("2x2TB 4TB 2TB,2TB"), "3 replicas").limit).toBeUndefined();
+  });
+});
+
+describe("a live cluster", () => {
+  const HOSTS = "2x8TB 2x8TB 2x8TB";
+  const change = (cluster: Survey, add: string[] = [], remove: string[] = []) =>
+    createPlan(cluster, { add, remove });
+
+  test("writes nothing to stay as it is, and all data to convert", () => {
+    const plan = change(survey(HOSTS, TB));
+    expect(findOption(plan, "3 replicas")).toMatchObject({
+      isCurrent: true,
+      movement: { writtenBytes: 0 },
+    });
+    expect(inTb(recommend(plan).movement?.writtenBytes)).toBe(2);
+  });
+
+  test("moves only the share of an added host", () => {
+    const { movement } = findOption(change(survey(HOSTS, 4 * TB), ["2x8TB"]), "3 replicas");
+    expect([inTb(movement?.writtenBytes), movement?.peakUtilization]).toEqual([
+      3,
+      expect.closeTo(12 / 64),
+    ]);
+  });
+
+  test("finds that its data does not fit on fewer disks", () => {
+    const plan = change(survey(HOSTS, 10 * TB), [], ["disk 1 of host2"]);
+    expect(findOption(plan, "3 replicas").movement?.peakUtilization).toBeCloseTo(10 / 8);
+  });
+
+  test("has no current layout if its profile loses the disks that it needs", () => {
+    const plan = change(survey(HOSTS, TB, { k: 3, m: 3 }), [], ["host3"]);
+    expect(plan.options.filter(({ isCurrent }) => isCurrent)).toEqual([]);
+    expect(recommend(plan).movement?.peakUtilization).toBeLessThan(NEARFULL);
+  });
+
+  test("finds that a profile for one host stops writes on three", () => {
+    const plan = change(survey("4x8TB", TB, { k: 2, m: 2 }), ["2x8TB", "2x8TB"]);
+    expect(findOption(plan, "2+2")).toMatchObject({
+      isCurrent: true,
+      survival: { writes: { hosts: 0 } },
+    });
+    expect(recommend(plan).survival.writes.hosts).toBe(1);
+  });
+
+  test("counts metadata that an operator has left with fewer replicas", () => {
+    const layout: Layout = { k: 1, m: 1, perHost: 2, minSize: 1 };
+    const cluster = survey(HOSTS, TB, undefined, { layout, hasMetadata: true, isPinned: true });
+    expect(recommend(change(cluster, ["8TB"])).survival.data).toEqual({ hosts: 0, disks: 1 });
+  });
+});
+
+test.each([
+  [["8"], []],
+  [["0x8TB"], []],
+  [["8TB,"], []],
+  [["a b:8TB"], []],
+  [["1001x8TB"], []],
+  [["600x8TB", "600x8TB"], []],
+  [[], ["host9"]],
+  [[], ["host1"]],
+])("refuses to add %j and remove %j", (add, remove) => {
+  expect(() => createPlan(survey("8TB", 0), { add, remove })).toThrow(
+    expect.objectContaining({ code: "INVALID" }),
+  );
+});
