@@ -8,6 +8,7 @@ import { historyBench } from "./cluster/history.ts";
 import { movementBench } from "./cluster/movement.ts";
 import { paxosBench } from "./cluster/paxos.ts";
 import { peersBench } from "./cluster/peers.ts";
+import { planBench } from "./cluster/plan.ts";
 import { replicationBench } from "./cluster/replication.ts";
 import { s3Bench } from "./cluster/s3.ts";
 import { swiftBench } from "./cluster/swift.ts";
@@ -40,6 +41,7 @@ export const BENCHES: readonly Bench[] = [
   backupBench,
   erasureBench,
   fileErasureBench,
+  planBench,
   growthBench,
   agingBench,
   footprintBench,

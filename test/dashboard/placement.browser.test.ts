@@ -2,7 +2,8 @@ import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
 import { figure, percent } from "../../bench/placement/figure.ts";
 import type { PlacementReport } from "../../bench/placement/report.ts";
-import { formatPercent } from "../../cluster/base/format.ts";
+import { formatBytes, formatPercent } from "../../cluster/base/format.ts";
+import type { Plan } from "../../cluster/plan/plan.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
@@ -47,6 +48,23 @@ describeInBrowser("the Placement page", () => {
     );
     return pgs.map(({ up }) => up);
   };
+
+  test("plans the same space as the CLI, also with other disks", async () => {
+    const page = await open("#/placement/space");
+    const readRows = () => page.locator("tbody tr td:nth-child(2)").allInnerTexts();
+    const expectPlan = async (...args: string[]) => {
+      const { options }: Plan = JSON.parse(await cluster.kelp("plan", "--json", ...args));
+      const sizes = options.map(({ usableBytes }) => formatBytes(usableBytes));
+      await expect.poll(readRows, POLL).toEqual(sizes);
+    };
+    await expectPlan();
+    await page.getByLabel("Add disks").fill("2x8TB 8TB,4TB 3x4TB");
+    await page.getByLabel("Remove hosts or OSDs").fill("osd.3");
+    await expectPlan("--add", "2x8TB", "8TB,4TB", "3x4TB", "--remove", "osd.3");
+    await expectPresentable(page, "placement-space");
+    await page.getByLabel("Add disks").fill("8");
+    await expect.poll(readRows, POLL).toEqual([]);
+  });
 
   test("predicts where the live cluster puts PGs, without changing it", async () => {
     await cluster.kelp("config", "set", "controller", "balancer", "off");

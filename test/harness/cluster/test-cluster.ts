@@ -158,6 +158,8 @@ export interface TestClusterOptions {
 export interface OsdOptions {
   /** The network namespace to run in, which is also the OSD's CRUSH host. */
   readonly host?: NetHost;
+  /** The CRUSH host without a namespace. By default, each OSD has its own. */
+  readonly hostName?: string;
   /** Additional flags of `kelp osd run`. */
   readonly flags?: readonly string[];
   readonly env?: NodeJS.ProcessEnv;
@@ -265,10 +267,10 @@ export class TestCluster {
   }
 
   /** Starts an OSD with the next id and waits until it is serving. */
-  async addOsd({ host, flags = [], env, onSpawn }: OsdOptions = {}): Promise<OsdProcess> {
+  async addOsd({ host, hostName, flags = [], env, onSpawn }: OsdOptions = {}): Promise<OsdProcess> {
     const id = osdId(this.osds.size);
     const directory = osdDirectory(this.directory, id);
-    const entry = { name: `osd.${id}`, host: host?.namespace ?? `host${id}` };
+    const entry = { name: `osd.${id}`, host: host?.namespace ?? hostName ?? `host${id}` };
     const args = [...this.#argsOf(entry, { "log-level": "warn" }), ...flags];
     const osd = new OsdProcess(this, id, directory, () => {
       const daemon = this.spawn(args, host, env);
