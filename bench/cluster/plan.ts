@@ -8,6 +8,7 @@ import type { Tolerance } from "../../cluster/map/tolerance.ts";
 import { type Inventory, listDisks, measureHost } from "../../cluster/plan/inventory.ts";
 import { formatLayout } from "../../cluster/plan/layout.ts";
 import type { Plan } from "../../cluster/plan/plan.ts";
+import { isScaling } from "../../controller/core/pg-scaling.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { repeat } from "../load/closed-loop.ts";
@@ -29,7 +30,7 @@ const OBJECT_BYTES = 1 << 20;
 const IN_FLIGHT = 4;
 /** Enough objects to reach almost every PG. */
 const PROBE_COUNT = 128;
-const TIMEOUT_MS = 120_000;
+const TIMEOUT_MS = 240_000;
 
 export const planBench: Bench = {
   name: "plan",
@@ -82,9 +83,14 @@ async function measure(cluster: TestCluster, title: string): Promise<Measurement
   const pool = await cluster.createPool({ name: "bulk", pgNum: 32, erasure: { k, m } });
   const objects = new ObjectSet(await cluster.client(), pool, "object-", OBJECT_BYTES);
   const isNearlyFull = () => cluster.map.osds.values().some(({ fullness }) => fullness !== "ok");
+  // Disks this small would otherwise be full before the autoscaler's first split has ended.
+  const isSettled = () => !isScaling(cluster.map) && cluster.map.pgTemp.size === 0;
   let count = 0;
   const fill = async () => {
-    while (!isNearlyFull()) await objects.write(count++);
+    while (!isNearlyFull()) {
+      await objects.write(count++);
+      await waitFor("the PGs have moved", isSettled, { timeoutMs: TIMEOUT_MS, intervalMs: 500 });
+    }
   };
   await repeat(IN_FLIGHT, fill, IN_FLIGHT);
 

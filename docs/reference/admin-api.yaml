@@ -6667,6 +6667,111 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/space/survey:
+    get:
+      summary: Get the disks and the layouts of the stored data, from which a plan is
+        computed
+      x-operation: space.survey
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - inventory
+                  - stored
+                  - monitorCount
+                  - nearfullRatio
+                  - caveats
+                properties:
+                  inventory:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - disks
+                      properties:
+                        name:
+                          type: string
+                        disks:
+                          type: array
+                          items:
+                            type: object
+                            required:
+                              - name
+                              - bytes
+                            properties:
+                              name:
+                                type: string
+                              bytes:
+                                type: integer
+                                minimum: 0
+                                maximum: 9007199254740991
+                  stored:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - bytes
+                        - layout
+                        - isConvertible
+                        - hasMetadata
+                        - isPinned
+                      properties:
+                        bytes:
+                          type: number
+                        layout:
+                          type: object
+                          required:
+                            - k
+                            - m
+                            - perHost
+                            - minSize
+                          properties:
+                            k:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            m:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            perHost:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            minSize:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                        isConvertible:
+                          type: boolean
+                        hasMetadata:
+                          type: boolean
+                        isPinned:
+                          type: boolean
+                    description: One entry for each pool, the largest first. For replicas, `k` is 1.
+                  monitorCount:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  nearfullRatio:
+                    type: number
+                  caveats:
+                    type: array
+                    items:
+                      type: string
+                    description: Where the cluster differs from what a plan assumes.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/space/scan:
     get:
       summary: Find what uses the space of a bucket, a file system, a folder or the
