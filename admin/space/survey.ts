@@ -74,6 +74,8 @@ export function surveyCluster(
     // The layout of an empty cluster is that of its erasure-coded pool, if it has one.
     .sort((left, right) => rankOf(right) - rankOf(left) || right.layout.k - left.layout.k);
   const caveats = [
+    osds.some(({ isUp }) => !isUp) &&
+      "Some OSDs are down. The plan assumes that they return; kelp status shows what may fail now.",
     sharedRatio < 1 &&
       "Some OSDs share a file system. The plan treats each as a disk of its own, with a part of that space.",
     osds.some(hasCustomWeight) &&

@@ -2,13 +2,13 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { Tolerance } from "../../cluster/map/tolerance.ts";
 import { type Inventory, listDisks, measureHost } from "../../cluster/plan/inventory.ts";
 import { formatLayout } from "../../cluster/plan/layout.ts";
 import type { Plan } from "../../cluster/plan/plan.ts";
-import { isScaling } from "../../controller/core/pg-scaling.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { repeat } from "../load/closed-loop.ts";
@@ -30,6 +30,8 @@ const OBJECT_BYTES = 1 << 20;
 const IN_FLIGHT = 4;
 /** Enough objects to reach almost every PG. */
 const PROBE_COUNT = 128;
+const FIRST_COUNT = 16;
+const QUIET_MS = 8_000;
 const TIMEOUT_MS = 240_000;
 
 export const planBench: Bench = {
@@ -62,6 +64,9 @@ function withCluster<T>(hosts: readonly number[][], body: (cluster: TestCluster)
     const options = { directory, monitors: 3, sessionTimeoutMs: 20_000, timeoutMs: TIMEOUT_MS };
     const cluster = await TestCluster.start(options);
     cleanups.defer(() => cluster.close());
+    // Real disks are almost empty at the first split. These would be full before it is balanced.
+    await cluster.set("controller", "autoscaler-pg-size-min", "1KiB");
+    await cluster.set("controller", "balancer-interval", "1s");
     for (const [host, disks] of hosts.entries())
       await Promise.all(disks.map(() => cluster.addOsd({ hostName: `host${host + 1}` })));
     const haveReported = async () => {
@@ -83,14 +88,11 @@ async function measure(cluster: TestCluster, title: string): Promise<Measurement
   const pool = await cluster.createPool({ name: "bulk", pgNum: 32, erasure: { k, m } });
   const objects = new ObjectSet(await cluster.client(), pool, "object-", OBJECT_BYTES);
   const isNearlyFull = () => cluster.map.osds.values().some(({ fullness }) => fullness !== "ok");
-  // Disks this small would otherwise be full before the autoscaler's first split has ended.
-  const isSettled = () => !isScaling(cluster.map) && cluster.map.pgTemp.size === 0;
-  let count = 0;
+  await objects.fill(FIRST_COUNT, IN_FLIGHT, () => {});
+  await waitForBalance(cluster);
+  let count = FIRST_COUNT;
   const fill = async () => {
-    while (!isNearlyFull()) {
-      await objects.write(count++);
-      await waitFor("the PGs have moved", isSettled, { timeoutMs: TIMEOUT_MS, intervalMs: 500 });
-    }
+    while (!isNearlyFull()) await objects.write(++count);
   };
   await repeat(IN_FLIGHT, fill, IN_FLIGHT);
 
@@ -101,7 +103,7 @@ async function measure(cluster: TestCluster, title: string): Promise<Measurement
   for (const osds of listFailures(inventory, best.survival.writes))
     await withoutOsds(cluster, osds, () => probe(() => small.write(probeCount++)));
   for (const osds of listFailures(inventory, best.survival.data))
-    await withoutOsds(cluster, osds, () => probe((index) => objects.read(index)));
+    await withoutOsds(cluster, osds, () => probe((index) => objects.read(index + 1)));
   const what = `${title}, ${formatLayout(best.layout)}: stored vs predicted`;
   return {
     what,
@@ -110,6 +112,15 @@ async function measure(cluster: TestCluster, title: string): Promise<Measurement
     atLeast: 0.9,
     atMost: 1.1,
   };
+}
+
+/** The autoscaler and the balancer have finished once the map stays the same. */
+async function waitForBalance(cluster: TestCluster): Promise<void> {
+  for (let epoch = 0; epoch !== cluster.map.epoch;) {
+    epoch = cluster.map.epoch;
+    await delay(QUIET_MS);
+    await cluster.activeAndClean();
+  }
 }
 
 /** Each host alone, the largest hosts together, and the largest disks together. */

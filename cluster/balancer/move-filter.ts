@@ -106,10 +106,10 @@ export class MoveFilter {
 
   #add(scope: SharedScope, slot: number): void {
     scope.slotCount++;
-    const { block, level, limit, blockedCounts } = scope;
+    const { block, level, maxPerItem, blockedCounts } = scope;
     const items = this.#table.siblingOsds(slot, block).map((osd) => level.itemOf[osd] ?? NONE);
     for (const item of new Set(items))
-      if (limit === 1 || items.filter((other) => other === item).length >= limit)
+      if (maxPerItem === 1 || items.filter((other) => other === item).length >= maxPerItem)
         blockedCounts.set(item, (blockedCounts.get(item) ?? 0) + 1);
   }
 }

@@ -80,7 +80,7 @@ export class PoolDistribution {
       addTargets(targets, block, {
         pgCount: this.table.pgCount,
         positions: count,
-        isRounded: true,
+        limitsRounding: true,
       });
     }
     for (const osd of this.osds) {

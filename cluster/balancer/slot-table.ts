@@ -32,7 +32,7 @@ export interface MoveScope {
   readonly level: RuleLevel;
   readonly parentLevel: RuleLevel | undefined;
   /** The slot cannot move to an item that has this many other slots of its PG. */
-  readonly limit: number;
+  readonly maxPerItem: number;
 }
 
 export class SlotTable {
@@ -112,7 +112,7 @@ export class SlotTable {
   }
 
   canMove(slot: number, to: number): boolean {
-    const { block, level, parentLevel, limit } = this.scopeOf(slot);
+    const { block, level, parentLevel, maxPerItem } = this.scopeOf(slot);
     if ((block.weights[to] ?? 0) === 0) return false;
     if (
       parentLevel !== undefined &&
@@ -122,7 +122,7 @@ export class SlotTable {
     let count = 0;
     for (const osd of this.siblingOsds(slot, block))
       if (level.itemOf[osd] === level.itemOf[to]) count++;
-    return count < limit && !this.isUsedByPg(slot, to);
+    return count < maxPerItem && !this.isUsedByPg(slot, to);
   }
 
   /** Whether another position of the PG uses the OSD, now or in the raw mapping. */
@@ -143,14 +143,14 @@ export class SlotTable {
     const block = this.blockOf(slot);
     const [outer, ...inner] = block.levels;
     if (outer && inner.length === 1 && block.levels.every(({ maxItems }) => maxItems >= this.size))
-      return { block, level: outer, parentLevel: undefined, limit: outer.maxPositions };
+      return { block, level: outer, parentLevel: undefined, maxPerItem: outer.maxPositions };
     const siblings = this.siblingOsds(slot, block);
     const depth = block.levels.findIndex(
       ({ itemOf }) => !siblings.some((other) => itemOf[other] === itemOf[osd]),
     );
     assert(depth >= 0, `osd.${osd} is in PG ${this.seedOf(slot)} twice`);
     const [level, parentLevel] = [block.levels[depth] as RuleLevel, block.levels[depth - 1]];
-    return { block, level, parentLevel, limit: 1 };
+    return { block, level, parentLevel, maxPerItem: 1 };
   }
 
   /** The OSDs at the other positions of the PG within the block. */

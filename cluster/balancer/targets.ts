@@ -2,7 +2,7 @@
  * Computes the target number of slots (PG replicas) per OSD: proportional to weight, within the
  * limits of the CRUSH rule.
  *
- * All OSDs fill to the same *level*, in slots per unit of weight, except where the rule forbids it.
+ * All OSDs fill to the same *fill level*, in slots per unit of weight, except where the rule forbids it.
  * A host that outweighs all others still holds only one replica of each PG, and a large disk only one
  * fragment. Their excess is spread over all other OSDs, which keeps the fullest one as empty as
  * possible. Unreachable targets would keep the balancer busy forever.
@@ -14,11 +14,13 @@ export interface SlotDemand {
   /** The number of slots to distribute for the block, across all PGs. */
   readonly positions: number;
   /** Keeps small OSDs from being rounded up, if larger ones can take those slots. */
-  readonly isRounded?: boolean;
+  readonly limitsRounding?: boolean;
 }
 
 /** OSDs of about the same size may round in either direction, so that several pools even out. */
 const ROUNDING_SLACK = 1.02;
+/** A pool with fewer slots holds little data, and limits would move most of them at each change. */
+const MIN_SLOTS_PER_OSD = 8;
 const BISECTION_STEPS = 16;
 
 /** A CRUSH item. One without children is an OSD. */
@@ -30,7 +32,7 @@ interface Subtree {
   readonly capacity: number;
 }
 
-/** The slots that subtrees hold at a level, and the weight of their OSDs that could hold more. */
+/** The slots that subtrees hold at a fill level, and the weight of their OSDs that could hold more. */
 interface Fill {
   readonly slots: number;
   readonly openWeight: number;
@@ -39,35 +41,36 @@ interface Fill {
 /** Adds each OSD's target for one rule block to `targets`. */
 export function addTargets(targets: Float64Array, block: RuleBlock, demand: SlotDemand): void {
   const distribute = (subtrees: readonly Subtree[], positions: number): void => {
-    const level = findLevel(subtrees, positions);
+    const fillLevel = findFillLevel(subtrees, positions);
     for (const subtree of subtrees) {
       const { id, children } = subtree;
-      const { slots } = fillSubtree(subtree, level);
+      const { slots } = fillSubtree(subtree, fillLevel);
       if (children.length > 0) distribute(children, slots);
       else targets[id] = (targets[id] ?? 0) + slots;
     }
   };
   const osds = [...block.weights.keys()].filter((osd) => (block.weights[osd] as number) > 0);
   const subtrees = buildSubtrees(block, 0, osds, demand.pgCount);
-  const { positions, isRounded } = demand;
-  distribute(isRounded ? limitRounding(subtrees, positions) : subtrees, positions);
+  const { positions, limitsRounding } = demand;
+  const isLimited = limitsRounding && positions >= MIN_SLOTS_PER_OSD * osds.length;
+  distribute(isLimited ? limitRounding(subtrees, positions) : subtrees, positions);
 }
 
 /**
  * One more slot can be a tenth of a small OSD, which would then be full long before the others. This
- * limits each OSD to the whole slots that it has at the lowest level with enough of them.
+ * limits each OSD to the whole slots that it has at the lowest fill level with enough of them.
  */
 function limitRounding(subtrees: readonly Subtree[], positions: number): readonly Subtree[] {
-  const limitTo = (level: number, items = subtrees): Subtree[] =>
+  const limitTo = (fillLevel: number, items = subtrees): Subtree[] =>
     items.map((item) =>
       item.children.length > 0
-        ? { ...item, children: limitTo(level, item.children) }
-        : { ...item, capacity: Math.min(item.capacity, Math.floor(level * item.weight)) },
+        ? { ...item, children: limitTo(fillLevel, item.children) }
+        : { ...item, capacity: Math.min(item.capacity, Math.floor(fillLevel * item.weight)) },
     );
   const countSlots = (items: readonly Subtree[]) => fillAll(items, Infinity).slots;
   const wanted = Math.min(positions, countSlots(subtrees));
-  const suffices = (level: number) => countSlots(limitTo(level)) >= wanted;
-  let low = findLevel(subtrees, wanted);
+  const suffices = (fillLevel: number) => countSlots(limitTo(fillLevel)) >= wanted;
+  let low = findFillLevel(subtrees, wanted);
   let high = low;
   if (wanted === 0) return subtrees;
   while (!suffices(high)) [low, high] = [high, 2 * high];
@@ -79,27 +82,29 @@ function limitRounding(subtrees: readonly Subtree[], positions: number): readonl
   return limitTo(high * ROUNDING_SLACK);
 }
 
-/** Returns the lowest level at which the subtrees hold `positions` slots, or all that they can. */
-function findLevel(subtrees: readonly Subtree[], positions: number): number {
-  // Each step either reaches the level, or fills another item and so lowers the open weight.
-  for (let [level, previousWeight] = [0, 0]; ;) {
-    const { slots, openWeight } = fillAll(subtrees, level);
-    if (openWeight === 0 || openWeight === previousWeight || slots >= positions) return level;
-    level += (positions - slots) / openWeight;
+/** Returns the lowest fill level at which the subtrees hold `positions` slots, or all that they can. */
+function findFillLevel(subtrees: readonly Subtree[], positions: number): number {
+  // Each step either reaches the result, or fills another item and so lowers the open weight.
+  for (let [fillLevel, previousWeight] = [0, 0]; ;) {
+    const { slots, openWeight } = fillAll(subtrees, fillLevel);
+    if (openWeight === 0 || openWeight === previousWeight || slots >= positions) return fillLevel;
+    fillLevel += (positions - slots) / openWeight;
     previousWeight = openWeight;
   }
 }
 
-function fillSubtree({ children, weight, capacity }: Subtree, level: number): Fill {
+function fillSubtree({ children, weight, capacity }: Subtree, fillLevel: number): Fill {
   const fill =
-    children.length > 0 ? fillAll(children, level) : { slots: weight * level, openWeight: weight };
+    children.length > 0
+      ? fillAll(children, fillLevel)
+      : { slots: weight * fillLevel, openWeight: weight };
   return fill.slots < capacity ? fill : { slots: capacity, openWeight: 0 };
 }
 
-function fillAll(subtrees: readonly Subtree[], level: number): Fill {
+function fillAll(subtrees: readonly Subtree[], fillLevel: number): Fill {
   let [slots, openWeight] = [0, 0];
   for (const subtree of subtrees) {
-    const fill = fillSubtree(subtree, level);
+    const fill = fillSubtree(subtree, fillLevel);
     slots += fill.slots;
     openWeight += fill.openWeight;
   }

@@ -45,8 +45,9 @@ export function changeHardware(inventory: Inventory, { add, remove }: HardwareCh
   }
   const added = add.map(parseHost);
   if (sumBy(added, ({ sizes }) => sizes.length) > MAX_ADDED_DISKS) throw tooManyDisks();
-  for (const { name = findFreeName(result), sizes } of added)
-    result = withDisks(result, name, sizes);
+  const reserved = [...inventory, ...added].map(({ name }) => name);
+  for (const { name, sizes } of added)
+    result = withDisks(result, name ?? findFreeName(result, reserved), sizes);
   if (result.length === 0) throw usageError(`no disk is left; describe a host as ${HOST_SYNTAX}`);
   return result;
 }
@@ -71,8 +72,8 @@ export function withDisks(inventory: Inventory, name: string, sizes: readonly nu
   return at < 0 ? [...inventory, { name, disks }] : inventory.with(at, { name, disks });
 }
 
-export function findFreeName(inventory: Inventory): string {
-  const names = new Set(inventory.map(({ name }) => name));
+export function findFreeName(inventory: Inventory, reserved: readonly (string | undefined)[] = []) {
+  const names = new Set([...inventory.map(({ name }) => name), ...reserved]);
   let number = inventory.length + 1;
   while (names.has(`host${number}`)) number += 1;
   return `host${number}`;

@@ -68,10 +68,10 @@ export function listCodedLayouts(inventory: Inventory): Layout[] {
 export function assessSurvival(
   inventory: Inventory,
   layout: Layout,
-  metadata: readonly Layout[] = [chooseReplicas(inventory)],
+  others: readonly Layout[] = [chooseReplicas(inventory)],
 ): Survival {
   const assess = (countNeeded: (each: Layout) => number): Tolerance => {
-    const tolerances = [layout, ...metadata].map((each) => {
+    const tolerances = [layout, ...others].map((each) => {
       const loads = countDisks(inventory).map((count) => Math.min(count, each.perHost));
       const placedCount = Math.min(sizeOf(each), countPlaces(loads));
       const disks = Math.max(0, placedCount - countNeeded(each));

@@ -62,6 +62,14 @@ export function findLimit(inventory: Inventory, layout: Layout): Limit | undefin
   return { fullest, strandedBytes, emptiest: emptiest.name };
 }
 
+/** Whether any failed disk can be rebuilt on the others. */
+export function hasSpareDisks(inventory: Inventory, layout: Layout): boolean {
+  const [smallest] = inventory.toSorted((left, right) => left.disks.length - right.disks.length);
+  return (
+    smallest !== undefined && canPlace(withoutItem(inventory, findLargest(smallest).name), layout)
+  );
+}
+
 /**
  * Returns the capacity that leaves room to rebuild the worst failed disk. Disks that have no
  * substitute do not count, and if none has one, the result is undefined.
@@ -78,14 +86,14 @@ export function computeRebuildCapacity(inventory: Inventory, layout: Layout): nu
 }
 
 /** Returns the best disk to move and the best one to buy, if they gain enough and weaken nothing. */
-export function findUpgrades(inventory: Inventory, layout: Layout): Upgrade[] {
+export function findUpgrades(inventory: Inventory, layout: Layout, isPinned: boolean): Upgrade[] {
   const capacity = computeIdealCapacity(inventory, layout);
   const required = assessSurvival(inventory, layout);
   const measureGain = ({ diskBytes, from, toHost }: Omit<Upgrade, "gain">): number => {
     const rest = from ? withoutItem(inventory, from.disk) : inventory;
     const changed = withDisks(rest, toHost ?? findFreeName(rest), [diskBytes]);
-    const adapted = adaptLayout(changed, layout);
-    if (adapted === undefined) return 0;
+    const adapted = isPinned ? layout : adaptLayout(changed, layout);
+    if (adapted === undefined || !canPlace(changed, adapted)) return 0;
     const survival = assessSurvival(changed, adapted);
     if (!survivesAtLeast(survival, required)) return 0;
     return computeIdealCapacity(changed, adapted) / capacity;

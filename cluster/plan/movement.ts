@@ -17,6 +17,7 @@ export interface StoredData {
 
 /** Returns the layout of a pool after a change of hardware, or undefined if disks are lacking. */
 export function followHardware(data: StoredData, before: Inventory, after: Inventory) {
+  // Without a change, `changeHardware` returns the same object, and the pool's real layout counts.
   const layout = data.isPinned || before === after ? data.layout : adaptLayout(after, data.layout);
   return layout && canPlace(after, layout) ? layout : undefined;
 }

@@ -31,32 +31,44 @@ export function listLabels({ isCurrent, isRecommended }: Option): string[] {
 
 /** Returns sentences about what limits a layout, and what it takes to get there. */
 export function describeOption(option: Option, plan: Plan): string[] {
-  const { limit, upgrades, rebuildableBytes, layout } = option;
-  const canRebuild = rebuildableBytes !== undefined || layout.m === 0;
-  return [
+  const { limit, upgrades, rebuildableBytes, hasSpareDisks, layout } = option;
+  const sentences = [
     limit ? describeLimit(limit) : "The disks fill evenly.",
     ...upgrades.map((upgrade) => describeUpgrade(upgrade, option)),
-    ...(canRebuild ? [] : ["A failed disk is rebuilt only once you replace it."]),
-    ...describeMovement(option, plan),
   ];
+  if (!hasSpareDisks && layout.m > 0) {
+    const where = rebuildableBytes === undefined ? "A" : "On the hosts with the fewest disks, a";
+    sentences.push(`${where} failed disk is rebuilt only once you replace it.`);
+  }
+  return [...sentences, ...describeMovement(option, plan)];
 }
 
 /** Returns sentences that apply to all layouts. */
-export function describePlan({ volumes, options, lacksMonitors, inventory }: Plan): string[] {
-  const { usableBytes, rebuildableBytes } = volumes;
-  const rebuild =
-    rebuildableBytes === undefined
-      ? ""
-      : `, or ${formatRebuildable(volumes)} with room for a rebuild`;
+export function describePlan({
+  volumes,
+  options,
+  unplaced,
+  lacksMonitors,
+  inventory,
+}: Plan): string[] {
+  const sentences = Array.from(
+    new Set(unplaced.map(formatLayout)),
+    (name) =>
+      `A pool with ${name} has too few disks or hosts here. Remove no hardware while it holds data.`,
+  );
+  if (options.some(({ layout }) => layout.k > 1)) {
+    const { usableBytes, rebuildableBytes } = volumes;
+    const rebuild =
+      rebuildableBytes === undefined
+        ? ""
+        : `, or ${formatBytes(rebuildableBytes)} with room for a rebuild`;
+    sentences.push(
+      `Volumes stay replicated. The same disks hold ${formatBytes(usableBytes)} of them${rebuild}.`,
+    );
+  }
   const remedy = inventory.length === 2 ? "a third monitor, such as a witness" : "three monitors";
-  return [
-    ...(options.some(({ layout }) => layout.k > 1)
-      ? [
-          `Volumes stay replicated. The same disks hold ${formatBytes(usableBytes)} of them${rebuild}.`,
-        ]
-      : []),
-    ...(lacksMonitors ? [`Writes survive the loss of a host only with ${remedy}.`] : []),
-  ];
+  if (lacksMonitors) sentences.push(`Writes survive the loss of a host only with ${remedy}.`);
+  return sentences;
 }
 
 function describeLimit({ fullest, strandedBytes, emptiest }: Limit): string {

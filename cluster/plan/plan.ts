@@ -17,6 +17,7 @@ import {
   computeRebuildCapacity,
   findLimit,
   findUpgrades,
+  hasSpareDisks,
   type Limit,
   type Upgrade,
 } from "./limits.ts";
@@ -42,7 +43,9 @@ export interface Space {
 export interface Option extends Space {
   readonly layout: Layout;
   readonly isCurrent: boolean;
+  /** No option is recommended if the best one cannot hold the present data. */
   readonly isRecommended: boolean;
+  readonly hasSpareDisks: boolean;
   readonly survival: Survival;
   readonly limit: Limit | undefined;
   readonly upgrades: readonly Upgrade[];
@@ -56,6 +59,8 @@ export interface Plan {
   /** Volumes are always replicated. */
   readonly volumes: Space;
   readonly options: readonly Option[];
+  /** The layouts of existing pools for which the inventory has too few disks or hosts. */
+  readonly unplaced: readonly Layout[];
   /** Whether writes would survive the loss of a host if there were three monitors. */
   readonly lacksMonitors: boolean;
 }
@@ -77,41 +82,52 @@ const ONE_DISK: Tolerance = { hosts: 0, disks: 1 };
 
 /** Without a survey, the plan is for a new cluster. Throws a usage error if the change is invalid. */
 export function createPlan(survey: Survey | undefined, change: HardwareChange): Plan {
-  const { inventory: before, stored, monitorCount, nearfullRatio } = survey ?? NEW_CLUSTER;
+  const cluster = survey ?? NEW_CLUSTER;
+  const { inventory: before, stored, nearfullRatio } = cluster;
   const inventory = changeHardware(before, change);
-  // The first three hosts get a monitor by default.
-  const hasQuorum = monitorCount + Math.max(0, inventory.length - before.length) >= QUORUM_HOSTS;
+  const hasQuorum = countMonitors(cluster, inventory) >= QUORUM_HOSTS;
   const replicas = chooseReplicas(inventory);
-  const follow = (data: StoredData) => followHardware(data, before, inventory);
-  const main = stored.find(({ isConvertible }) => isConvertible);
-  const current = main && follow(main);
-  const metadata = stored
-    .filter(({ hasMetadata }) => hasMetadata)
-    .map((data) => follow(data) ?? data.layout);
+  const pools = stored.map((data) => ({ ...data, next: followHardware(data, before, inventory) }));
+  const main = pools.find(({ isConvertible }) => isConvertible);
   const { recommended, largest } = chooseLayouts(inventory, hasQuorum);
   const volumes = measureSpace(inventory, replicas, nearfullRatio);
 
   const describe = (layout: Layout): Option => {
-    const isCurrent = layout === current;
-    const { data, writes } = assessSurvival(inventory, layout, [replicas, ...metadata]);
+    const isCurrent = layout === main?.next;
+    // Without a conversion, the objects and files in other pools keep their layouts.
+    const others = pools
+      .filter((pool) => pool.hasMetadata || (isCurrent && pool.isConvertible && pool.bytes > 0))
+      .map((pool) => pool.next ?? pool.layout);
+    const { data, writes } = assessSurvival(inventory, layout, [replicas, ...others]);
     const conversion = { before, after: inventory, stored, layout, converts: !isCurrent };
+    const movement = estimateMovement(conversion);
+    const fits = (movement.peakUtilization ?? 1) < nearfullRatio;
     return {
       layout,
       isCurrent,
-      isRecommended: isSame(layout, recommended),
+      isRecommended: isSame(layout, recommended) && fits,
       ...(isSame(layout, replicas) ? volumes : measureSpace(inventory, layout, nearfullRatio)),
+      hasSpareDisks: hasSpareDisks(inventory, layout),
       survival: { data, writes: hasQuorum ? writes : { ...writes, hosts: 0 } },
       limit: findLimit(inventory, layout),
-      upgrades: findUpgrades(inventory, layout),
-      movement: survey && estimateMovement(conversion),
+      upgrades: findUpgrades(inventory, layout, isCurrent && main.isPinned),
+      movement: survey && movement,
     };
   };
-  const options = [current ?? replicas, replicas, recommended, largest]
+  const options = [main?.next ?? replicas, replicas, recommended, largest]
     .filter((layout, at, all) => all.findIndex((other) => isSame(layout, other)) === at)
     .map(describe)
     .sort((left, right) => left.usableBytes - right.usableBytes);
+  const unplaced = pools.filter(({ next }) => next === undefined).map(({ layout }) => layout);
   const lacksMonitors = !hasQuorum && assessSurvival(inventory, replicas).writes.hosts > 0;
-  return { inventory, nearfullRatio, volumes, options, lacksMonitors };
+  return { inventory, nearfullRatio, volumes, options, unplaced, lacksMonitors };
+}
+
+/** The first three hosts get a monitor by default, and a removed host passes its monitor on if it can. */
+function countMonitors({ inventory: before, monitorCount }: Survey, after: Inventory): number {
+  const addedCount = Math.max(0, after.length - before.length);
+  const witnessCount = Math.max(0, monitorCount - before.length);
+  return Math.min(monitorCount + addedCount, after.length + witnessCount);
 }
 
 function measureSpace(inventory: Inventory, layout: Layout, nearfullRatio: number): Space {

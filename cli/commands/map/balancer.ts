@@ -93,7 +93,11 @@ function measureStage(
   }
   const targets = new Float64Array(isEligible.length);
   for (const [block, count] of positions) {
-    addTargets(targets, block, { pgCount: primaries.length, positions: count, isRounded: true });
+    addTargets(targets, block, {
+      pgCount: primaries.length,
+      positions: count,
+      limitsRounding: true,
+    });
   }
   return compareToTargets(targets, counts, isEligible);
 }

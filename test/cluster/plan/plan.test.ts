@@ -119,6 +119,15 @@ describe("a new cluster", () => {
     ]);
   });
 
+  test("knows that only the disks of its largest host have a substitute", () => {
+    const option = findOption(planNew("3x8TB 2x8TB 2x8TB"), "3+3");
+    expect(option).toMatchObject({ hasSpareDisks: false, rebuildableBytes: expect.any(Number) });
+  });
+
+  test("gives a host without a name none that another has", () => {
+    expect(planNew("8TB host1:8TB").inventory).toHaveLength(2);
+  });
+
   test("names the host that limits it, and a disk to move", () => {
     const { limit, upgrades } = findOption(planNew("4x2TB 2x2TB 2TB,8TB"), "3 replicas");
     expect(limit).toMatchObject({ fullest: ["host2"], emptiest: "host3" });
@@ -161,7 +170,31 @@ describe("a live cluster", () => {
   test("has no current layout if its profile loses the disks that it needs", () => {
     const plan = change(survey(HOSTS, TB, { k: 3, m: 3 }), [], ["host3"]);
     expect(plan.options.filter(({ isCurrent }) => isCurrent)).toEqual([]);
+    expect(plan.unplaced).toMatchObject([{ k: 3, m: 3 }]);
     expect(recommend(plan).movement?.peakUtilization).toBeLessThan(NEARFULL);
+  });
+
+  test("loses the monitor of a removed host", () => {
+    const { options } = change(survey(HOSTS, TB), [], ["host3"]);
+    expect(options.map(({ survival }) => survival.writes.hosts)).not.toContain(1);
+  });
+
+  test("is not advised to convert to a layout that its data does not fit", () => {
+    const { options } = change(survey(HOSTS, 24 * TB, { k: 4, m: 2 }));
+    expect(options.filter(({ isRecommended }) => isRecommended)).toEqual([]);
+  });
+
+  test("survives no more than its weakest pool with data, until that is converted", () => {
+    const hosts = "8TB 8TB 8TB 8TB";
+    const [main, other] = [survey(hosts, TB), survey(hosts, TB / 2, { k: 2, m: 1 })];
+    const plan = change({ ...main, stored: [...main.stored, ...other.stored] });
+    expect(plan.options.map(({ survival }) => survival.data.disks)).toEqual([1, 2]);
+  });
+
+  test("is promised no gain that its pinned replicas cannot use", () => {
+    const layout: Layout = { k: 1, m: 3, perHost: 1, minSize: 2 };
+    const plan = change(survey("8TB 8TB 8TB 8TB", TB, undefined, { layout, isPinned: true }));
+    expect(findOption(plan, "4 replicas").upgrades).toMatchObject([{ toHost: undefined }]);
   });
 
   test("finds that a profile for one host stops writes on three", () => {
