@@ -37,6 +37,8 @@ import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type Command, FORCE_ADVICE, type Impact } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
@@ -231,12 +233,15 @@ export const cancelDrain = defineMapChange(
 export const enterMaintenance = defineMapChange(
   "host.maintenance.enter",
   "Keep a host's OSDs in while they are down",
-  async (context, { host, force }) => {
+  async (context, { host, force, confirm }) => {
     const found = await readHost(context, host);
     const map = await context.map();
     if (force || map.maintenance.has(host)) return { type: "maintenanceEnter", host };
     const risk = await whyMonitorsCannotStop(context.session, map, found);
-    if (risk === undefined) return { type: "maintenanceEnter", host };
+    if (risk === undefined) {
+      if (!confirm) requireWritable(map, found);
+      return { type: "maintenanceEnter", host };
+    }
     if ((await readHosts(context.session, map)).length === 1) {
       const problem = `${host} is the only host, so it needs no maintenance mode`;
       const hint = "Reboot or shut it down. That is safe, but clients have no service meanwhile.";
@@ -245,6 +250,21 @@ export const enterMaintenance = defineMapChange(
     throw new OperationError("REJECTED", `host ${host} is not ok to stop: ${risk}${FORCE_ADVICE}`);
   },
 );
+
+/** The controller allows a stop that leaves erasure-coded PGs readable, so this asks first. */
+function requireWritable(map: OsdMap, { name, osds }: Host): void {
+  const names = Array.from(map.erasureProfiles).flatMap(([pool, { k }]) => {
+    const seeds = Array.from({ length: map.pools.get(pool)?.pgNum ?? 0 }, (_, seed) => seed);
+    const isReadOnly = (seed: number): boolean => {
+      const members = membersOf(placementOf(map).pgToActing({ pool, seed }));
+      return members.length > k && members.filter((osd) => !osds.includes(osd)).length === k;
+    };
+    return seeds.some(isReadOnly) ? `"${map.poolSettings.get(pool)?.name}"` : [];
+  });
+  if (names.length === 0) return;
+  const effect = `writes to pool ${names.join(", ")} will fail while ${name} is down`;
+  throw new OperationError("UNCONFIRMED", `${effect}; kelp plan shows the layouts that avoid this`);
+}
 
 export const exitMaintenance = defineMapChange(
   "host.maintenance.exit",
@@ -261,14 +281,14 @@ function defineMapChange(
   summary: string,
   toCommand: (
     context: OperationContext,
-    input: { host: string; force?: boolean | undefined },
+    input: { host: string; force?: boolean | undefined; confirm?: boolean | undefined },
   ) => Promise<Command>,
 ) {
   return defineOperation({
     name,
     summary,
     allow: ["apiAdmin"],
-    input: { host: text, force: optionalFlag },
+    input: { host: text, force: optionalFlag, confirm: optionalFlag },
     output: json.object({ epoch: count, text }),
     async run(context, input) {
       if (input.force) requireCli(context, "force a change");
@@ -280,8 +300,10 @@ function defineMapChange(
         await context.announce("mute", `put host ${input.host} in maintenance`);
       return { epoch, text };
     },
-    dryRun: async (context, input) =>
-      await context.preview({ commands: [await toCommand(context, input)], force: input.force }),
+    async dryRun(context, input) {
+      const command = await toCommand(context, { ...input, confirm: true });
+      return await context.preview({ commands: [command], force: input.force });
+    },
     audit: "controller",
   });
 }

@@ -43,7 +43,7 @@ const surveyView = json.object({
 export type ClusterSurvey = View<typeof surveyView>;
 
 export const getSurvey = defineOperation({
-  name: "space.survey",
+  name: "space.survey.get",
   summary: "Get the disks and the layouts of the stored data, from which a plan is computed",
   allow: ["apiAdmin"],
   input: {},

@@ -4045,6 +4045,8 @@ paths:
               properties:
                 force:
                   type: boolean
+                confirm:
+                  type: boolean
       parameters:
         - schema:
             type: string
@@ -6671,7 +6673,7 @@ paths:
     get:
       summary: Get the disks and the layouts of the stored data, from which a plan is
         computed
-      x-operation: space.survey
+      x-operation: space.survey.get
       x-audience: admin
       responses:
         "200":

@@ -86,7 +86,8 @@ export function registerHost(program: Command): void {
   registerToken(host);
   registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");
-  addChangeOptions(subcommand(maintenance, "enter", "keep a host's OSDs in while they are down"))
+  const enter = subcommand(maintenance, "enter", "keep a host's OSDs in while they are down");
+  addConfirmOption(addChangeOptions(enter))
     .argument("<host>", "host name")
     .option("--force", "proceed even if I/O or the monitors' quorum could stop")
     .action(changeHost(enterMaintenance));
@@ -151,7 +152,7 @@ function changeHost(operation: typeof cancelDrain) {
   return async (host: string, { force, ...flags }: ControllerFlags) =>
     flags.dryRun
       ? printDryRun(flags, await performDryRun(flags, operation, { host, force }))
-      : printMapChange(flags, await perform(flags, operation, { host, force }));
+      : printMapChange(flags, await perform(flags, operation, { host, force, confirm: flags.yes }));
 }
 
 function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): string[] {

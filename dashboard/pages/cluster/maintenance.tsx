@@ -1,5 +1,7 @@
 /** Starts and ends the maintenance of a host. */
+
 import { Wrench } from "lucide";
+import { useState } from "preact/hooks";
 import type { HostView } from "../../../admin/view/schemas.ts";
 import { capitalize, request, session } from "../../client/api.ts";
 import { refreshListings } from "../../client/use-listing.ts";
@@ -22,8 +24,13 @@ export function HostMenu({ host }: { host: HostView }) {
 }
 
 function StartDialog({ host: { name }, onClose }: HostDialogProps) {
+  const [confirm, setConfirm] = useState(false);
   const start = async () => {
-    const { text } = await request("PUT /hosts/:host/maintenance", { host: name });
+    const input = { host: name, confirm };
+    const { text } = await request("PUT /hosts/:host/maintenance", input).catch((error) => {
+      if (error.code === "UNCONFIRMED") setConfirm(true);
+      throw error;
+    });
     refreshListings();
     // The result can say that some writes will fail, so a toast would be too easy to miss.
     openDialog((close) => <StartedDialog name={name} result={text} onClose={close} />);
@@ -31,7 +38,7 @@ function StartDialog({ host: { name }, onClose }: HostDialogProps) {
   return (
     <FormDialog
       title={`Start maintenance of ${name}`}
-      submitLabel="Start maintenance"
+      submitLabel={confirm ? "Start anyway" : "Start maintenance"}
       onSubmit={start}
       onClose={onClose}
     >

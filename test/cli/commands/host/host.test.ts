@@ -85,6 +85,20 @@ describe("maintenance", () => {
     expect((await run("maintenance enter h1")).exitCode).toBe(0);
   });
 
+  test("asks first if an erasure-coded pool would become read-only", async () => {
+    await kelp.out("pool", "create", "wide", "8", "--erasure=2+2", "--yes");
+    await kelp.reportStats();
+    await kelp.out("host", "maintenance", "enter", "h0");
+    await kelp.out("host", "maintenance", "exit", "h0");
+    await kelp.out("pool", "create", "narrow", "8", "--erasure=3+1", "--yes");
+    await kelp.reportStats();
+    expect((await run("maintenance enter h0 --dry-run")).exitCode).toBe(0);
+    const { exitCode } = await run("maintenance enter h0");
+    expect([exitCode, kelp.map.maintenance.size]).toEqual([3, 0]);
+    await kelp.out("host", "maintenance", "enter", "h0", "--yes");
+    expect([...kelp.map.maintenance]).toEqual(["h0"]);
+  });
+
   test("is refused on the only host, with the advice to reboot", async () => {
     for (const osd of [1, 2, 3]) {
       await kelp.out("osd", "down", `${osd}`);
