@@ -46,6 +46,7 @@ export class FileBackupFixture extends MemoryStorage {
     syncMap: async () => epoch(1),
     ensurePools: async () => DATA_POOL,
     inodeGeneration: 7,
+    isErasureCoded: () => false,
   } as unknown as FileSystemEnvironment;
   readonly fileSystems = new FileSystems(this.environment);
   readonly store = new MemoryStore();
