@@ -19,8 +19,9 @@ import {
 } from "./site.ts";
 
 const SIZES = {
-  full: { fraction: 1, diskMib: 640, quietMs: 20_000 },
-  tiny: { fraction: 1 / 100, diskMib: 64, quietMs: 0 },
+  full: { fraction: 1, diskMib: 640, quietMs: 20_000, maxFiles: Infinity },
+  // One file can take so small a disk past its failsafe limit, where nothing converts.
+  tiny: { fraction: 1 / 100, diskMib: 64, quietMs: 0, maxFiles: 4 },
 };
 const IMPORTS = {
   large: { title: "large files", size: 16 * MIB, depth: 1 },
@@ -166,7 +167,9 @@ export async function measureFullConversions(scale: Scale): Promise<Measurement[
   for (const state of ["nearly full", "full"]) {
     const measure = async (site: Site): Promise<Measurement> => {
       const share = await createShare(site, "share", REPLICATED_POOL);
-      const shouldStop = () => state === "nearly full" && isNearlyFull(site);
+      let fileCount = 0;
+      const shouldStop = () =>
+        ++fileCount > SIZES[scale].maxFiles || (state === "nearly full" && isNearlyFull(site));
       const { files, bytes } = await fill(
         site,
         share,
