@@ -1,6 +1,6 @@
 /** Hostile bytes and permitted but malicious requests must not end a daemon or leak a socket. */
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
+import { connect, createServer, Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -35,6 +35,7 @@ import { SecureCluster } from "./secure-cluster.ts";
 
 const { KELP_LONG: isLong } = process.env;
 const SCALE = isLong ? 20 : 1;
+const ATTACKER = "127.0.0.2";
 
 /** `original` with a few bytes replaced, and sometimes cut short. */
 function damaged(original: Uint8Array): fc.Arbitrary<Buffer> {
@@ -121,6 +122,13 @@ function ignoreClusterError(error: unknown): void {
   if (!(error instanceof ClusterError)) throw error;
 }
 
+/** Omits the connections between the daemons, which can open more of them at any time. */
+function countForeignSockets(): number {
+  const handles = (process as unknown as { _getActiveHandles(): unknown[] })._getActiveHandles();
+  return handles.filter((each) => each instanceof Socket && each.remoteAddress !== "127.0.0.1")
+    .length;
+}
+
 describe("a running cluster", () => {
   let cluster: SecureCluster;
   let osd: RunningOsd;
@@ -149,9 +157,7 @@ describe("a running cluster", () => {
     const ports = [...clientAddresses, ...peerAddresses, controller.address];
     const target = fc.constantFrom(...ports, address, heartbeatAddress).map(parseAddress);
     const { key, cert } = await new ClusterTlsPolicy(await cluster.open("client")).identity();
-    const countSockets = () =>
-      process.getActiveResourcesInfo().filter((name) => name === "TCPSocketWrap").length;
-    const socketCount = countSockets();
+    const socketCount = countForeignSockets();
     const ending = fc.constantFrom("end", "destroy", "resetAndDestroy");
     const hello = damaged(await captureClientHello());
     const property = fc.property(
@@ -160,7 +166,7 @@ describe("a running cluster", () => {
       ending,
       fc.nat(3),
       async (to, bytes, end, stage) => {
-        const socket = connect(to).on("error", () => {});
+        const socket = connect({ ...to, localAddress: ATTACKER }).on("error", () => {});
         const closed = new Promise((resolve) => socket.once("close", resolve));
         await once(socket, "connect");
         if (stage < 2) {
@@ -176,7 +182,7 @@ describe("a running cluster", () => {
       },
     );
     await fc.assert(property, { numRuns: 300 * SCALE, endOnFailure: true });
-    await waitFor("the sockets are closed", () => countSockets() <= socketCount);
+    await waitFor("the sockets are closed", () => countForeignSockets() <= socketCount);
     expect((await cluster.request({ type: "queryHealth" })).type).toBe("health");
     expect(cluster.failures).toEqual([]);
   });
