@@ -20,7 +20,7 @@ import {
 
 const SIZES = {
   full: { fraction: 1, diskMib: 640, quietMs: 20_000, maxFiles: Infinity },
-  // One file can take so small a disk past its failsafe limit, where nothing converts.
+  // Disks this small can pass their failsafe limit with one file, and then refuse conversions.
   tiny: { fraction: 1 / 100, diskMib: 64, quietMs: 0, maxFiles: 4 },
 };
 const IMPORTS = {
@@ -107,12 +107,12 @@ async function copyOrResend(share: Share, { name, size }: WrittenFile): Promise<
 }
 
 /** Copies files until the first ENOSPC, or until `shouldStop`. */
-async function fill(site: Site, share: Share, { size, depth }: Import, shouldStop = () => false) {
+async function fill(site: Site, share: Share, { size, depth }: Import, shouldStop = (_fileCount: number) => false) {
   const advertisedBytes = await readFreeBytes(share);
   const files: WrittenFile[] = [];
   let [nextIndex, isFull, bytesBeforeNearfull] = [0, false, 0];
   const copyFiles = async () => {
-    while (!isFull && !shouldStop()) {
+    while (!isFull && !shouldStop(files.length)) {
       const file = { name: `file-${nextIndex++}`, size };
       try {
         await copyOrResend(share, file);
@@ -167,9 +167,8 @@ export async function measureFullConversions(scale: Scale): Promise<Measurement[
   for (const state of ["nearly full", "full"]) {
     const measure = async (site: Site): Promise<Measurement> => {
       const share = await createShare(site, "share", REPLICATED_POOL);
-      let fileCount = 0;
-      const shouldStop = () =>
-        ++fileCount > SIZES[scale].maxFiles || (state === "nearly full" && isNearlyFull(site));
+      const shouldStop = (fileCount: number) =>
+        fileCount >= SIZES[scale].maxFiles || (state === "nearly full" && isNearlyFull(site));
       const { files, bytes } = await fill(
         site,
         share,

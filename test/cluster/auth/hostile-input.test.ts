@@ -35,7 +35,8 @@ import { SecureCluster } from "./secure-cluster.ts";
 
 const { KELP_LONG: isLong } = process.env;
 const SCALE = isLong ? 20 : 1;
-const ATTACKER = "127.0.0.2";
+const DAEMON_IP = "127.0.0.1";
+const ATTACKER_IP = "127.0.0.2";
 
 /** `original` with a few bytes replaced, and sometimes cut short. */
 function damaged(original: Uint8Array): fc.Arbitrary<Buffer> {
@@ -125,8 +126,8 @@ function ignoreClusterError(error: unknown): void {
 /** Omits the connections between the daemons, which can open more of them at any time. */
 function countForeignSockets(): number {
   const handles = (process as unknown as { _getActiveHandles(): unknown[] })._getActiveHandles();
-  return handles.filter((each) => each instanceof Socket && each.remoteAddress !== "127.0.0.1")
-    .length;
+  const sockets = handles.filter((handle) => handle instanceof Socket);
+  return sockets.filter(({ remoteAddress }) => remoteAddress !== DAEMON_IP).length;
 }
 
 describe("a running cluster", () => {
@@ -166,7 +167,7 @@ describe("a running cluster", () => {
       ending,
       fc.nat(3),
       async (to, bytes, end, stage) => {
-        const socket = connect({ ...to, localAddress: ATTACKER }).on("error", () => {});
+        const socket = connect({ ...to, localAddress: ATTACKER_IP }).on("error", () => {});
         const closed = new Promise((resolve) => socket.once("close", resolve));
         await once(socket, "connect");
         if (stage < 2) {
