@@ -1,5 +1,7 @@
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { isOperationError } from "../../../cluster/base/operation-error.ts";
 import { changeHardware } from "../../../cluster/plan/inventory.ts";
 import { adaptLayout, formatLayout, type Layout } from "../../../cluster/plan/layout.ts";
 import type { StoredData } from "../../../cluster/plan/movement.ts";
@@ -226,4 +228,18 @@ test.each([
   expect(() => createPlan(survey("8TB", 0), { add, remove })).toThrow(
     expect.objectContaining({ code: "INVALID" }),
   );
+});
+
+test("any description of hosts is refused, or gives a plan with finite sizes", () => {
+  const word = fc.constantFrom("a:", "host1:", "2x", "0x", "1M", "8TB", "8P", "1.5G", "9", ",", ":");
+  const host = fc.oneof(fc.string(), fc.string({ unit: word, maxLength: 4 }));
+  const property = fc.property(fc.array(host, { maxLength: 2 }), (add) => {
+    try {
+      const { options } = createPlan(survey("8TB 8TB", TB), { add, remove: [] });
+      expect(options.filter(({ usableBytes }) => !Number.isFinite(usableBytes))).toEqual([]);
+    } catch (error) {
+      if (!isOperationError(error, "INVALID")) throw error;
+    }
+  });
+  fc.assert(property, { numRuns: KELP_LONG ? 20_000 : 500 });
 });
