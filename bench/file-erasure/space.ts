@@ -107,7 +107,12 @@ async function copyOrResend(share: Share, { name, size }: WrittenFile): Promise<
 }
 
 /** Copies files until the first ENOSPC, or until `shouldStop`. */
-async function fill(site: Site, share: Share, { size, depth }: Import, shouldStop = (_fileCount: number) => false) {
+async function fill(
+  site: Site,
+  share: Share,
+  { size, depth }: Import,
+  shouldStop = (_fileCount: number) => false,
+) {
   const advertisedBytes = await readFreeBytes(share);
   const files: WrittenFile[] = [];
   let [nextIndex, isFull, bytesBeforeNearfull] = [0, false, 0];

@@ -124,8 +124,11 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     ProvisionerRevoke: createDraft(`DELETE ${volume}-own/initiators/iqn.2000-01.test:a`),
     ProvisionerListVolumes: createDraft("GET /v1/volumes?prefix=fuzz"),
     AdminListFileSystems: createDraft("GET /v1/file-systems?prefix=fuzz&after=fuzz1"),
-    AdminCreateFileSystem: json("POST /v1/file-systems", { name, maxBytes: 1 << 20 }),
-    AdminCreateFileSystemInPool: json("POST /v1/file-systems", { name, pool: "filesystems" }),
+    AdminCreateFileSystem: json("POST /v1/file-systems", {
+      name,
+      maxBytes: 1 << 20,
+      pool: "filesystems",
+    }),
     AdminConvertFileSystem: json(`PATCH /v1/file-systems/${name}`, { pool: "filesystems" }),
     AdminGrantFileSystem: json(`PUT /v1/file-systems/${name}/grants/a`, {
       addresses: ["10.0.0.1"],
@@ -333,7 +336,10 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminEvictNfsClient: createDraft("DELETE /v1/nfs-clients/0123456789abcdef"),
     AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),
-    AdminEnterMaintenance: json(`PUT /v1/hosts/${name}/maintenance`, { force: false, confirm: false }),
+    AdminEnterMaintenance: json(`PUT /v1/hosts/${name}/maintenance`, {
+      force: false,
+      confirm: false,
+    }),
     AdminExitMaintenance: createDraft(`DELETE /v1/hosts/${name}/maintenance`),
     AdminReplaceOsd: json("POST /v1/osds/0/replace", { disk: "/disk", force: true }),
     AdminDemo: json("POST /v1/demo", { action: "start", osd: 0 }),

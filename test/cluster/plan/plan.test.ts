@@ -231,7 +231,19 @@ test.each([
 });
 
 test("any description of hosts is refused, or gives a plan with finite sizes", () => {
-  const word = fc.constantFrom("a:", "host1:", "2x", "0x", "1M", "8TB", "8P", "1.5G", "9", ",", ":");
+  const word = fc.constantFrom(
+    "a:",
+    "host1:",
+    "2x",
+    "0x",
+    "1M",
+    "8TB",
+    "8P",
+    "1.5G",
+    "9",
+    ",",
+    ":",
+  );
   const host = fc.oneof(fc.string(), fc.string({ unit: word, maxLength: 4 }));
   const property = fc.property(fc.array(host, { maxLength: 2 }), (add) => {
     try {
