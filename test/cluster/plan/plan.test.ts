@@ -230,7 +230,7 @@ test.each([
   );
 });
 
-test("any description of hosts is refused, or gives a plan with finite sizes", () => {
+test("any description of hosts is refused, or gives a plan with finite sizes", async () => {
   const word = fc.constantFrom(
     "a:",
     "host1:",
@@ -253,5 +253,5 @@ test("any description of hosts is refused, or gives a plan with finite sizes", (
       if (!isOperationError(error, "INVALID")) throw error;
     }
   });
-  fc.assert(property, { numRuns: KELP_LONG ? 20_000 : 500 });
+  await fc.assert(property, { numRuns: KELP_LONG ? 20_000 : 500 });
 });
