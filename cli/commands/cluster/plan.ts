@@ -1,30 +1,14 @@
 /** `kelp plan`: the space and the failure tolerance of each sensible layout. */
 import type { Command } from "@commander-js/extra-typings";
 import { getSurvey } from "../../../admin/space/survey.ts";
-import { formatBytes, sanitize } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { HOST_SYNTAX } from "../../../cluster/plan/inventory.ts";
 import { formatLayout } from "../../../cluster/plan/layout.ts";
 import { createPlan, type Plan } from "../../../cluster/plan/plan.ts";
-import {
-  describeInventory,
-  describeOption,
-  describePlan,
-  formatRebuildable,
-  formatTolerance,
-  listLabels,
-} from "../../../cluster/plan/plan-text.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addControllerOptions, perform } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
-import {
-  numberColumn,
-  type TableOptions,
-  tabulate,
-  textColumn,
-  withStandardWidth,
-} from "../../output/table.ts";
-import { plain, wrapText } from "../../output/text.ts";
+import { formatPlan } from "./plan-report.ts";
 
 const HELP = `
 Examples:
@@ -37,10 +21,6 @@ Examples:
 USABLE is the data that fits before a disk is nearly full. REBUILD is the part
 of it that leaves room to rebuild a failed disk. K+M is erasure coding with K
 data and M parity fragments. The command changes nothing.`;
-
-interface Report extends Plan {
-  readonly caveats: readonly string[];
-}
 
 export function registerPlan(program: Command): void {
   addControllerOptions(
@@ -58,35 +38,11 @@ export function registerPlan(program: Command): void {
         );
       const survey = hosts.length > 0 ? undefined : await perform(flags, getSurvey, {});
       const plan = createPlan(survey, { add: [...hosts, ...add], remove });
-      await print(flags, { ...plan, caveats: survey?.caveats ?? [] }, formatReport);
+      const caveats = survey?.caveats ?? [];
+      await print(flags, { ...plan, caveats }, (_, terminal) =>
+        formatPlan(plan, [...caveats, ...adviseNextStep(plan)], terminal),
+      );
     });
-}
-
-function* formatReport(report: Report, terminal: TableOptions): Generator<string> {
-  const options = withStandardWidth(terminal);
-  const { paint = plain, maxWidth = 0 } = options;
-  const wrap = (sentence: string, indent = "") =>
-    wrapText(sanitize(sentence), maxWidth - indent.length).map((line) => `${indent}${line}\n`);
-  yield `${describeInventory(report.inventory)}\n\n`;
-  yield* tabulate(report.options, options, [
-    textColumn(
-      "LAYOUT",
-      ({ layout, isRecommended }) => `${formatLayout(layout)}${isRecommended ? " *" : ""}`,
-    ),
-    numberColumn("USABLE", ({ usableBytes }) => formatBytes(usableBytes)),
-    numberColumn("REBUILD", formatRebuildable),
-    textColumn("WRITES SURVIVE", ({ survival }) => formatTolerance(survival.writes)),
-    textColumn("DATA SURVIVES", ({ survival }) => formatTolerance(survival.data)),
-  ]);
-  for (const option of report.options) {
-    const labels = listLabels(option).join(", ");
-    const title = `${formatLayout(option.layout)}${option.isRecommended ? " *" : ""}`;
-    yield `\n${paint("strong", title)}${labels && ` (${labels})`}\n`;
-    for (const sentence of describeOption(option, report)) yield* wrap(sentence, "  ");
-  }
-  const notes = [...describePlan(report), ...report.caveats, ...adviseNextStep(report)];
-  if (notes.length > 0) yield "\n";
-  for (const note of notes) yield* wrap(note);
 }
 
 function adviseNextStep({ options }: Plan): string[] {
