@@ -2,6 +2,7 @@
 import type { PoolId } from "../cluster/base/ids.ts";
 import { OperationError, usageError } from "../cluster/base/operation-error.ts";
 import type { ControllerClient } from "../cluster/coordination/controller-client.ts";
+import { isPoolClosed } from "../cluster/map/applied-plan.ts";
 import { nextEpoch } from "../cluster/map/incremental.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { Command } from "../cluster/message/command.ts";
@@ -79,7 +80,7 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
 /** Returns the pool's ID, if it exists. Throws if the service cannot use it. */
 export function checkPool(
   service: Service,
-  { poolSettings, erasureProfiles, features }: OsdMap,
+  { poolSettings, erasureProfiles, features, plan }: OsdMap,
   name: string,
 ): PoolId | undefined {
   const [id, pool] = [...poolSettings].find(([, each]) => each.name === name) ?? [];
@@ -87,6 +88,8 @@ export function checkPool(
     if (name === service.poolName || name === service.erasurePoolName) return undefined;
     throw new OperationError("NOT_FOUND", `pool ${name} does not exist; create it first`);
   }
+  if (id !== undefined && isPoolClosed({ plan }, id))
+    throw usageError(`pool ${name} is being removed; choose another pool`);
   if (id !== undefined && erasureProfiles.has(id)) {
     if (service.erasurePoolName === undefined)
       throw usageError(`pool ${name} is erasure-coded; ${service.noun}s need a replicated pool`);

@@ -71,7 +71,7 @@ const ADMIN_ROWS = [
   "security",
   "history",
   "backup incidents load space",
-  "restore",
+  "restore plan",
   "check doctor",
   "api",
   "daemon",

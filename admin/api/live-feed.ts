@@ -11,6 +11,7 @@ import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readPlanProgress } from "../../cluster/coordination/plan-progress.ts";
 import { readRackTolerance } from "../../cluster/coordination/rack-tolerance.ts";
 import { readRebuildLimit } from "../../cluster/coordination/rebuild-limit.ts";
 import { readActivity } from "../cluster/activity.ts";
@@ -122,6 +123,7 @@ class LiveFeed {
       const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
       this.#publish("osds", df);
       this.#publish("rebuildLimit", { bytes: (await readRebuildLimit(context.zookeeper)).bytes });
+      this.#publish("plan", { conversion: await readPlanProgress(context.zookeeper) });
       this.#publish("rackTolerance", await readRackTolerance(context.zookeeper, status));
       this.#osds = { epoch: status.epoch, readAtMs: nowMs };
     }
@@ -162,7 +164,7 @@ export function formatEvent(topic: string, value: unknown): string {
 }
 
 const DESCRIPTION =
-  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, rebuildLimit, rackTolerance, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, plan (as /v1/plan), rebuildLimit, rackTolerance, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
 export function createEventsRoute(context: AdminContext) {
   const feed = new LiveFeed(context);

@@ -5,6 +5,7 @@
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { runOperation } from "../core/operation.ts";
+import { applyPlan, getPlanProgress, pausePlan } from "../plan/operations.ts";
 import { getSpace, type SpaceAccount } from "../space/account.ts";
 import { scanSpace } from "../space/scan.ts";
 import { getSurvey } from "../space/survey.ts";
@@ -27,6 +28,9 @@ export function createSpaceRoutes() {
     // All callers share one cached result, so the key is constant.
     "GET /space": serve(getSpace, { respond: (run) => accounts.get("", run) }),
     "GET /space/survey": serve(getSurvey),
+    "GET /plan": serve(getPlanProgress),
+    "POST /plan": serve(applyPlan),
+    "POST /plan/pause": serve(pausePlan),
     "GET /space/scan": defineRoute({
       ...describeOperation(scanSpace),
       openApi: { description: DESCRIPTION },

@@ -1,15 +1,14 @@
 /** Chooses the pool of a new file system, and admits the conversion of an existing one. */
 
 import { checkPool } from "../../client/service-pools.ts";
-import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { isPlanPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { placementOf } from "../../cluster/map/osd-map-placement.ts";
-import { isOsd } from "../../cluster/map/placement.ts";
 import { FS_DATA_POOL_NAME, rawFactor } from "../../cluster/map/pool-info.ts";
-import { samplePgs } from "../../controller/commands/pool-hazards.ts";
+import { describeProtectionLoss } from "../../controller/commands/pool-hazards.ts";
 import { type FileSystemEnvironment, FS_SERVICE } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { bulkPoolOf, checkComplete, type FileSystemRecord } from "../../fs/catalog/record.ts";
@@ -24,9 +23,11 @@ interface FileSystemAccess {
 
 /** Returns undefined if new file systems are replicated. */
 export async function readDefaultPool(context: OperationContext): Promise<string | undefined> {
+  const { plan, poolSettings, features } = await context.map();
+  if (plan !== undefined) return plan.filePool && poolSettings.get(plan.filePool)?.name;
   const entries = await listCentralConfig(context.session.client);
   if (!entries.some(({ name }) => name === "fs-data-erasure")) return undefined;
-  return (await context.map()).features.has("release-0-4") ? FS_DATA_POOL_NAME : undefined;
+  return features.has("release-0-4") ? FS_DATA_POOL_NAME : undefined;
 }
 
 /** Throws unless the file system may be converted. Returns a function that starts the conversion. */
@@ -41,7 +42,10 @@ export async function admitConversion(
   checkComplete(record);
   const map = await context.map();
   const pool = requireDestination(map, record, poolName);
-  const loss = describeLoss(map, bulkPoolOf(record, environment.isPoolDeleted), pool);
+  checkNotOverridden(map, record, pool);
+  const source = bulkPoolOf(record, environment.isPoolDeleted);
+  const failures = describeProtectionLoss(map, source, pool, "data");
+  const loss = failures && `survives the loss of ${failures}`;
   if (loss !== undefined) {
     const action = `convert a file system to pool ${poolName}, which ${loss}`;
     requireCli(context, action);
@@ -61,6 +65,19 @@ export async function admitConversion(
   };
 }
 
+/** Whether plans convert a file system whose bulk data is in `pool`. */
+export function followsPlans(map: OsdMap, record: FileSystemRecord, pool: PoolId): boolean {
+  return pool === record.metadataPool || isPlanPool(map, pool);
+}
+
+function checkNotOverridden(map: OsdMap, record: FileSystemRecord, pool: PoolId): void {
+  const { plan } = map;
+  if (plan === undefined || plan.state === "done" || !followsPlans(map, record, pool)) return;
+  if (pool === (plan.filePool ?? record.dataPool)) return;
+  const problem = `the plan that is being applied would convert ${record.name} back`;
+  throw errorWithHint("BUSY", problem, "Repeat this once kelp plan shows no conversion.");
+}
+
 function requireDestination(map: OsdMap, { name, dataPool }: FileSystemRecord, poolName: string) {
   const exists = [...map.poolSettings.values()].some((each) => each.name === poolName);
   const pool = exists ? checkPool(FS_SERVICE, map, poolName) : undefined;
@@ -76,32 +93,6 @@ function requireDestination(map: OsdMap, { name, dataPool }: FileSystemRecord, p
     `file system ${name} cannot move to another replicated pool`,
     hint,
   );
-}
-
-/** Says in which way `destination` is less redundant than `source`, if it is (invariant A5). */
-function describeLoss(map: OsdMap, source: PoolId, destination: PoolId): string | undefined {
-  for (const unit of ["disk", "host"] as const) {
-    const [before, after] = [
-      countTolerated(map, source, unit),
-      countTolerated(map, destination, unit),
-    ];
-    if (after < before)
-      return `survives the loss of ${formatQuantity(after, unit)} instead of ${before}`;
-  }
-  return undefined;
-}
-
-/** Returns how many disks or hosts can be lost at once, in the worst case, without losing data. */
-function countTolerated(map: OsdMap, pool: PoolId, unit: "disk" | "host"): number {
-  const neededCount = map.erasureProfiles.get(pool)?.k ?? 1;
-  const counts = samplePgs(map, pool).map((pg) => {
-    const osds = placementOf(map).pgToRaw(pg).osds.filter(isOsd);
-    const groups = Map.groupBy(osds, (osd) => (unit === "disk" ? osd : map.osds.get(osd)?.host));
-    const sizes = Array.from(groups.values(), ({ length }) => length).sort((a, b) => b - a);
-    const countLeft = (lostCount: number) => sizes.slice(lostCount).reduce((sum, n) => sum + n, 0);
-    return sizes.filter((_, position) => countLeft(position + 1) >= neededCount).length;
-  });
-  return Math.min(...counts);
 }
 
 /** A conversion deletes its sources as it proceeds, so it needs room only for the growth. */

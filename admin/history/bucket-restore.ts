@@ -2,7 +2,9 @@
  * Restores objects from a bucket's history, or from a backup. This file chooses the destination,
  * asks for confirmation and checks space and quotas. gateway/history/restore.ts writes the keys.
  */
+
 import { posix } from "node:path";
+import { poolOfStripes } from "../../client/class/bucket-index/index-values.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { formatBytes, sanitize } from "../../cluster/base/format.ts";
@@ -24,7 +26,7 @@ import { readHistory, readIndexTime, withHistory } from "../../gateway/store/buc
 import { getBucketQuota, isUnlimited } from "../../gateway/store/bucket-quota.ts";
 import type { NewBucket } from "../../gateway/store/bucket-record.ts";
 import type { Bucket, Usage } from "../../gateway/store/buckets.ts";
-import { type DataPool, poolOfStripes } from "../../gateway/store/stripes.ts";
+import type { DataPool } from "../../gateway/store/stripes.ts";
 import type { User } from "../../gateway/users/user.ts";
 import { Demand, requirePathSpace, type Selection } from "../cluster/restore-space.ts";
 import type { OperationContext } from "../core/context.ts";

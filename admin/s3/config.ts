@@ -25,6 +25,7 @@ import {
   GLOBAL,
 } from "../../cluster/coordination/config-scopes.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { isPoolClosed } from "../../cluster/map/applied-plan.ts";
 import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
@@ -117,6 +118,8 @@ export const setStorageClass = defineOperation({
       errorWithHint("REJECTED", `pool "${pool}" holds ${content}`, "Use another pool.");
     const isFree = settings.application === "" || settings.application === GATEWAY_APPLICATION;
     if (!isFree) throw refuse(`${settings.application} data`);
+    if (id !== undefined && isPoolClosed(map, id))
+      throw errorWithHint("REJECTED", `pool "${pool}" is being removed`, "Use another pool.");
     const recorded = await readRecordedPools(client);
     if (id === recorded?.index) throw refuse("the bucket index");
     const classes = await readClasses(client);

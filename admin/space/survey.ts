@@ -1,5 +1,6 @@
 /** Collects what `kelp plan` needs to know about the cluster. The plan itself is computed by the caller. */
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { isFormerPool, isPlanPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import {
   FS_APPLICATION,
@@ -12,7 +13,9 @@ import type { OsdDf, OsdDfRow, PoolDfRow } from "../../cluster/message/query.ts"
 import { type Inventory, sumBy } from "../../cluster/plan/inventory.ts";
 import type { StoredData } from "../../cluster/plan/movement.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
+import { BUILT_IN_CLASSES } from "../../gateway/service/storage-classes.ts";
 import { defineOperation } from "../core/operation.ts";
+import { readClasses } from "../s3/config.ts";
 import { count, json, text, type View } from "../view/json-schema.ts";
 
 const TEBIBYTE = 2 ** 40;
@@ -34,11 +37,17 @@ const surveyView = json.object({
       hasMetadata: json.boolean(),
       isPinned: json.boolean(),
     }),
-    { description: "One entry for each pool, the largest first. For replicas, `k` is 1." },
+    {
+      description:
+        "One entry for each pool: that of the applied plan, and then the largest first. For replicas, `k` is 1.",
+    },
   ),
   monitorCount: count,
   nearfullRatio: json.number(),
   caveats: json.array(text, { description: "Where the cluster differs from what a plan assumes." }),
+  exceptions: json.array(text, {
+    description: "The data that applying a plan leaves where it is.",
+  }),
 });
 export type ClusterSurvey = View<typeof surveyView>;
 
@@ -49,13 +58,14 @@ export const getSurvey = defineOperation({
   input: {},
   output: surveyView,
   async run(context): Promise<ClusterSurvey> {
-    const [{ monitors }, { df }, { rows }, map] = await Promise.all([
+    const [{ monitors }, { df }, { rows }, map, classes] = await Promise.all([
       context.request({ type: "queryQuorum" }, "quorum"),
       context.request({ type: "queryOsdDf" }, "osdDf"),
       context.request({ type: "queryPoolDf" }, "poolDf"),
       context.map(),
+      readClasses(context.session.client),
     ]);
-    return surveyCluster(map, df, rows, monitors.length || EXTERNAL_MONITOR_COUNT);
+    return surveyCluster(map, df, rows, monitors.length || EXTERNAL_MONITOR_COUNT, classes);
   },
   audit: "read-only",
 });
@@ -65,14 +75,18 @@ export function surveyCluster(
   df: OsdDf,
   pools: readonly PoolDfRow[],
   monitorCount: number,
+  classes: ReadonlyMap<string, string> = new Map(),
 ): ClusterSurvey {
   const osds = df.rows.filter(({ reweight, crushWeight }) => reweight > 0 && crushWeight > 0);
   // OSDs on one file system each report its whole size, but the total counts it once.
   const sharedRatio = Math.min(1, df.totalBytes / sumBy(osds, ({ totalBytes }) => totalBytes) || 1);
+  const rankOf = ({ pool, storedBytes }: PoolDfRow) =>
+    pool === map.plan?.objectPool ? Number.MAX_VALUE : Math.max(storedBytes, MIN_RANKED_BYTES);
   const stored = pools
-    .flatMap(({ pool, storedBytes }) => describePool(map, pool, storedBytes) ?? [])
+    .filter(({ pool, objects }) => objects > 0 || !isFormerPool(map, pool))
     // The layout of an empty cluster is that of its erasure-coded pool, if it has one.
-    .sort((left, right) => rankOf(right) - rankOf(left) || right.layout.k - left.layout.k);
+    .toSorted((a, b) => rankOf(b) - rankOf(a) || (b.erasure?.k ?? 1) - (a.erasure?.k ?? 1))
+    .flatMap(({ pool, storedBytes }) => describePool(map, pool, storedBytes) ?? []);
   const caveats = [
     osds.some(({ isUp }) => !isUp) &&
       "Some OSDs are down. The plan assumes that they return; kelp status shows what may fail now.",
@@ -84,12 +98,38 @@ export function surveyCluster(
       "Some pools use only part of the disks, or separate racks. The plan assumes all disks, and separates only hosts.",
   ].filter((caveat) => caveat !== false);
   const inventory = listHosts(osds, sharedRatio);
-  return { inventory, stored, monitorCount, nearfullRatio: df.nearfullRatio, caveats };
+  return {
+    inventory,
+    stored,
+    monitorCount,
+    nearfullRatio: df.nearfullRatio,
+    caveats,
+    exceptions: listExceptions(map, pools, classes),
+  };
+}
+
+/** An operator's choices of pools take precedence over a plan. */
+function listExceptions(
+  map: OsdMap,
+  pools: readonly PoolDfRow[],
+  classes: ReadonlyMap<string, string>,
+): string[] {
+  const isChosenForFiles = ({ pool, name, objects }: PoolDfRow) =>
+    map.poolSettings.get(pool)?.application === FS_APPLICATION &&
+    name !== FS_POOL_NAME &&
+    objects > 0 &&
+    !isPlanPool(map, pool);
+  const forFiles = pools.filter(isChosenForFiles).map(({ name }) => name);
+  const exceptions = Array.from(classes, ([name, pool]) => {
+    const remedy = ` To convert them too, run kelp gateway class rm ${name} and apply the plan again.`;
+    const isBuiltIn = BUILT_IN_CLASSES.includes(name);
+    return `Objects of class ${name} stay in pool ${pool}.${isBuiltIn ? remedy : ""}`;
+  });
+  return [...exceptions, ...forFiles.map((name) => `File systems in pool ${name} stay there.`)];
 }
 
 /** Less data than this may be only metadata, which says nothing about the layout in use. */
 const MIN_RANKED_BYTES = 16 << 20;
-const rankOf = ({ bytes }: StoredData) => Math.max(bytes, MIN_RANKED_BYTES);
 
 function listHosts(osds: readonly OsdDfRow[], sharedRatio: number): Inventory {
   return Array.from(

@@ -1,5 +1,6 @@
 /** The events of `GET /v1/events`, by name. */
 import type { NumberedEvent } from "../../cluster/coordination/cluster-log.ts";
+import type { PlanProgress } from "../../cluster/coordination/plan-progress.ts";
 import type { ClusterStatus, OsdDf, PgMap } from "../../cluster/message/query.ts";
 import type { Incident } from "./incidents.ts";
 import type { Activity } from "./recovery.ts";
@@ -11,6 +12,7 @@ export interface LiveTopics {
   readonly incidents: readonly Incident[];
   readonly osds: OsdDf;
   readonly rebuildLimit: { readonly bytes: number | undefined };
+  readonly plan: { readonly conversion: PlanProgress | undefined };
   readonly rackTolerance: readonly string[];
   readonly pgs: PgMap;
   readonly activity: Activity;

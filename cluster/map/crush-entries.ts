@@ -60,11 +60,11 @@ export const chooseArgsKey: Codec<number> = {
 };
 
 /** Encodes entries in key order, so that equal maps have equal bytes. */
-export function sortedMap<V>(
-  key: Codec<number>,
+export function sortedMap<K extends number, V>(
+  key: Codec<K>,
   value: Codec<V>,
   limit: { readonly max: number },
-): Codec<ReadonlyMap<number, V>> {
+): Codec<ReadonlyMap<K, V>> {
   const plain = map(key, value, limit);
   return {
     ...plain,

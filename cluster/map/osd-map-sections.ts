@@ -18,6 +18,7 @@ import {
   u32,
   u53,
 } from "../wire/codec.ts";
+import { appliedPlan } from "./applied-plan.ts";
 import {
   type CrushHeader,
   chooseArgsKey,
@@ -48,6 +49,7 @@ import {
   mapTable,
   type NestedKey,
   nestedTable,
+  optionalTable,
   type Section,
   type SectionDeclaration,
   section,
@@ -190,6 +192,12 @@ export const SECTIONS: readonly Section[] = [
     table: setTable(),
     key: osdIdCodec,
     value: noValue,
+  }),
+  field("plan", NOT_UNDOABLE, {
+    id: 30,
+    name: "plan",
+    ...singleEntry(appliedPlan),
+    table: optionalTable(),
   }),
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),

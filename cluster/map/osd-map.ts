@@ -12,6 +12,7 @@ import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type Epoch, epoch, type OsdId, type PoolId } from "../base/ids.ts";
 import type { ErasureProfile } from "../erasure/profile.ts";
+import type { AppliedPlan } from "./applied-plan.ts";
 import type { Feature } from "./features.ts";
 import type { OsdInfo, OsdReweight } from "./osd-info.ts";
 import type { PgTable } from "./pg-table.ts";
@@ -88,6 +89,8 @@ export interface OsdMap {
   readonly pinnedPools: ReadonlySet<PoolId>;
   /** True for a replicated pool whose size, min_size and rule follow the hardware (invariant C21). */
   readonly automaticPools: ReadonlyMap<PoolId, boolean>;
+  /** Undefined until a plan is applied. */
+  readonly plan: AppliedPlan | undefined;
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;
 }
@@ -136,5 +139,6 @@ export const BLANK_MAP: OsdMap = {
   checkedLostPgs: EMPTY,
   pinnedPools: new Set(),
   automaticPools: EMPTY,
+  plan: undefined,
   blocklist: EMPTY,
 };

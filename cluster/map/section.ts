@@ -130,6 +130,17 @@ export function singleTable<V>(): EntryTable<V, undefined, V> {
   };
 }
 
+/** A single value, stored as one entry unless it is undefined. */
+export function optionalTable<V>(): EntryTable<V | undefined, undefined, V> {
+  return {
+    get: (value) => value,
+    *entries(value) {
+      if (value !== undefined) yield [undefined, value];
+    },
+    with: (value, changes) => (changes.length === 0 ? value : changes.at(-1)?.[1]),
+  };
+}
+
 export interface MapEntry {
   readonly section: number;
   readonly key: Uint8Array;

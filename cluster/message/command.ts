@@ -8,7 +8,7 @@
 
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
 import { MAP_FLAGS } from "../map/osd-map.ts";
-import { erasureProfileCodec } from "../map/pool-info.ts";
+import { erasureProfileCodec, poolIdCodec } from "../map/pool-info.ts";
 import {
   bool,
   bytes,
@@ -184,6 +184,13 @@ const COMMANDS = {
   featureEnable: { id: 80, body: record({ feature: shortText }) },
   maintenanceEnter: { id: 81, body: record({ host: shortText }) },
   maintenanceExit: { id: 82, body: record({ host: shortText }) },
+
+  /** Without `erasure`, converts to replicas. `confirm` accepts a layout that survives less. */
+  planApply: { id: 90, body: record({ erasure: optional(erasureProfileCodec), confirm: bool }) },
+  /** `epoch` is that of the plan. */
+  planStop: { id: 91, body: record({ epoch: epochCodec, isDone: bool }) },
+  planClosePool: { id: 92, body: record({ pool: poolIdCodec }) },
+  planRemovePool: { id: 93, body: record({ pool: poolIdCodec }) },
 } as const;
 
 export const commandCodec = union(COMMANDS);

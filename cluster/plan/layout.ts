@@ -1,6 +1,7 @@
 /** The ways to spread data over an inventory, and the failures that each survives. */
 import { formatQuantity } from "../base/format.ts";
-import { formatProfile } from "../erasure/profile.ts";
+import { usageError } from "../base/operation-error.ts";
+import { formatProfile, PROFILE_SYNTAX, parseProfile } from "../erasure/profile.ts";
 import {
   countPlaces,
   DEFAULT_SIZE,
@@ -21,6 +22,7 @@ export interface Layout {
   readonly minSize: number;
 }
 
+export type Coding = Pick<Layout, "k" | "m">;
 export type Survival = Readonly<Record<"data" | "writes", Tolerance>>;
 
 /** Each read costs k seeks, and a rebuild reads k bytes for each that it restores. */
@@ -29,9 +31,16 @@ const MAX_K = 8;
 const MIN_M = 2;
 const MAX_M = 4;
 
-export const sizeOf = ({ k, m }: Pick<Layout, "k" | "m">): number => k + m;
-export const hasSameCoding = (left: Layout, right: Layout): boolean =>
+export const sizeOf = ({ k, m }: Coding): number => k + m;
+export const hasSameCoding = (left: Coding, right: Coding): boolean =>
   left.k === right.k && (left.k === 1 || left.m === right.m);
+
+/** Parses "replicas" or a profile. Throws a usage error. */
+export function parseCoding(text: string): Coding {
+  const coding = text === "replicas" ? { k: 1, m: 0 } : parseProfile(text);
+  if (coding !== undefined) return coding;
+  throw usageError(`invalid layout "${text}": use replicas, or ${PROFILE_SYNTAX}`);
+}
 
 export function formatLayout(layout: Layout): string {
   return layout.k === 1 ? formatQuantity(sizeOf(layout), "replica") : formatProfile(layout);
@@ -46,7 +55,7 @@ export function chooseReplicas(inventory: Inventory): Layout {
 }
 
 /** Spreads a layout as the controller would (invariant C19). Returns undefined if disks are lacking. */
-export function adaptLayout(inventory: Inventory, { k, m }: Pick<Layout, "k" | "m">) {
+export function adaptLayout(inventory: Inventory, { k, m }: Coding) {
   if (k === 1) return chooseReplicas(inventory);
   const layout = { k, m, perHost: findMinPerDomain(countDisks(inventory), k + m), minSize: k + 1 };
   return canPlace(inventory, layout) ? layout : undefined;

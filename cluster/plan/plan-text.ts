@@ -87,7 +87,7 @@ function describeUpgrade(
   return `${disk} ${place} would gain about ${formatBytes((gain - 1) * usableBytes)}.`;
 }
 
-function describeMovement(
+export function describeMovement(
   { movement, isCurrent, layout }: Option,
   { nearfullRatio }: Plan,
 ): string[] {

@@ -1,11 +1,16 @@
 /** Answers how much an inventory can store and what may fail, for each sensible layout. */
+import { usageError } from "../base/operation-error.ts";
+import { formatProfile } from "../erasure/profile.ts";
 import { BLANK_MAP } from "../map/osd-map.ts";
 import type { Tolerance } from "../map/tolerance.ts";
 import { computeCapacity, computeIdealCapacity, computeMappedShares } from "./capacity.ts";
 import { changeHardware, type HardwareChange, type Inventory } from "./inventory.ts";
 import {
+  adaptLayout,
   assessSurvival,
+  type Coding,
   chooseReplicas,
+  hasSameCoding,
   type Layout,
   listCodedLayouts,
   minTolerance,
@@ -80,8 +85,15 @@ const NEW_CLUSTER: Survey = {
 const TWO_DISKS: Tolerance = { hosts: 0, disks: 2 };
 const ONE_DISK: Tolerance = { hosts: 0, disks: 1 };
 
-/** Without a survey, the plan is for a new cluster. Throws a usage error if the change is invalid. */
-export function createPlan(survey: Survey | undefined, change: HardwareChange): Plan {
+/**
+ * Without a survey, the plan is for a new cluster. `requested` becomes one of the options. Throws a
+ * usage error if the change is invalid, or leaves too few disks for that option.
+ */
+export function createPlan(
+  survey: Survey | undefined,
+  change: HardwareChange,
+  requested?: Coding,
+): Plan {
   const cluster = survey ?? NEW_CLUSTER;
   const { inventory: before, stored, nearfullRatio } = cluster;
   const inventory = changeHardware(before, change);
@@ -89,7 +101,7 @@ export function createPlan(survey: Survey | undefined, change: HardwareChange): 
   const replicas = chooseReplicas(inventory);
   const pools = stored.map((data) => ({ ...data, next: followHardware(data, before, inventory) }));
   const main = pools.find(({ isConvertible }) => isConvertible);
-  const { recommended, largest } = chooseLayouts(inventory, hasQuorum);
+  const { recommended, largest } = chooseLayouts(inventory, hasQuorum, main?.next);
   const volumes = measureSpace(inventory, replicas, nearfullRatio);
 
   const describe = (layout: Layout): Option => {
@@ -114,13 +126,24 @@ export function createPlan(survey: Survey | undefined, change: HardwareChange): 
       movement: survey && movement,
     };
   };
-  const options = [main?.next ?? replicas, replicas, recommended, largest]
+  const layouts = [main?.next ?? replicas, replicas, recommended, largest];
+  if (requested && !layouts.some((layout) => hasSameCoding(layout, requested)))
+    layouts.push(requireLayout(inventory, requested));
+  const options = layouts
     .filter((layout, at, all) => all.findIndex((other) => isSame(layout, other)) === at)
     .map(describe)
     .sort((left, right) => left.usableBytes - right.usableBytes);
   const unplaced = pools.filter(({ next }) => next === undefined).map(({ layout }) => layout);
   const lacksMonitors = !hasQuorum && assessSurvival(inventory, replicas).writes.hosts > 0;
   return { inventory, nearfullRatio, volumes, options, unplaced, lacksMonitors };
+}
+
+function requireLayout(inventory: Inventory, coding: Coding): Layout {
+  const layout = adaptLayout(inventory, coding);
+  if (layout !== undefined) return layout;
+  throw usageError(
+    `${formatProfile(coding)} needs ${sizeOf(coding)} disks; choose a narrower layout`,
+  );
 }
 
 /** The first three hosts get a monitor by default, and a removed host passes its monitor on if it can. */
@@ -142,9 +165,10 @@ function measureSpace(inventory: Inventory, layout: Layout, nearfullRatio: numbe
 
 /**
  * Recommends a layout whose data survives two disks or a host, and whose writes survive a disk or a
- * host, as far as replicas do. `largest` may give up the hosts.
+ * host, as far as replicas do. A conversion is
+ * recommended only for a clear gain over an adequate `current` layout. `largest` may give up the hosts.
  */
-function chooseLayouts(inventory: Inventory, hasQuorum: boolean) {
+function chooseLayouts(inventory: Inventory, hasQuorum: boolean, current: Layout | undefined) {
   const replicas = chooseReplicas(inventory);
   const { data, writes } = assessSurvival(inventory, replicas);
   // Two hosts stop with either of them, unless they have a witness. More hosts can add monitors.
@@ -162,10 +186,16 @@ function chooseLayouts(inventory: Inventory, hasQuorum: boolean) {
     );
     return best?.layout ?? fallback;
   };
-  const recommended = choose(replicas, {
+  const required = {
     data: minTolerance(data, { ...TWO_DISKS, hosts: 1 }),
     writes: minTolerance(writes, { ...ONE_DISK, hosts }),
-  });
+  };
+  const isAdequate =
+    current !== undefined &&
+    current.k > 1 &&
+    survivesAtLeast(assessSurvival(inventory, current), required) &&
+    MIN_GAIN * computeIdealCapacity(inventory, current) > computeIdealCapacity(inventory, replicas);
+  const recommended = choose(isAdequate ? current : replicas, required);
   const disksOnly = { data: minTolerance(data, TWO_DISKS), writes: minTolerance(writes, ONE_DISK) };
   return { recommended, largest: choose(recommended, disksOnly) };
 }

@@ -62,6 +62,7 @@ import {
   upmapRemove,
   upmapSet,
 } from "./pg.ts";
+import { planApply, planClosePool, planRemovePool, planStop } from "./plan.ts";
 import { poolCreate, poolDelete, poolRename, poolSet } from "./pool.ts";
 import { findPoolHazards } from "./pool-hazards.ts";
 import { poolScale } from "./pool-scale.ts";
@@ -125,6 +126,10 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   featureEnable,
   maintenanceEnter,
   maintenanceExit,
+  planApply,
+  planStop,
+  planClosePool,
+  planRemovePool,
 };
 
 export function applyCommand(
@@ -142,9 +147,10 @@ export function applyCommand(
   const problems = findNewProblems(pending, map);
   if (problems.length > 0)
     return rejected("INVALID", `the resulting map would be invalid: ${formatList(problems)}`);
-  // A purge removes an OSD that is already down, and has its own confirmation.
+  // A purge removes an OSD that is already down, and has its own confirmation. A plan removes only
+  // an empty pool.
   const hazards =
-    context.force || command.type === "osdPurge"
+    context.force || command.type === "osdPurge" || command.type === "planRemovePool"
       ? []
       : findPoolHazards(pending, map, context.stats);
   if (hazards.length > 0) return rejected("UNSAFE", formatList(hazards) + FORCE_ADVICE);

@@ -5,6 +5,7 @@
  * the OSD's last state change, because it may show a PG as clean only thanks to that OSD.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
+import { isFormerPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { isInState, pgState } from "../../cluster/map/pg-state.ts";
@@ -160,7 +161,10 @@ export function assessReports(
   isMinimal: boolean,
 ): string | StopEffect {
   const targets = new Set(osds);
-  const affected = reports.filter(({ acting }) => acting.some((osd) => targets.has(osd)));
+  const affected = reports.filter(
+    ({ pg, acting, objects }) =>
+      acting.some((osd) => targets.has(osd)) && !(objects === 0 && isFormerPool(pending, pg.pool)),
+  );
   // The controller does not know which replicas of a degraded PG are complete, so stopping any of
   // its OSDs is unsafe.
   const unhealthy = affected.filter(

@@ -16,6 +16,7 @@ import {
   FS_POOL_NAME,
   GATEWAY_APPLICATION,
 } from "../../cluster/map/pool-info.ts";
+import { countSpareHosts } from "../../cluster/map/tolerance.ts";
 import type { PgReports } from "./command-context.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
@@ -117,6 +118,39 @@ function checkReplicas(
     return `pool "${old.name}" has PGs with ${replicas}, which min_size ${settings.minSize} would block; add replicas one at a time, and wait for recovery`;
   }
   return undefined;
+}
+
+/** Returns words such as "1 disk instead of 2" if `to` survives fewer failures than `from` (invariant A5). */
+export function describeProtectionLoss(
+  map: OsdMap,
+  from: PoolId,
+  to: PoolId,
+  survivor: "data" | "writes",
+): string | undefined {
+  for (const unit of ["disk", "host"] as const) {
+    const before = countTolerated(map, from, survivor, unit);
+    const after = countTolerated(map, to, survivor, unit);
+    if (after < before) return `${formatQuantity(after, unit)} instead of ${before}`;
+  }
+  return undefined;
+}
+
+/** Returns how many disks or hosts can be lost at once, in the worst case. */
+function countTolerated(
+  map: OsdMap,
+  pool: PoolId,
+  survivor: "data" | "writes",
+  unit: "disk" | "host",
+): number {
+  const neededCount =
+    survivor === "data" ? map.erasureProfiles.get(pool)?.k : map.poolSettings.get(pool)?.minSize;
+  const counts = samplePgs(map, pool).map((pg) => {
+    const osds = placementOf(map).pgToRaw(pg).osds.filter(isOsd);
+    const groups = Map.groupBy(osds, (osd) => (unit === "disk" ? osd : map.osds.get(osd)?.host));
+    const loads = Array.from(groups.values(), ({ length }) => length);
+    return countSpareHosts(loads, osds.length - (neededCount ?? 1));
+  });
+  return Math.min(...counts);
 }
 
 export function samplePgs({ pools }: OsdMap, pool: PoolId): PgId[] {

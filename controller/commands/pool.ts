@@ -131,7 +131,7 @@ function defaultMinSize(size: number): number {
   return size - Math.floor(size / 2);
 }
 
-const DEFAULT_PG_NUM = 32;
+export const DEFAULT_PG_NUM = 32;
 const MAX_PG_NUM = 65_536;
 /**
  * The PGs-per-OSD limit is computed for at least this many OSDs, so that pools can be created
@@ -486,9 +486,11 @@ export function poolDelete(
 }
 
 /** Also removes the pool's PG entries. `poolIdMax` stays, so the ID is never reused. */
-function withoutPool(map: OsdMap, id: PoolId): OsdMap {
+export function withoutPool(map: OsdMap, id: PoolId): OsdMap {
+  const { plan } = map;
   return {
     ...map,
+    plan: plan && { ...plan, createdPools: withoutKey(plan.createdPools, id) },
     pools: withoutKey(map.pools, id),
     poolSettings: withoutKey(map.poolSettings, id),
     poolScaling: withoutKey(map.poolScaling, id),

@@ -1,4 +1,5 @@
 /** The failures that the cluster survives now, given the copies that exist (invariant C23). */
+import { isUnusedPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { classifyPgState, isInState } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus, MonitorStatus } from "../../cluster/message/query.ts";
@@ -16,7 +17,12 @@ export function assessCluster(
   osdStats: OsdStatsTable,
   { monitors, nowMs }: { readonly monitors: readonly MonitorStatus[]; readonly nowMs: number },
 ): ClusterStatus["tolerance"] {
-  const pools = [...pgStats.pools.values()];
+  const all = [...pgStats.pools.values()];
+  const used = all.filter(
+    ({ pool, pgNum, reportedCount, sums }) =>
+      reportedCount < pgNum || !isUnusedPool(map, pool, sums.objects),
+  );
+  const pools = used.length > 0 ? used : all;
   if (pools.length === 0 || !pools.every((pool) => areCopiesKnown(pool, pgStats, nowMs)))
     return undefined;
   const minOf = (field: ToleranceField): number => {

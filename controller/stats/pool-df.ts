@@ -93,7 +93,8 @@ const MIN_MAIN_POOL_BYTES = 2 ** 30;
 export function rankPools(map: OsdMap, pools: PgSummary["pools"]) {
   return Array.from(map.poolSettings, ([pool, { name, size }]) => {
     const bytes = pools.get(pool)?.sums.bytes ?? 0;
-    const weight = Math.max(bytes, name === GATEWAY_POOL_NAMES.data ? MIN_MAIN_POOL_BYTES : 1);
+    const takesObjects = map.plan ? pool === map.plan.objectPool : name === GATEWAY_POOL_NAMES.data;
+    const weight = Math.max(bytes, takesObjects ? MIN_MAIN_POOL_BYTES : 1);
     return { pool, size, bytes, weight };
   }).sort((left, right) => right.weight - left.weight);
 }

@@ -19,6 +19,7 @@ export const live = {
   status: createTopic<"status">(),
   incidents: createTopic<"incidents">(),
   rackTolerance: createTopic<"rackTolerance">(),
+  plan: createTopic<"plan">(),
   rebuildLimit: createTopic<"rebuildLimit">(),
   osds: createTopic<"osds">(),
   pgs: createTopic<"pgs">(),

@@ -39,6 +39,13 @@ export class BulkPool {
     return Boolean(describePool(layout.dataPool)?.nearlyFullOsds.length);
   }
 
+  /** Whether the owner has paused the conversion. Whole extents are still written directly. */
+  get isPaused(): boolean {
+    const { chosenPool, describePool } = this.#options;
+    const pool = chosenPool();
+    return pool !== undefined && describePool(pool)?.isPaused === true;
+  }
+
   get isUrgent(): boolean {
     if (!this.#store.counters.conversion?.isErasureCoded) return false;
     return this.isNearlyFull || this.#waitingBytes > this.#limitBytes / 2;

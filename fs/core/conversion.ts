@@ -45,6 +45,7 @@ const MAX_RETRY_MS = HOUR_MS;
 /** During client calls or a rebuild, each step is followed by a pause of this many times its duration. */
 const PAUSE_FACTOR = 15;
 const MAX_PAUSE_MS = 10_000;
+const PLAN_POLL_MS = 5_000;
 const FILES_PER_BATCH = 512;
 const EXTENTS_PER_SCAN = 256;
 
@@ -270,6 +271,7 @@ export class Conversion {
   /** An unreadable extent is postponed, so that it does not hold up the others. */
   async #convertExtent(key: ExtentKey, signal: AbortSignal): Promise<ConversionResult> {
     const { clock, allocator, bulkPool, countCalls, isRecovering, report } = this.#options;
+    while (bulkPool.isPaused && !signal.aborted) await pause(clock, PLAN_POLL_MS, signal);
     // With enough space, data must be able to leave a read-only pool, which deletes nothing.
     if (bulkPool.isNearlyFull) await allocator.waitForReplaced(signal);
     signal.throwIfAborted();

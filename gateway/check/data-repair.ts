@@ -4,10 +4,15 @@
  * The first pass verifies the whole version and stores nothing. The second fetches the damaged
  * pieces again, and swaps their segments as a transition does (invariant G30).
  */
+
 import { createHash, hash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { type Segment, STRIPE_BYTES } from "../../client/class/bucket-index/index-values.ts";
+import {
+  poolOfStripes,
+  type Segment,
+  STRIPE_BYTES,
+} from "../../client/class/bucket-index/index-values.ts";
 import { headVersion } from "../../client/s3/download.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import { type ByteRange, splitRange } from "../../client/striping.ts";
@@ -21,7 +26,7 @@ import { ObjectService, type ObjectServiceOptions } from "../service/object-serv
 import { CIPHERTEXT, SegmentCopier } from "../service/segment-copier.ts";
 import { retryOnConflict } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
-import { mapToStripes, poolOfStripes, readSmallRange } from "../store/stripes.ts";
+import { mapToStripes, readSmallRange } from "../store/stripes.ts";
 import type { DamagedVersion } from "./scan.ts";
 
 type Segments = readonly Segment[];

@@ -13,6 +13,7 @@ import { updateCatalog } from "../jobs/catalog-update.ts";
 import type { GatewayJob } from "../jobs/gateway-jobs.ts";
 import { continueAudit } from "../jobs/index-audit.ts";
 import { type LifecycleOptions, runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
+import { PlanConversion } from "../jobs/plan-conversion.ts";
 import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
 import { runTransitions, type TransitionRunOptions } from "../jobs/transition-run.ts";
 import { UsageReporter } from "../jobs/usage-reporter.ts";
@@ -21,9 +22,12 @@ import { type CollectorOptions, collectStripes, maintainShards } from "../store/
 import { WHOLE_POOL } from "../store/marks.ts";
 import { withRequestTimeout } from "../store/operation.ts";
 import { findPoolProblem } from "../store/pool-problem.ts";
+import type { GatewayPools } from "../store/pools.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { UsageReader } from "../store/usage-ledger.ts";
+import type { GatewayConfig } from "./gateway-config.ts";
 import { HISTORY_BYTES } from "./gateway-metrics.ts";
+import { readPlacement } from "./watch-config.ts";
 
 const HEALTH_TIMEOUT_MS = 10_000;
 const MAX_GC_INTERVAL_MS = 60_000;
@@ -180,6 +184,29 @@ export function createHistoryJob(
       const ledger = await reader.tryReadTotal({ type: "cluster", name: "" });
       size.read((set) => ledger?.total && set(ledger.total.historyBytes ?? 0));
     },
+  };
+}
+
+export function createPlanJob(
+  gateway: JobContext["storage"],
+  store: HistoryStore,
+  { client, config, pools }: { client: ClusterClient; config: GatewayConfig; pools: GatewayPools },
+): GatewayJob {
+  const conversion = new PlanConversion({
+    gateway,
+    store,
+    map: () => client.map,
+    readPlacement: () => readPlacement({ config, map: client.map, pools }),
+    garbageAgeMs: () => config.values.gcGracePeriod + 2 * gcIntervalOf(config),
+  });
+  return {
+    name: "plan conversion",
+    deletesData: true,
+    intervalMs: TRANSITION_INTERVAL_MS,
+    idleIntervalMs: IDLE_INTERVAL_MS,
+    failureCode: "TRANSITION_FAILED",
+    runsOnEveryGateway: true,
+    run: (signal, alerts, share) => conversion.run(signal, alerts, share),
   };
 }
 

@@ -38,7 +38,7 @@ import { createRootMarker, openPools } from "../store/pools.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway, createReplicationJob } from "./assemble-gateway.ts";
-import { createHistoryJob, createJobs } from "./job-list.ts";
+import { createHistoryJob, createJobs, createPlanJob } from "./job-list.ts";
 import { watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
@@ -69,6 +69,7 @@ export async function openGateway(options: OpenGatewayOptions) {
   const jobs = [
     ...createJobs({ gateway, storage, controller, config }, index),
     createHistoryJob({ ...index, buckets: gateway.buckets }, zookeeper, parts),
+    createPlanJob(storage, { ...index, buckets: gateway.buckets }, parts),
     ...ownJobs,
     createReplicationJob(gateway, parts, zookeeper),
     clockCheck(zookeeper, machine.clock, host),
@@ -119,7 +120,9 @@ async function openParts(options: OpenGatewayOptions, zookeeper: ZooKeeperClient
   // IDs have a fixed length, because the index finds the parts of an upload by ID prefix.
   const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
-  const isDataPoolOptional = config.values.storageClasses?.has(STANDARD) === true;
+  const { plan } = await client.ready();
+  const isDataPoolOptional =
+    plan !== undefined || config.values.storageClasses?.has(STANDARD) === true;
   const controller = openController(options, endpoint, zookeeper);
   const pools = await openPools({ zookeeper, client, controller, newId, isDataPoolOptional });
   const users = await openUsers(options, zookeeper);

@@ -1,4 +1,5 @@
 /** Adds a version from stored data and metadata, without decrypting it (invariant H6). */
+
 import { hash } from "node:crypto";
 import {
   type CopiedVersion,
@@ -7,6 +8,7 @@ import {
 } from "../../client/class/bucket-index/index-class.ts";
 import {
   originalStripesId,
+  poolOfStripes,
   type Segment,
   type StoredDetails,
   type VersionExtras,
@@ -24,7 +26,6 @@ import type { ObjectServiceOptions } from "../service/object-service.ts";
 import { SegmentCopier } from "../service/segment-copier.ts";
 import { retryOnConflict } from "../service-error.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
-import { poolOfStripes } from "../store/stripes.ts";
 
 export interface StoredVersion extends StoredDetails {
   readonly summary: VersionSummary;

@@ -47,13 +47,11 @@ import type { Bucket } from "../store/buckets.ts";
 import type { CollectorOptions } from "../store/collector.ts";
 import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import { ignoreDeletedBucket } from "./lifecycle-run.ts";
+import { createPacer } from "./pacer.ts";
 import { listRuleRanges } from "./rule-ranges.ts";
 
 const SLICE_MS = 60_000;
 const SAVE_INTERVAL_MS = 2_000;
-/** After working for this long, the job rests for as long as it has worked, up to MAX_REST_MS. */
-const WORK_MS = 100;
-const MAX_REST_MS = 5_000;
 const MAX_CONCURRENT_VERSIONS = 16;
 /** Delay before a blocked scan continues. For scans with failures, it doubles up to MAX_RETRY_MS. */
 const RETRY_MS = 60_000;
@@ -114,14 +112,13 @@ class BucketScan {
   readonly #progress: { -readonly [K in keyof TransitionProgress]: TransitionProgress[K] };
   /** The progress as it was last read or written. */
   #stored: Uint8Array | undefined;
-  #restedAtMs: number;
-  #resting: Promise<void> | undefined;
+  readonly #pace: () => Promise<void>;
 
   constructor(options: TransitionRunOptions, bucket: Bucket, signal: AbortSignal) {
     this.#options = options;
     this.#bucket = bucket;
     this.#signal = signal;
-    this.#restedAtMs = options.gateway.clock.nowMs();
+    this.#pace = createPacer(options.gateway.clock, options.rest, signal);
     const conversionId = getClassSetting(bucket).conversion?.id;
     this.#progress = {
       ...NEW_SCAN,
@@ -289,20 +286,6 @@ class BucketScan {
     // Only the manifest shows whether a version is in the present pool of its class.
     return selected !== summary.storageClass || (isConverting && isStriped) ? selected : undefined;
   }
-
-  /** Works half of the time, so that the job slows down when the OSDs are busy. */
-  readonly #pace = async (): Promise<void> => {
-    const { gateway, rest } = this.#options;
-    const workedMs = gateway.clock.nowMs() - this.#restedAtMs;
-    if (workedMs >= WORK_MS) {
-      this.#resting ??= rest(Math.min(workedMs, MAX_REST_MS)).then(() => {
-        this.#restedAtMs = gateway.clock.nowMs();
-        this.#resting = undefined;
-      });
-      await this.#resting;
-    }
-    if (this.#signal.aborted) throw new Error("the job was stopped");
-  };
 
   /** Returns false if the bucket's settings have changed, or another gateway has saved first. */
   async #save(): Promise<boolean> {

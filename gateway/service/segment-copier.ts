@@ -45,10 +45,9 @@ export class SegmentCopier {
   readonly #intents: Stripes[] = [];
   #renewedAtMs: number;
 
-  constructor(gateway: CopierOptions, { index }: Bucket, key: string) {
+  constructor(gateway: CopierOptions, { index }: Bucket, key: string, method = indexClass.intend) {
     this.#gateway = gateway;
-    this.#intend = (stripes, isRenewal) =>
-      index.callByKey(indexClass.intend, key, { stripes, isRenewal });
+    this.#intend = (stripes, isRenewal) => index.callByKey(method, key, { stripes, isRenewal });
     this.#renewedAtMs = gateway.clock.nowMs();
   }
 

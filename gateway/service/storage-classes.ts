@@ -6,7 +6,7 @@ import { cachePerBucket, readSetting } from "../store/buckets.ts";
 
 export const STANDARD = "STANDARD";
 
-/** Amazon's classes with immediate access. They use the default data pool unless redefined. */
+/** Amazon's classes with immediate access. They follow the applied plan, unless redefined. */
 export const BUILT_IN_CLASSES: readonly string[] = [
   STANDARD,
   "REDUCED_REDUNDANCY",
@@ -16,7 +16,7 @@ export const BUILT_IN_CLASSES: readonly string[] = [
   "GLACIER_IR",
 ];
 
-/** Returns the pool of a class that the operator has defined, and undefined for any other name. */
+/** Returns the pool that the operator or the applied plan has given a class, if any. */
 export type FindClassPool = (storageClass: string) => PoolId | undefined;
 
 /** Returns undefined for the default data pool. Throws UNKNOWN_STORAGE_CLASS. */

@@ -7,26 +7,25 @@
  * version moves in batches of segments, and an interruption loses only the current batch. Garbage
  * collection removes the copies of a failed batch when their intents expire.
  */
+
 import { createHash } from "node:crypto";
-import {
-  indexClass,
-  MAX_MOVED_SEGMENTS,
-  type VersionSelector,
-} from "../../client/class/bucket-index/index-class.ts";
+import { indexClass, type VersionSelector } from "../../client/class/bucket-index/index-class.ts";
 import type {
   IndexedVersion,
   Segment,
   StoredDetails,
 } from "../../client/class/bucket-index/index-values.ts";
+import { poolOfStripes } from "../../client/class/bucket-index/index-values.ts";
+import { MAX_MOVED_SEGMENTS } from "../../client/class/bucket-index/relocation-class.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
-import { poolOfStripes, readSmallRange } from "../store/stripes.ts";
+import { readSmallRange, type StripePool } from "../store/stripes.ts";
 import { hasMd5Form, objectMetadata } from "./object-metadata.ts";
 import type { ObjectServiceOptions } from "./object-service.ts";
-import { CIPHERTEXT, SegmentCopier } from "./segment-copier.ts";
+import { CIPHERTEXT, SegmentCopier, type SegmentCopy } from "./segment-copier.ts";
 import { resolveStorageClass } from "./storage-classes.ts";
 
 /** Each commit rewrites a manifest of up to 1 MiB, so small parts are committed together. */
@@ -103,19 +102,17 @@ class Transition {
   readonly #options: TransitionOptions;
   readonly #plan: TransitionPlan;
   readonly #pool: PoolId;
-  readonly #isEncrypted: boolean;
   readonly #copier: SegmentCopier;
 
   constructor(options: TransitionOptions, plan: TransitionPlan) {
     this.#options = options;
     this.#plan = plan;
     this.#pool = poolOfClass(options, plan.storageClass);
-    this.#isEncrypted = decode(objectMetadata, plan.stored.details.metadata).envelope !== undefined;
     this.#copier = new SegmentCopier(options.gateway, plan.bucket, plan.key);
   }
 
   async run(): Promise<number | undefined> {
-    const { gateway, batchBytes = BATCH_BYTES } = this.#options;
+    const { gateway, batchBytes } = this.#options;
     const { version, stored, storageClass } = this.#plan;
     const misplaced = (stored.data.type === "striped" ? stored.data.segments : []).filter(
       ({ stripes, size }) =>
@@ -125,40 +122,29 @@ class Transition {
     const misplacedBytes = misplaced.reduce((sum, { size }) => sum + size, 0);
     const moved = new Map<string, string>();
     let movedBytes = 0;
-    for (const segment of misplaced.slice(0, MAX_MOVED_SEGMENTS)) {
+    for (const segment of selectBatch(misplaced, batchBytes)) {
       moved.set(segment.stripes, await this.#copySegment(segment));
       movedBytes += segment.size;
-      if (movedBytes >= batchBytes) break;
     }
     const isLast = moved.size === misplaced.length;
     if (!(await this.#commit(moved, isLast))) return misplacedBytes;
     return isLast ? undefined : misplacedBytes - movedBytes;
   }
 
-  async #copySegment(segment: Segment): Promise<string> {
+  #copySegment(segment: Segment): Promise<string> {
     const { gateway, pace, findPoolProblem } = this.#options;
-    const { version, storageClass } = this.#plan;
-    const { part } = segment;
-    const format = this.#isEncrypted ? CIPHERTEXT : undefined;
-    // The index has no digest of ciphertext or of a single part. The OSDs' checksums cover those.
-    const hasDigest = !this.#isEncrypted && part === 0 && hasMd5Form(version.summary.etag);
-    const md5 = hasDigest ? createHash("md5") : undefined;
-    const id = await this.#copier.copy(segment, {
-      pool: this.#pool,
-      read: (range) => readSmallRange(gateway.stripes, [segment], range, format),
+    const { version, stored, storageClass } = this.#plan;
+    return copySegment(gateway.stripes, this.#copier, {
+      ...{ version, stored, segment, pool: this.#pool },
       beforeWindow: async () => {
         await pace();
         const problem = findPoolProblem(this.#pool);
         if (problem !== undefined) throw new ClassUnavailableError(storageClass, problem);
       },
-      onData: (data) => md5?.update(data),
       onWriteError(cause) {
         throw new ClassUnavailableError(storageClass, cause);
       },
     });
-    if (md5 !== undefined && md5.digest("hex") !== version.summary.etag)
-      throw new ServiceError("DATA_DAMAGED", "The stored data does not match its ETag.");
-    return id;
   }
 
   /** Returns false if the target has changed, or another gateway has moved a segment first. */
@@ -185,4 +171,43 @@ class Transition {
       return false;
     }
   }
+}
+
+/** Returns the first segments, as many as one commit replaces. */
+export function selectBatch(segments: readonly Segment[], maxBytes = BATCH_BYTES): Segment[] {
+  const batch: Segment[] = [];
+  let bytes = 0;
+  for (const segment of segments.slice(0, MAX_MOVED_SEGMENTS)) {
+    batch.push(segment);
+    bytes += segment.size;
+    if (bytes >= maxBytes) break;
+  }
+  return batch;
+}
+
+interface VersionSegment extends Pick<SegmentCopy, "pool" | "beforeWindow" | "onWriteError"> {
+  readonly version: IndexedVersion;
+  readonly stored: StoredDetails;
+  readonly segment: Segment;
+}
+
+/** Returns the ID of the copy. Throws DATA_DAMAGED if the data does not match the version's ETag. */
+export async function copySegment(
+  stripes: StripePool,
+  copier: SegmentCopier,
+  { version, stored, segment, ...copy }: VersionSegment,
+): Promise<string> {
+  const isEncrypted = decode(objectMetadata, stored.details.metadata).envelope !== undefined;
+  const format = isEncrypted ? CIPHERTEXT : undefined;
+  // The index has no digest of ciphertext or of a single part. The OSDs' checksums cover those.
+  const hasDigest = !isEncrypted && segment.part === 0 && hasMd5Form(version.summary.etag);
+  const md5 = hasDigest ? createHash("md5") : undefined;
+  const id = await copier.copy(segment, {
+    ...copy,
+    read: (range) => readSmallRange(stripes, [segment], range, format),
+    onData: (data) => md5?.update(data),
+  });
+  if (md5 !== undefined && md5.digest("hex") !== version.summary.etag)
+    throw new ServiceError("DATA_DAMAGED", "The stored data does not match its ETag.");
+  return id;
 }

@@ -3,27 +3,39 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf, pgMappingOf } from "../../cluster/map/pg-interval.ts";
 
-const problems = new WeakMap<OsdMap, Map<PoolId, string | undefined>>();
-
-/** Like backfill, a job stops at the backfillfull ratio, which leaves room for client writes. */
-export function findPoolProblem(map: OsdMap, pool: PoolId): string | undefined {
-  const byPool = problems.get(map) ?? new Map<PoolId, string | undefined>();
-  if (!byPool.has(pool)) problems.set(map, byPool.set(pool, examinePool(map, pool)));
-  return byPool.get(pool);
+interface Problems {
+  readonly outage?: string;
+  readonly fullness?: string | undefined;
 }
 
-function examinePool(map: OsdMap, pool: PoolId): string | undefined {
+const cache = new WeakMap<OsdMap, Map<PoolId, Problems>>();
+
+/** Like backfill, a job stops at the backfillfull ratio, which leaves room for client writes. */
+export function findPoolProblem(
+  map: OsdMap,
+  pool: PoolId,
+  { ignoresFullness = false } = {},
+): string | undefined {
+  const { outage, fullness } = cache
+    .getOrInsertComputed(map, () => new Map())
+    .getOrInsertComputed(pool, () => examinePool(map, pool));
+  return outage ?? (ignoresFullness ? undefined : fullness);
+}
+
+function examinePool(map: OsdMap, pool: PoolId): Problems {
   const info = map.pools.get(pool);
-  if (info === undefined) return "its pool does not exist";
-  if (info.isQuotaFull) return "its pool has reached its quota";
+  if (info === undefined) return { outage: "its pool does not exist" };
+  if (info.isQuotaFull) return { outage: "its pool has reached its quota" };
+  let problem: string | undefined;
   for (let seed = 0; ; seed++) {
     const mapping = pgMappingOf(map, { pool, seed });
-    if (mapping === undefined) return undefined;
+    if (mapping === undefined) return { fullness: problem };
     const osds = membersOf(mapping.acting);
-    if (osds.length < mapping.minSize) return "too few OSDs of its pool are up";
+    if (osds.length < mapping.minSize) return { outage: "too few OSDs of its pool are up" };
     for (const osd of osds) {
       const fullness = map.osds.get(osd)?.fullness;
-      if (fullness === "backfillfull" || fullness === "full") return `osd.${osd} is ${fullness}`;
+      if (fullness === "backfillfull" || fullness === "full")
+        problem ??= `osd.${osd} is ${fullness}`;
     }
   }
 }

@@ -9,6 +9,7 @@
 
 import {
   findStripe,
+  poolOfStripes,
   type Segment,
   type Stripes,
   stripeCount,
@@ -18,7 +19,7 @@ import type { ByteRange } from "../../client/striping.ts";
 import { concatBytes, sizeOf } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { type PoolId, poolId } from "../../cluster/base/ids.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { decode, encode, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -54,12 +55,6 @@ export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
 
 function stripeAddress(defaultPool: PoolId, id: string, index: number) {
   return { pool: poolOfStripes(id) ?? defaultPool, object: stripeName(id, index) };
-}
-
-/** Returns undefined for stripes in the default data pool. */
-export function poolOfStripes(id: string): PoolId | undefined {
-  const at = id.lastIndexOf("@");
-  return at < 0 ? undefined : poolId(Number(id.slice(at + 1)));
 }
 
 /** The part of a stripe that one OSD operation reads. */

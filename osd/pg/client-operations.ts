@@ -16,6 +16,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.ts";
+import { isPoolClosed } from "../../cluster/map/applied-plan.ts";
 import { hasLossSince } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
@@ -579,6 +580,8 @@ class RunningOperation {
     const isGrowing = change.exists && (change.size > size || setsOmapValues || addsExtent);
     // An overwrite of the same size takes space too, until the old data has been reclaimed.
     if (!isGrowing && change.writes.length === 0) return undefined;
+    if (isPoolClosed(map, local.pg.pool))
+      return { code: "FULL", step: 0, detail: "a plan has closed the pool to new data" };
     const { acting, up, erasure } = interval.mapping;
     // A conversion writes fragments in bulk, so it must stop at the failsafe limit (invariant F31).
     if (allowedWhenFull && !erasure) return undefined;

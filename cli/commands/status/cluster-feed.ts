@@ -7,6 +7,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { readPlanProgress } from "../../../cluster/coordination/plan-progress.ts";
 import {
   type CommandContext,
   type ControllerFlags,
@@ -94,7 +95,8 @@ export async function readClusterState(
   const activity =
     isQuiet && !polling ? { isLocal: false, markOuts: [] } : await readActivity(context, timeoutMs);
   const incidents = await readIncidents(context, status);
-  return { status, incidents, osds: df.rows, flows: pgMap.flows, activity };
+  const conversion = await readPlanProgress(context.session.client);
+  return { status, incidents, osds: df.rows, flows: pgMap.flows, activity, conversion };
 }
 
 async function pause(signal: AbortSignal): Promise<void> {

@@ -3,6 +3,7 @@ import type { NfsServerEntry } from "../../../admin/view/file-system-schemas.ts"
 import { countDegraded } from "../../../admin/view/fragments.ts";
 import type { Incident } from "../../../admin/view/incidents.ts";
 import { MIN_GROUPS } from "../../../admin/view/osd-groups.ts";
+import { describePlanProgress } from "../../../admin/view/plan-progress.ts";
 import { describeRebuildLimit } from "../../../admin/view/rebuild-limit.ts";
 import { type ClusterState, describeLoad } from "../../../admin/view/recovery.ts";
 import {
@@ -20,6 +21,7 @@ import type {
   EventLevel,
   NumberedEvent,
 } from "../../../cluster/coordination/cluster-log.ts";
+import type { PlanProgress } from "../../../cluster/coordination/plan-progress.ts";
 import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import { countPgKinds, type PgKind, type PgKinds } from "../../../cluster/map/pg-state.ts";
 import { describeTolerance } from "../../../cluster/map/tolerance.ts";
@@ -53,6 +55,7 @@ export interface Snapshot extends ClusterState {
   readonly nbdServers?: readonly string[];
   readonly iscsiPortals?: readonly string[];
   readonly nfsServers?: readonly NfsServerEntry[];
+  readonly conversion?: PlanProgress | undefined;
   readonly rackTolerance?: readonly string[];
   readonly rebuildLimitBytes?: number | undefined;
 }
@@ -70,6 +73,7 @@ const NAME_WIDTH = 10;
 const MAX_BAR_WIDTH = 70;
 const MAX_KINDS_PER_LINE = 4;
 const MAX_INCIDENT_LINES = 8;
+const MAX_PLAN_LINES = 3;
 const MAX_STATUS_OSDS = 24;
 /** The lines of `kelp watch` that a long OSD table must leave for everything else. */
 const WATCH_OTHER_LINES = 18;
@@ -150,11 +154,13 @@ function formatTitle(
 }
 
 function listDataFields(snapshot: Snapshot, columns: number, paint: Paint): Field[] {
-  const { status, activity, rackTolerance = [] } = snapshot;
+  const { status, activity, conversion, rackTolerance = [] } = snapshot;
+  const plan = conversion ? sanitize(describePlanProgress(conversion)) : "";
   const load = activity.load && describeLoad(activity.load);
   return [
     ["data", [formatData(status, paint)]],
     ["erasure", formatErasurePools(status, columns - NAME_WIDTH, paint)],
+    ["plan", plan ? wrapText(plan, columns - NAME_WIDTH).slice(0, MAX_PLAN_LINES) : []],
     ["tolerance", status.pgCount > 0 ? [describeTolerance(status.tolerance)] : []],
     ["", rackTolerance.map((line) => sanitize(line))],
     ["client", [formatClientIo(status)]],

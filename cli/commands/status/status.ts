@@ -19,6 +19,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { readPlanProgress } from "../../../cluster/coordination/plan-progress.ts";
 import { readRackTolerance } from "../../../cluster/coordination/rack-tolerance.ts";
 import { readRebuildLimit } from "../../../cluster/coordination/rebuild-limit.ts";
 import { listPortals, readRegistrations } from "../../../cluster/coordination/registration.ts";
@@ -166,7 +167,8 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
       const response = await context.request({ type: "queryStatus" }, "status");
       const incidents = await readIncidents(context, response.status);
       const rackTolerance = await readRackTolerance(client, response.status);
-      await printJson({ ...response.status, incidents, rackTolerance, ...extras });
+      const conversion = await readPlanProgress(client);
+      await printJson({ ...response.status, incidents, rackTolerance, conversion, ...extras });
       return;
     }
     const cluster = await readClusterState(context);

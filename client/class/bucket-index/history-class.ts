@@ -22,7 +22,7 @@ import {
 } from "./index-values.ts";
 
 /** The version that had the ID `id` before its key's changes with sequence numbers from `from`. */
-const pastRef = record({ id: str, from: u53 });
+export const pastRef = record({ id: str, from: u53 });
 export type PastRef = TypeOf<typeof pastRef>;
 
 /** An undo record: the state that a transaction replaced (invariant H2). */

@@ -55,6 +55,7 @@ import {
   versionSummary,
   webhookRef,
 } from "./index-values.ts";
+import { MAX_MOVED_SEGMENTS, relocationSignatures } from "./relocation-class.ts";
 import { historyUsageFields, usage } from "./usage-ledger.ts";
 import { MAX_VERSION_ID_LENGTH } from "./version-id.ts";
 
@@ -190,8 +191,6 @@ export const MAX_INLINE_BYTES = 16 << 10;
 export const MAX_RESERVED_IDS = 1_000;
 /** Age at which a reserved stripe can no longer commit. OSDs recognize retries for as long (O4). */
 export const RESERVATION_EXPIRY_MS = 10 * 60_000;
-/** Maximum segments that one call of `transition` replaces. */
-export const MAX_MOVED_SEGMENTS = 64;
 /** Maximum entity tags in one condition. */
 export const MAX_ETAGS = 100;
 /** Maximum outcomes in one call of `settlePending`. */
@@ -625,6 +624,7 @@ export const indexClass = declareClass("bucket-index", {
   /** Like `put`, but takes over the data that the change `holder` retains, and so needs no space. */
   revive: cleanup({ ...mutationFields, ...newVersionFields, holder: u53 }, writeResult),
   ...historySignatures,
+  ...relocationSignatures,
   ...eventMethods,
   ...replicationMethods,
   ...maintenanceMethods,

@@ -1,4 +1,5 @@
 /** The omap values of a bucket index shard. The OSD does not parse headers or ACLs. */
+import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import {
   bool,
   bytes,
@@ -42,6 +43,12 @@ export const MAX_PARTS = 10_000;
  */
 export const stripes = record({ id: str, count: u32 });
 export type Stripes = TypeOf<typeof stripes>;
+
+/** Returns undefined for stripes in the default data pool. */
+export function poolOfStripes(id: string): PoolId | undefined {
+  const at = id.lastIndexOf("@");
+  return at < 0 ? undefined : poolId(Number(id.slice(at + 1)));
+}
 
 /** From stripe `first` until the next run, each stripe holds `units` times STRIPE_UNIT_BYTES. */
 const stripeRun = record({ first: u16, units: u8 });

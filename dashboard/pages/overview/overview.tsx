@@ -25,6 +25,7 @@ import { Chart, LATENCY, THROUGHPUT, useCharts } from "../activity/chart.tsx";
 import { SampleDataButton } from "../buckets/sample-data-button.tsx";
 import { EventsCard } from "../cluster/events.tsx";
 import { openStopDialog } from "../cluster/osd-actions.tsx";
+import { ConversionCard } from "../placement/plan-conversion.tsx";
 import { DoctorCard } from "./doctor.tsx";
 import { SetupCard } from "./setup.tsx";
 import "./overview.css";
@@ -35,6 +36,7 @@ export function OverviewPage() {
       <GettingStarted />
       <HealthCard />
       <SetupCard />
+      <ConversionCard />
       <Stats />
       <Charts />
       <div class="columns">

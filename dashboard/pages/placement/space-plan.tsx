@@ -19,6 +19,7 @@ import { useStore } from "../../client/store.ts";
 import { useApi } from "../../client/use-query.ts";
 import { Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Facts, Loaded, Notice, Table } from "../../ui/layout.tsx";
+import { ApplyButton, ConversionCard } from "./plan-conversion.tsx";
 
 const COLUMNS: readonly Column<Option>[] = [
   {
@@ -42,7 +43,12 @@ const COLUMNS: readonly Column<Option>[] = [
 
 export function SpacePlan() {
   const query = useApi("GET /space/survey", {}, useStore(live.status)?.epoch);
-  return <Loaded query={query}>{(survey) => <Planner survey={survey} />}</Loaded>;
+  return (
+    <>
+      <ConversionCard />
+      <Loaded query={query}>{(survey) => <Planner survey={survey} />}</Loaded>
+    </>
+  );
 }
 
 function Planner({ survey }: { survey: ClusterSurvey }) {
@@ -64,13 +70,21 @@ function Planner({ survey }: { survey: ClusterSurvey }) {
         </div>
         {plan instanceof OperationError && <Notice tone="bad">{describeError(plan)}</Notice>}
       </Card>
-      {!(plan instanceof OperationError) && <Layouts plan={plan} caveats={survey.caveats} />}
+      {!(plan instanceof OperationError) && (
+        <Layouts
+          plan={plan}
+          survey={survey}
+          remove={split(remove.value)}
+          canApply={split(add.value).length === 0}
+        />
+      )}
     </>
   );
 }
 
+const split = (text: string): string[] => text.match(/\S+/g) ?? [];
+
 function tryPlan(survey: ClusterSurvey, add: string, remove: string): Plan | OperationError {
-  const split = (text: string) => text.match(/\S+/g) ?? [];
   try {
     return createPlan(survey, { add: split(add), remove: split(remove) });
   } catch (error) {
@@ -79,7 +93,16 @@ function tryPlan(survey: ClusterSurvey, add: string, remove: string): Plan | Ope
   }
 }
 
-function Layouts({ plan, caveats }: { plan: Plan; caveats: readonly string[] }) {
+interface LayoutsProps {
+  readonly plan: Plan;
+  readonly survey: ClusterSurvey;
+  readonly remove: readonly string[];
+  /** False while the plan assumes disks that the cluster does not have. */
+  readonly canApply: boolean;
+}
+
+function Layouts({ canApply, ...props }: LayoutsProps) {
+  const { plan, survey } = props;
   const { inventory, options } = plan;
   const rows = options.map(
     (option) => [formatLayout(option.layout), describeOption(option, plan).join(" ")] as const,
@@ -97,9 +120,15 @@ function Layouts({ plan, caveats }: { plan: Plan; caveats: readonly string[] }) 
         {[
           "Usable space is what fits before a disk is nearly full.",
           ...describePlan(plan),
-          ...caveats,
+          ...survey.caveats,
         ].join(" ")}
       </p>
+      <div class="row">
+        {options.map(
+          (option, at) =>
+            canApply && !option.isCurrent && <ApplyButton key={at} option={option} {...props} />,
+        )}
+      </div>
     </Card>
   );
 }

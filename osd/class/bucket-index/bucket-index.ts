@@ -5,8 +5,6 @@
  */
 
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { utf8 } from "../../../cluster/base/bytes.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
 import { implement, type MethodsOf } from "../object-class.ts";
 import { copyMethods } from "./copies.ts";
 import { eventMethods } from "./events.ts";
@@ -17,8 +15,9 @@ import { listingMethods } from "./listings.ts";
 import { markMethods } from "./mark-methods.ts";
 import { readMark, setMark } from "./marks.ts";
 import { mergingMethods } from "./merging.ts";
-import { intentCodec, objectMethods } from "./objects.ts";
+import { objectMethods, recordIntent } from "./objects.ts";
 import { pendingMethods } from "./pending.ts";
+import { relocationMethods } from "./relocation.ts";
 import { reservationMethods } from "./reservations.ts";
 import { sealingMethods } from "./sealing.ts";
 import { failWith, openForKey, openShard, openUnsealed, readHeader, Shard } from "./shard.ts";
@@ -65,16 +64,8 @@ const shardMethods = {
     context.remove();
     return { next };
   },
-  /** Creates or renews an intent, the record of an upload that has not committed yet. */
-  async intend(context, { stripes: { id, count }, isRenewal, ...request }) {
-    const omap = openForKey(context, request);
-    const before = await omap.get("i", utf8(id));
-    // The collector abandoned the intent and may already have deleted the stripes.
-    if (isRenewal && before === undefined) failWith(context, "NO_INTENT", id);
-    const value = encode(intentCodec, { count, renewedAtMs: context.time.wallMs });
-    omap.shard.setOmapValue(omap.omapKey("i", utf8(id)), value, before?.byteLength ?? 0);
-    omap.shard.save();
-    return {};
+  intend(context, request) {
+    return recordIntent(openForKey(context, request), request);
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
@@ -88,6 +79,7 @@ export const bucketIndexMethods = implement(indexClass, {
   ...copyMethods,
   ...pendingMethods,
   ...historyMethods,
+  ...relocationMethods,
   ...gcMethods,
   ...markMethods,
   ...reservationMethods,

@@ -3,14 +3,14 @@
  * usage counters must be exact, and garbage collection must leave exactly the referenced stripes.
  * After everything is deleted, no stripes or shards may remain.
  */
+
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { usageOfUpload } from "../../../client/class/bucket-index/index-values.ts";
+import { poolOfStripes, usageOfUpload } from "../../../client/class/bucket-index/index-values.ts";
 import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
 import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
 import { poolOfClass } from "../../../gateway/service/transition.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
-import { poolOfStripes } from "../../../gateway/store/stripes.ts";
 import { LEDGER_OBJECT } from "../../../gateway/store/usage-ledger.ts";
 import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
 import { listNames } from "../cluster/client.ts";

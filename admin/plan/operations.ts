@@ -1,0 +1,157 @@
+/** Applies and pauses a plan. The conversion itself runs in the daemons (plan-job.ts). */
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+} from "../../cluster/base/operation-error.ts";
+import { readPlanProgress, writePlanProgress } from "../../cluster/coordination/plan-progress.ts";
+import { formatTarget } from "../../cluster/map/applied-plan.ts";
+import { classifyPgState } from "../../cluster/map/pg-state.ts";
+import type { CommandOf } from "../../cluster/message/command.ts";
+import type { ClusterStatus } from "../../cluster/message/query.ts";
+import { formatLayout, hasSameCoding, parseCoding } from "../../cluster/plan/layout.ts";
+import { createPlan, type Option, type Plan } from "../../cluster/plan/plan.ts";
+import { describeMovement } from "../../cluster/plan/plan-text.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation, runOperation } from "../core/operation.ts";
+import { requireCli } from "../core/safeguards.ts";
+import { getSurvey } from "../space/survey.ts";
+import { json, text } from "../view/json-schema.ts";
+
+const MAX_REMOVED = 1_000;
+const LOSS_CHECKS: readonly string[] = ["PG_LOST", "DATA_LOST", "DATA_DAMAGED", "OBJECT_UNFOUND"];
+
+const progressView = json.object({
+  layout: text,
+  isPaused: json.boolean(),
+  fraction: json.number(),
+  note: json.optional(text),
+});
+const conversionView = json.object({
+  conversion: json.optional(progressView),
+});
+
+export const getPlanProgress = defineOperation({
+  name: "plan.get",
+  summary: "Get the progress of the plan that is being applied, if there is one",
+  allow: ["apiAdmin"],
+  input: {},
+  output: conversionView,
+  run: async ({ session }) => ({ conversion: await readPlanProgress(session.client) }),
+  audit: "read-only",
+});
+
+export const applyPlan = defineOperation({
+  name: "plan.apply",
+  summary: "Convert all objects and files to a layout, or resume that",
+  allow: ["apiAdmin"],
+  input: {
+    layout: json.optional(
+      json.string({
+        maxLength: 16,
+        description:
+          "K+M or replicas. Defaults to that of a paused plan, or else the recommended one.",
+      }),
+    ),
+    remove: json.optional(
+      json.array(text, {
+        maxItems: MAX_REMOVED,
+        description: "The hosts and OSDs without which the layout must fit.",
+      }),
+    ),
+  },
+  output: conversionView,
+  async run(context, { layout, remove = [] }) {
+    const map = await context.map();
+    const isResumed = map.plan?.state === "paused" && remove.length === 0;
+    const requested = layout ?? (isResumed ? formatTarget(map) : undefined);
+    const coding = requested === undefined ? undefined : parseCoding(requested);
+    const survey = await runOperation(context, getSurvey, {});
+    const plan = createPlan(survey, { add: [], remove }, coding);
+    const option = plan.options.find((each) =>
+      coding ? hasSameCoding(each.layout, coding) : each.isRecommended,
+    );
+    checkFit(plan, option);
+    checkReadable((await context.request({ type: "queryStatus" }, "status")).status);
+
+    const { k, m } = option.layout;
+    const command = { type: "planApply", erasure: k > 1 ? { k, m } : undefined } as const;
+    const loss = await findLoss(context, command);
+    const name = formatLayout(option.layout);
+    if (loss !== undefined) requireCli(context, `apply ${name}, with which ${loss}`);
+    const consequences = [
+      `this converts objects and files to ${name}${loss ? `, with which ${loss}` : ""}.`,
+      ...describeMovement(option, plan),
+      ...survey.exceptions,
+    ];
+    context.caller.confirm?.(consequences.join(" "));
+    // The announcement comes first, because a repeated request would find no loss (invariant A15).
+    if (loss) await context.announce("protection", `is applying ${name}, with which ${loss}`);
+    await context.execute({ ...command, confirm: loss !== undefined });
+    return await recordProgress(context);
+  },
+  audit: "controller",
+});
+
+export const pausePlan = defineOperation({
+  name: "plan.pause",
+  summary: "Pause the conversion. New data still gets the plan's layout.",
+  allow: ["apiAdmin"],
+  input: {},
+  output: conversionView,
+  async run(context) {
+    const { plan } = await context.map();
+    if (plan === undefined || plan.state === "done")
+      throw new OperationError("REJECTED", "no plan is being applied");
+    if (plan.state === "running")
+      await context.execute({ type: "planStop", epoch: plan.epoch, isDone: false });
+    return await recordProgress(context);
+  },
+  audit: "controller",
+});
+
+/** A nearly full cluster may apply a layout that relieves it. */
+function checkFit(plan: Plan, option: Option | undefined): asserts option is Option {
+  const peakOf = (each: Option | undefined) => each?.movement?.peakUtilization;
+  const current = plan.options.find(({ isCurrent }) => isCurrent);
+  const peak = peakOf(option) ?? Number.POSITIVE_INFINITY;
+  if (peak < plan.nearfullRatio || peak <= Math.min(peakOf(current) ?? 0, 1)) return;
+  const layout = option ? formatLayout(option.layout) : "the recommended layout";
+  const hint = "Add disks or delete data. kelp plan shows what each layout needs.";
+  throw errorWithHint("FULL", `the present data does not fit with ${layout}`, hint);
+}
+
+/** Degraded and read-only PGs pass, so that a plan can restore the redundancy after a loss of hardware. */
+function checkReadable({ health, pgStates }: ClusterStatus): void {
+  const isBlocked = pgStates.some(
+    ({ state, count }) => count > 0 && ["down", "unknown"].includes(classifyPgState(state)),
+  );
+  if (!isBlocked && !health.checks.some(({ code }) => LOSS_CHECKS.includes(code))) return;
+  const problem = "cannot apply a plan while data is unreadable or a loss is unresolved";
+  throw errorWithHint("REJECTED", problem, "Follow the advice of kelp health first.");
+}
+
+/** Makes all of the controller's checks, and returns what the layout survives less than the present one. */
+async function findLoss(
+  context: OperationContext,
+  command: Omit<CommandOf<"planApply">, "confirm">,
+): Promise<string | undefined> {
+  try {
+    await context.preview({ commands: [{ ...command, confirm: false }] });
+    return undefined;
+  } catch (error) {
+    if (!isOperationError(error, "UNCONFIRMED")) throw error;
+    return error.message;
+  }
+}
+
+/** Shows a change at once. The active controller takes a few seconds to notice it. */
+async function recordProgress(context: OperationContext) {
+  const { client } = context.session;
+  const [map, old] = [await context.map(), await readPlanProgress(client)];
+  const layout = formatTarget(map);
+  const fraction = old?.layout === layout ? old.fraction : 0;
+  const conversion = { layout, isPaused: map.plan?.state === "paused", fraction };
+  await writePlanProgress(client, conversion);
+  return { conversion };
+}

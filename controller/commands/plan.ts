@@ -1,0 +1,239 @@
+/** The commands that apply a plan and retire its former pools (docs/internals/plans.md). */
+import { formatQuantity } from "../../cluster/base/format.ts";
+import { type PoolId, poolId } from "../../cluster/base/ids.ts";
+import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
+import {
+  type AppliedPlan,
+  isFormerPool,
+  isPlanPool,
+  isPoolClosed,
+  MAX_PLAN_POOLS,
+} from "../../cluster/map/applied-plan.ts";
+import { nextEpoch } from "../../cluster/map/incremental.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
+import { isInState } from "../../cluster/map/pg-state.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import {
+  FS_APPLICATION,
+  FS_DATA_POOL_NAME,
+  FS_POOL_NAME,
+  GATEWAY_APPLICATION,
+  GATEWAY_POOL_NAMES,
+  scalingOf,
+} from "../../cluster/map/pool-info.ts";
+import { DEFAULT_SIZE, readPoolLayout } from "../../cluster/map/pool-layout.ts";
+import type { CommandOf } from "../../cluster/message/command.ts";
+import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { SSD_RULE_SUFFIX } from "../edit/pool-overrides.ts";
+import type { CommandContext, CommandResult } from "./command-context.ts";
+import { isRejection } from "./format.ts";
+import {
+  checkPgNum,
+  checkPoolName,
+  DEFAULT_PG_NUM,
+  poolCreate,
+  withoutPool,
+  withSettings,
+} from "./pool.ts";
+import { describeProtectionLoss, samplePgs } from "./pool-hazards.ts";
+import { surveyHardware } from "./replication.ts";
+
+const MIN_PG_NUM = 8;
+
+/** Objects or files, with the pool that takes their new data now, if it exists. */
+interface Source {
+  readonly noun: "objects" | "files";
+  readonly application: string;
+  readonly pool: PoolId | undefined;
+}
+
+interface Target {
+  readonly map: OsdMap;
+  readonly pool: PoolId | undefined;
+}
+
+export function planApply(
+  pending: OsdMap,
+  { erasure, confirm }: CommandOf<"planApply">,
+  context: CommandContext,
+): CommandResult {
+  if (!pending.features.has("release-0-4"))
+    return rejected("FORBIDDEN", "finish the upgrade before you apply a plan; see kelp versions");
+  if (pending.lostPgs.size > 0)
+    return rejected("UNSAFE", "a loss of data is unchecked; run kelp check first");
+  const [objects, files] = listSources(pending);
+  const objectTarget = prepareTarget(pending, objects, erasure, context);
+  if (isRejection(objectTarget)) return objectTarget;
+  const fileTarget = erasure
+    ? prepareTarget(objectTarget.map, files, erasure, context)
+    : { map: objectTarget.map, pool: undefined };
+  if (isRejection(fileTarget)) return fileTarget;
+  const { map, pool: filePool } = fileTarget;
+  const moves = [
+    [objects, objectTarget.pool],
+    [files, filePool ?? findByName(map, FS_POOL_NAME)],
+  ] as const;
+  for (const [source, target] of moves) {
+    const error = target === undefined ? undefined : checkMove(map, source, target, context);
+    if (error !== undefined) return error;
+  }
+  const loss = moves.map(([source, target]) => describeLoss(map, source, target)).find(Boolean);
+  if (loss !== undefined && !confirm) return rejected("UNCONFIRMED", loss);
+
+  const createdPools = new Map(pending.plan?.createdPools);
+  for (const pool of map.pools.keys()) if (!pending.pools.has(pool)) createdPools.set(pool, false);
+  if (createdPools.size > MAX_PLAN_POOLS)
+    return rejected("IN_USE", "too many earlier plans are unfinished; let this one finish first");
+  const pools = { objectPool: objectTarget.pool, filePool, createdPools };
+  const plan = { epoch: nextEpoch(pending), state: "running", ...pools } as const;
+  const description = `converting objects and files to ${erasure ? formatProfile(erasure) : "replicas"}`;
+  return edit({ ...map, plan }, description);
+}
+
+function listSources(map: OsdMap): [Source, Source] {
+  const { plan } = map;
+  const objectPool = plan?.objectPool ?? findByName(map, GATEWAY_POOL_NAMES.data);
+  const filePool = plan ? plan.filePool : findByName(map, FS_DATA_POOL_NAME);
+  return [
+    { noun: "objects", application: GATEWAY_APPLICATION, pool: objectPool },
+    { noun: "files", application: FS_APPLICATION, pool: filePool ?? findByName(map, FS_POOL_NAME) },
+  ];
+}
+
+function findByName({ poolSettings }: OsdMap, name: string): PoolId | undefined {
+  return [...poolSettings].find(([, settings]) => settings.name === name)?.[0];
+}
+
+/** Reuses a pool with the profile, or creates one. The target takes over the quotas of the source. */
+function prepareTarget(
+  map: OsdMap,
+  source: Source,
+  erasure: ErasureProfile | undefined,
+  context: CommandContext,
+): (Target & { readonly pool: PoolId }) | Rejection {
+  const { application, noun } = source;
+  const isReusable = (pool: PoolId): boolean => {
+    const profile = map.erasureProfiles.get(pool);
+    const hasProfile = profile?.k === erasure?.k && profile?.m === erasure?.m;
+    const isTagged = map.poolSettings.get(pool)?.application === application;
+    return hasProfile && isTagged && isPlanPool(map, pool) && !isPoolClosed(map, pool);
+  };
+  const existing = [...map.pools.keys()].find(isReusable);
+  if (existing !== undefined) return { map, pool: existing };
+
+  const pool = poolId(map.poolIdMax + 1);
+  const plainName = `${noun}.${erasure ? `${erasure.k}-${erasure.m}` : "replicas"}`;
+  const name = checkPoolName(map, plainName) ? `${plainName}.${pool}` : plainName;
+  const pgNum = choosePgNum(map, source, erasure ? erasure.k + erasure.m : DEFAULT_SIZE, context);
+  const command = { name, application, erasure, pgNum, confirm: false };
+  const created = poolCreate(map, { type: "poolCreate", ...command }, { ...context, force: false });
+  if (created.type === "rejected") return created;
+  const settings = created.map.poolSettings.get(pool);
+  const old = source.pool === undefined ? undefined : map.poolSettings.get(source.pool);
+  if (settings === undefined || old === undefined) return { map: created.map, pool };
+  const { quotaBytes, quotaObjects } = old;
+  return { map: withSettings(created.map, pool, { ...settings, quotaBytes, quotaObjects }), pool };
+}
+
+/** Gives each OSD as many PGs as the source does, so that the converted data need not move again. */
+function choosePgNum(map: OsdMap, { pool }: Source, size: number, { settings }: CommandContext) {
+  const pieces =
+    pool === undefined
+      ? 0
+      : scalingOf(map, pool).pgNumTarget * (map.poolSettings.get(pool)?.size ?? 0);
+  let pgNum = Math.max(DEFAULT_PG_NUM, 2 ** Math.floor(Math.log2(pieces / size)));
+  const exceedsLimit = () =>
+    checkPgNum(map, { pgNum, addedCount: pgNum, size }, settings.pgsPerOsdMax) !== undefined;
+  while (pgNum > MIN_PG_NUM && exceedsLimit()) pgNum /= 2;
+  return pgNum;
+}
+
+/** New data goes to the target at once, so it must accept writes, and must not escape a chosen rule. */
+function checkMove(
+  map: OsdMap,
+  { pool: source }: Source,
+  target: PoolId,
+  context: CommandContext,
+): Rejection | undefined {
+  if (source === target) return undefined;
+  if (source !== undefined && hasChosenRule(map, source, context)) {
+    const name = map.poolSettings.get(source)?.name;
+    const remedy = `to give that rule up, run kelp pool set ${name} rule auto`;
+    return rejected("IN_USE", `the plan would ignore the CRUSH rule of pool "${name}"; ${remedy}`);
+  }
+  const minSize = map.poolSettings.get(target)?.minSize ?? 0;
+  const upCounts = samplePgs(map, target).map(
+    (pg) => placementOf(map).pgToUp(pg).osds.filter(isOsd).length,
+  );
+  if (Math.min(...upCounts) >= minSize) return undefined;
+  const problem = `the layout needs ${formatQuantity(minSize, "disk")} for each write, but too many are down`;
+  return rejected("UNSAFE", `${problem}; start them, or remove those that are lost for good`);
+}
+
+/** Whether the pool uses only a part of the disks, or separates larger domains than a new pool would. */
+function hasChosenRule(map: OsdMap, pool: PoolId, { settings }: CommandContext): boolean {
+  const [layout, base] = [readPoolLayout(map, pool), surveyHardware(map, settings)?.base];
+  if (layout === undefined || base === undefined) return false;
+  const ruleName = map.crush.ruleNames.get(poolRuleIdOf(map, pool) ?? -1);
+  if (ruleName?.endsWith(SSD_RULE_SUFFIX)) return false;
+  return layout.root !== base.root || layout.domainType > base.domainType;
+}
+
+function describeLoss(map: OsdMap, { noun, pool }: Source, target: PoolId | undefined) {
+  if (pool === undefined || target === undefined || !map.pools.has(pool)) return undefined;
+  const dataLoss = describeProtectionLoss(map, pool, target, "data");
+  if (dataLoss !== undefined) return `${noun} will survive the loss of ${dataLoss}`;
+  const writeLoss = describeProtectionLoss(map, pool, target, "writes");
+  return writeLoss && `writes of ${noun} will survive the loss of ${writeLoss}`;
+}
+
+/** Pauses the plan, or records that it is done. `planApply` resumes it. */
+export function planStop(pending: OsdMap, { epoch, isDone }: CommandOf<"planStop">): CommandResult {
+  const { plan } = pending;
+  if (plan?.epoch !== epoch || plan.state !== "running") return rejectChangedPlan();
+  const state = isDone ? "done" : "paused";
+  return edit({ ...pending, plan: { ...plan, state } }, `the conversion is ${state}`);
+}
+
+/** A closed pool never opens again (invariant Y2). */
+export function planClosePool(
+  pending: OsdMap,
+  { pool }: CommandOf<"planClosePool">,
+): CommandResult {
+  const plan = findRetiringPlan(pending, pool);
+  if (plan === undefined) return rejectChangedPlan();
+  const createdPools = new Map(plan.createdPools).set(pool, true);
+  const description = `closed pool "${pending.poolSettings.get(pool)?.name}" to new data`;
+  return edit({ ...pending, plan: { ...plan, createdPools } }, description);
+}
+
+/** The sender has proven that the pool is empty. This repeats what the controller can check itself. */
+export function planRemovePool(
+  pending: OsdMap,
+  { pool }: CommandOf<"planRemovePool">,
+  { stats }: CommandContext,
+): CommandResult {
+  const name = pending.poolSettings.get(pool)?.name;
+  if (!findRetiringPlan(pending, pool) || !isPoolClosed(pending, pool)) return rejectChangedPlan();
+  if (pending.lostPgs.size > 0)
+    return rejected("UNSAFE", `pool "${name}" stays until kelp check has examined the lost PGs`);
+  const emptyPgs = [...stats.reports()].filter(
+    ({ pg, state, objects }) =>
+      pg.pool === pool && objects === 0 && isInState(state, "active") && !isInState(state, "stale"),
+  );
+  if (emptyPgs.length !== pending.pools.get(pool)?.pgNum)
+    return rejected("UNSAFE", `not all PGs of pool "${name}" are active and empty`);
+  return edit(withoutPool(pending, pool), `removed the empty pool "${name}"`);
+}
+
+/** Returns the running plan, if it may remove the pool. */
+function findRetiringPlan(map: OsdMap, pool: PoolId): AppliedPlan | undefined {
+  const { plan } = map;
+  const isRetiring = isFormerPool(map, pool) && !map.poolSettings.get(pool)?.nodelete;
+  return plan?.state === "running" && plan.createdPools.has(pool) && isRetiring ? plan : undefined;
+}
+
+function rejectChangedPlan(): Rejection {
+  return rejected("MISMATCH", "the plan has changed meanwhile; see kelp plan");
+}
