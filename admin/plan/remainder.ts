@@ -10,7 +10,7 @@ import { sumBy } from "../../cluster/plan/inventory.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { bulkPoolOf, formerNameOf } from "../../fs/catalog/record.ts";
 import { readPlacement } from "../../gateway/daemon/watch-config.ts";
-import { isMisplaced, listAllBuckets, searchBucket } from "../../gateway/history/misplaced.ts";
+import { listAllBuckets, searchBucket } from "../../gateway/history/misplaced.ts";
 import { measureGarbage } from "../../gateway/store/collector.ts";
 import { findPoolProblem } from "../../gateway/store/pool-problem.ts";
 import type { OperationContext } from "../core/context.ts";
@@ -51,7 +51,7 @@ export async function measureObjects(context: OperationContext, map: PlannedMap)
   const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
   const sumPools = (isCounted: (pool: PoolId) => boolean) =>
     sumBy(rows, ({ pool, storedBytes }) => (isCounted(pool) ? storedBytes : 0));
-  const formerBytes = sumPools((pool) => isMisplaced(objects.placement, pool));
+  const formerBytes = sumPools((pool) => objects.placement.formerPools.has(pool));
   return {
     convertedBytes: sumPools((pool) => pool === map.plan.objectPool),
     leftBytes: Math.max(0, formerBytes - (await measureGarbage(objects.collector))),

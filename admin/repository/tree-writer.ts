@@ -34,6 +34,8 @@ export interface SourceItem {
   readonly key: ByteString;
   /** Not empty. Within one scope, an equal value must imply an equal blob and equal children. */
   readonly value: Uint8Array;
+  /** Whether the blob and the children that were saved with another value are still valid. */
+  readonly isEquivalent?: ((oldValue: Uint8Array) => boolean) | undefined;
   /** The approximate size of the blob. */
   readonly size?: number;
   /** Returns the blob, which is not empty, or undefined if it is damaged in the cluster. */
@@ -228,8 +230,8 @@ export class TreeWriter {
       await this.#enqueue({ item: { ...(old ?? createGap(key)), flaw: "stale" } });
       return { key, endsSlice: true };
     }
-    if (old !== undefined && base.isReusable(old) && equalBytes(old.value, value)) {
-      await this.#enqueue({ item: old });
+    if (old !== undefined && base.isReusable(old) && isUnchanged(item, old)) {
+      await this.#enqueue({ item: { ...old, value } });
       if (item.listChildren === undefined) return undefined;
       return await this.#keepChildren(item, key);
     }
@@ -409,4 +411,8 @@ export class TreeWriter {
       return { key, value, blob: await this.#heap.pack(data) };
     return { key, value, blob: await this.#heap.store(data, () => old?.blob) };
   }
+}
+
+function isUnchanged({ value, isEquivalent }: SourceItem, old: TreeItem): boolean {
+  return equalBytes(old.value, value) || isEquivalent?.(old.value) === true;
 }

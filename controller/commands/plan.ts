@@ -143,8 +143,9 @@ function choosePgNum(map: OsdMap, { pool }: Source, size: number, { settings }: 
       ? 0
       : scalingOf(map, pool).pgNumTarget * (map.poolSettings.get(pool)?.size ?? 0);
   let pgNum = Math.max(DEFAULT_PG_NUM, 2 ** Math.floor(Math.log2(pieces / size)));
+  // Take at most half of the PGs that may still be added, because another pool follows.
   const exceedsLimit = () =>
-    checkPgNum(map, { pgNum, addedCount: pgNum, size }, settings.pgsPerOsdMax) !== undefined;
+    checkPgNum(map, { pgNum, addedCount: 2 * pgNum, size }, settings.pgsPerOsdMax) !== undefined;
   while (pgNum > MIN_PG_NUM && exceedsLimit()) pgNum /= 2;
   return pgNum;
 }

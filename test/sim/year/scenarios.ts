@@ -1,6 +1,8 @@
 /** The year as scenarios of the simulator: whole runs, and single events that are short enough for CI. */
 import "./preload.ts";
 import type { Scenario, Simulation } from "../engine/simulation.ts";
+import { convertFullCluster, retireFormerPools } from "./plan-stories.ts";
+import { interruptPlans } from "./plans.ts";
 import { restoreWithoutRoom } from "./restore-without-room.ts";
 import { Violation } from "./violation.ts";
 import { World } from "./world.ts";
@@ -22,6 +24,13 @@ export const YEAR_SCENARIOS: readonly Scenario[] = [
     }),
   ),
   toScenario("year-no-room", "a restore whose newest source does not fit", restoreWithoutRoom),
+  toScenario(
+    "plans",
+    "conversions with crashes, full and failed disks, and new plans",
+    interruptPlans,
+  ),
+  toScenario("plan-retirement", "the removal of former pools", retireFormerPools),
+  toScenario("plan-full", "the conversion of a full cluster", convertFullCluster),
 ];
 
 async function live(world: World, days: number): Promise<void> {

@@ -1,0 +1,156 @@
+/** What an applied plan waits for, leaves alone and frees (docs/internals/plans.md). */
+import { changeMap } from "../../../admin/cluster/cluster.ts";
+import { openOsds } from "../../../admin/core/context.ts";
+import { createFileSystem, removeFileSystem } from "../../../admin/files/file-systems.ts";
+import { applyPlan, pausePlan } from "../../../admin/plan/operations.ts";
+import { purgeHistory } from "../../../admin/restore/operations.ts";
+import { setStorageClass } from "../../../admin/s3/config.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
+import { connectS3, withClient } from "./clients.ts";
+import { generateData } from "./model.ts";
+import { PlannedCluster } from "./plans.ts";
+import { check } from "./violation.ts";
+import type { World } from "./world.ts";
+
+const OBJECT_BYTES = 100_000;
+const MIB = 1 << 20;
+/** Long enough for garbage collection, and for the removal of a pool that nothing keeps. */
+const PATIENT_STEPS = 8;
+
+/** Converts twice. The first plan's pools stay for as long as anything needs them. */
+export async function retireFormerPools(world: World): Promise<void> {
+  const cluster = await PlannedCluster.start(world);
+  const { site } = world;
+  const s3 = connectS3(site);
+  const body = [generateData(world.prng, OBJECT_BYTES)];
+  const until = new Date(world.nowMs + DAY_MS).toISOString();
+  const lock = {
+    "x-amz-object-lock-mode": "COMPLIANCE",
+    "x-amz-object-lock-retain-until-date": until,
+  };
+  const locked = { bucket: "locked", key: "contract" };
+  await s3.send({
+    method: "PUT",
+    bucket: "locked",
+    headers: { "x-amz-bucket-object-lock-enabled": "true" },
+  });
+  const headers = { ...lock, "x-amz-server-side-encryption": "AES256" };
+  const version = (await s3.send({ method: "PUT", ...locked, headers, body })).headers;
+  cluster.uploadedBytes += OBJECT_BYTES;
+  await cluster.backUp();
+  await cluster.apply("2+2");
+  await cluster.waitUntilDone();
+  check((await cluster.backUp()) < OBJECT_BYTES / 2, "a backup uploads converted data again");
+
+  await site.run(createFileSystem, { name: "removed" });
+  await withClient(site, "fs:removed", (client) =>
+    client.put("file", generateData(world.prng, MIB)),
+  );
+  await cluster.step();
+  await site.run(removeFileSystem, { name: "removed" });
+  const upload = await beginUpload(world, body);
+  const oldPool = assertDefined((await cluster.readMap()).plan, "the plan").objectPool;
+  await operate(world, oldPool, "stray", "writeFull");
+  await cluster.apply("3+3");
+  await expectWaiting(cluster, "an upload in progress", "objects.2-2");
+  await upload.complete();
+  cluster.uploadedBytes += OBJECT_BYTES;
+  await expectWaiting(cluster, "a removed file system", "files.2-2");
+  await site.run(purgeHistory, { target: "fs:removed" });
+  await expectWaiting(cluster, "an object that no record names", "objects.2-2");
+  await site.run(changeMap, { command: { type: "planClosePool", pool: oldPool } });
+  check(!(await operate(world, oldPool, "late", "writeFull")), "a closed pool accepts a write");
+  check(await operate(world, oldPool, "stray", "remove"), "a closed pool refuses a deletion");
+  await cluster.waitUntilDone();
+
+  const query = { versionId: version["x-amz-version-id"] ?? "" };
+  const deletion = await s3.send({ method: "DELETE", ...locked, query }).catch(() => undefined);
+  check(deletion === undefined, "a converted version has lost its lock");
+  const read = await s3.send({ method: "GET", ...locked, query });
+  check(Buffer.concat(body).equals(read.body), "an encrypted object has changed");
+  await cluster.expectConverted();
+  await cluster.expectIntact();
+}
+
+async function expectWaiting(cluster: PlannedCluster, reason: string, pool: string): Promise<void> {
+  for (let step = 0; step < PATIENT_STEPS; step++) await cluster.step();
+  const progress = await cluster.readProgress();
+  cluster.world.trace(`${reason}: ${JSON.stringify(progress)}`);
+  check(progress?.note !== undefined, `the plan does not say that it waits for ${reason}`);
+  const { plan } = await cluster.readMap();
+  const id = (await cluster.readPools()).get(pool)?.pool;
+  check(
+    id !== undefined && plan?.createdPools.get(id) === false,
+    `${reason} does not keep ${pool}`,
+  );
+}
+
+async function beginUpload({ site }: World, body: readonly Uint8Array[]) {
+  const s3 = connectS3(site);
+  const target = { bucket: "plain", key: "multipart" };
+  const begun = await s3.send({ method: "POST", ...target, query: { uploads: "" } });
+  const [, uploadId = ""] = /<UploadId>(.*)<\/UploadId>/.exec(decodeUtf8(begun.body)) ?? [];
+  const part = await s3.send({
+    method: "PUT",
+    ...target,
+    query: { uploadId, partNumber: "1" },
+    body,
+  });
+  const parts = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.etag}</ETag></Part>`;
+  const xml = utf8(`<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`);
+  return {
+    /** Only the history keeps the object afterwards. */
+    async complete() {
+      await s3.send({ method: "POST", ...target, query: { uploadId }, body: [xml] });
+      await s3.send({ method: "DELETE", ...target });
+    },
+  };
+}
+
+/** Returns whether the OSD accepts the step. */
+function operate({ site }: World, pool: PoolId, object: string, type: "writeFull" | "remove") {
+  return site.withContext(async (context) => {
+    const osds = await openOsds(context);
+    await osds.waitForEpoch((await context.map()).epoch);
+    const address = { pool, object };
+    const result = await (type === "remove"
+      ? osds.operate(address, [{ type }])
+      : osds.operate(address, [{ type, length: 1, isNewName: true }], { data: new Uint8Array(1) }));
+    return result.type === "done";
+  });
+}
+
+/** A full cluster frees itself. A pause moves nothing, and an operator's class stays. */
+export async function convertFullCluster(world: World): Promise<void> {
+  const cluster = await PlannedCluster.start(world);
+  const { site, time } = world;
+  const bytesIn = async (pool: string) => (await cluster.readPools()).get(pool)?.storedBytes ?? 0;
+  await site.run(setStorageClass, { name: "HOT", pool: "gateway.data" });
+  await time.wait(1_000);
+  const headers = { "x-amz-storage-class": "HOT" };
+  const body = [generateData(world.prng, OBJECT_BYTES)];
+  await connectS3(site).send({ method: "PUT", bucket: "logs", key: "hot", headers, body });
+  for (let index = 0; index < 24; index++)
+    await cluster.write(cluster.plain, `bulk${index}`, MIB / 2);
+  await time.wait(10_000);
+  await cluster.apply("4+2");
+  await site.run(pausePlan, {});
+  for (const disk of site.disks) disk.foreignBytes = 0.953 * disk.totalBytes - disk.ownBytes;
+  for (let step = 0; step < 3; step++) await cluster.step();
+  const movedBytes = (await bytesIn("objects.4-2")) + (await bytesIn("files.4-2"));
+  check(movedBytes === 0, "a paused plan converts data");
+
+  await site.run(applyPlan, {});
+  await time.wait(20_000);
+  check((await bytesIn("objects.4-2")) < 4 * MIB, "copies fill the last space of the disks");
+  await cluster.waitUntilDone(150);
+  for (let step = 0; step < 4; step++) await cluster.step();
+  check(site.usedRatio < 0.93, `the disks are still ${Math.round(100 * site.usedRatio)} % full`);
+  check((await bytesIn("gateway.data")) === OBJECT_BYTES, "an operator's class has moved");
+  for (const disk of site.disks) disk.foreignBytes = 0;
+  await time.wait(10_000);
+  await cluster.expectIntact();
+}
