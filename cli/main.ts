@@ -4,10 +4,10 @@
  * instead of calling exit(), so that buffered output is flushed.
  */
 import { fstatSync, writeFileSync } from "node:fs";
-import { isatty } from "node:tty";
 import { OperationError } from "../cluster/base/operation-error.ts";
 import { RELEASE } from "../cluster/map/release.ts";
 import { describeFailure } from "./args/errors.ts";
+import { isInteractive, readAnswer } from "./args/prompt.ts";
 import { wrapHanging } from "./output/text.ts";
 import { runProgram } from "./program.ts";
 
@@ -46,20 +46,13 @@ process.once("uncaughtException", (error) => {
 
 /** Asks on the terminal. Ctrl-D counts as no. */
 async function ask(consequence: string): Promise<boolean> {
-  const { createInterface } = await import("node:readline");
   for (const line of `kelp: ${consequence}`.split("\n"))
     process.stderr.write(`${wrapHanging(line, process.stderr.columns || 80)}\n`);
-  process.stderr.write("Proceed? [y/N] ");
-  const lines = createInterface({ input: process.stdin });
-  const { value = "", done } = await lines[Symbol.asyncIterator]().next();
-  lines.close();
-  if (done) process.stderr.write("\n");
-  return /^y(?:es)?$/i.test(value.trim());
+  return /^y(?:es)?$/i.test((await readAnswer("Proceed? [y/N] ")) ?? "");
 }
 
 try {
-  const isInteractive = isatty(0) && isatty(2);
-  await runProgram(RELEASE, process.argv.slice(2), isInteractive ? ask : undefined);
+  await runProgram(RELEASE, process.argv.slice(2), isInteractive() ? ask : undefined);
 } catch (error) {
   fail(error);
 }

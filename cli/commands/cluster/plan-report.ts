@@ -30,16 +30,7 @@ export function* formatPlan(
   const wrap = (sentence: string, indent = "") =>
     wrapText(sanitize(sentence), maxWidth - indent.length).map((line) => `${indent}${line}\n`);
   yield `${describeInventory(plan.inventory)}\n\n`;
-  yield* tabulate(plan.options, options, [
-    textColumn(
-      "LAYOUT",
-      ({ layout, isRecommended }) => `${formatLayout(layout)}${isRecommended ? " *" : ""}`,
-    ),
-    numberColumn("USABLE", ({ usableBytes }) => formatBytes(usableBytes)),
-    numberColumn("REBUILD", formatRebuildable),
-    textColumn("WRITES SURVIVE", ({ survival }) => formatTolerance(survival.writes)),
-    textColumn("DATA SURVIVES", ({ survival }) => formatTolerance(survival.data)),
-  ]);
+  yield* formatLayoutTable(plan, options);
   for (const option of plan.options) {
     const labels = listLabels(option).join(", ");
     const title = `${formatLayout(option.layout)}${option.isRecommended ? " *" : ""}`;
@@ -49,4 +40,17 @@ export function* formatPlan(
   const notes = [...describePlan(plan), ...remarks];
   if (notes.length > 0) yield "\n";
   for (const note of notes) yield* wrap(note);
+}
+
+export function formatLayoutTable(plan: Plan, options: TableOptions): string[] {
+  return tabulate(plan.options, options, [
+    textColumn(
+      "LAYOUT",
+      ({ layout, isRecommended }) => `${formatLayout(layout)}${isRecommended ? " *" : ""}`,
+    ),
+    numberColumn("USABLE", ({ usableBytes }) => formatBytes(usableBytes)),
+    numberColumn("REBUILD", formatRebuildable),
+    textColumn("WRITES SURVIVE", ({ survival }) => formatTolerance(survival.writes)),
+    textColumn("DATA SURVIVES", ({ survival }) => formatTolerance(survival.data)),
+  ]);
 }

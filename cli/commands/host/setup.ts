@@ -67,6 +67,7 @@ import { DelayedProgress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
 import { hasDevices, notify } from "./devices.ts";
 import { mountFirstDisks, mountJoiningDisks } from "./setup-devices.ts";
+import { chooseProfile } from "./setup-layout.ts";
 
 const START_TIMEOUT_MS = 120_000;
 const TOKEN_VARIABLE = "KELP_TOKEN";
@@ -114,7 +115,7 @@ export function registerBootstrap(program: Command): void {
     )
     .option(
       "--erasure <k+m>",
-      "erasure-code objects and files; needs K+M disks once all hosts have joined",
+      "erasure-code objects and files; needs K+M disks once all hosts have joined (default: ask on a terminal, or use replicas)",
       parseErasure,
     )
     .option(
@@ -124,11 +125,15 @@ export function registerBootstrap(program: Command): void {
     .option("--coordinator <list>", "use an existing ZooKeeper: host:port,host:port/path")
     .option("--coordinator-tls <file>", 'CA certificate of that ZooKeeper, or "off" for plaintext')
     .action(async (flags) => {
+      let erasure: ErasureProfile | undefined;
       const host = await startHost(flags, async (directory) => {
         const options = { ...flags, directory, notify, withSession };
-        return await bootstrapHost({ ...options, ...(await mountFirstDisks(options)) });
+        // A confirmation runs this action again, so the question about the layout comes after it.
+        const mounted = { ...options, ...(await mountFirstDisks(options)) };
+        erasure = await chooseProfile(mounted);
+        return await bootstrapHost({ ...mounted, erasure });
       });
-      await printSummary(host.directory, host.layout, flags);
+      await printSummary(host.directory, host.layout, { ...flags, erasure });
     });
 }
 
@@ -240,7 +245,7 @@ function requireProfile(map: OsdMap, profile: ErasureProfile): void {
   const current = pool?.erasure ? formatProfile(pool.erasure) : "replicas";
   if (pool === undefined || current === formatProfile(profile)) return;
   throw usageError(
-    `pool ${pool.name} already uses ${current}; omit --erasure, and see kelp bucket convert`,
+    `pool ${pool.name} already uses ${current}; omit --erasure, and convert the data with kelp plan`,
   );
 }
 
@@ -258,7 +263,7 @@ function describeRequirements({ k, m }: ErasureProfile): string[] {
 async function printSummary(
   directory: string,
   layout: JoinedLayout,
-  flags: SetupFlags & { readonly erasure?: ErasureProfile },
+  flags: SetupFlags & { readonly erasure: ErasureProfile | undefined },
 ) {
   const summary = await withContext({ dir: directory }, async (context) => {
     const { session } = context;
