@@ -122,8 +122,10 @@ class LiveFeed {
     if (status.epoch !== this.#osds.epoch || nowMs - this.#osds.readAtMs >= OSD_INTERVAL_MS) {
       const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
       this.#publish("osds", df);
-      this.#publish("rebuildLimit", { bytes: (await readRebuildLimit(context.zookeeper)).bytes });
       this.#publish("plan", { conversion: await readPlanProgress(context.zookeeper) });
+      const { bytes, spaceLimit } = await readRebuildLimit(context.zookeeper);
+      this.#publish("rebuildLimit", { bytes });
+      this.#publish("spaceLimit", { text: spaceLimit });
       this.#publish("rackTolerance", await readRackTolerance(context.zookeeper, status));
       this.#osds = { epoch: status.epoch, readAtMs: nowMs };
     }
@@ -164,7 +166,7 @@ export function formatEvent(topic: string, value: unknown): string {
 }
 
 const DESCRIPTION =
-  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, plan (as /v1/plan), rebuildLimit, rackTolerance, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, plan (as /v1/plan), rebuildLimit, spaceLimit, rackTolerance, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
 export function createEventsRoute(context: AdminContext) {
   const feed = new LiveFeed(context);

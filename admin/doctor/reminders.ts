@@ -9,6 +9,7 @@ import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node
 import { readDestinations } from "../alerts/destination-store.ts";
 import { defineOperation } from "../core/operation.ts";
 import { readPlan } from "../repository/plan.ts";
+import { readLayoutAdvice } from "../space/layout-check.ts";
 import { json, text } from "../view/json-schema.ts";
 
 const REMINDERS = [
@@ -25,7 +26,8 @@ export const listReminders = defineOperation({
   allow: ["apiAdmin"],
   input: {},
   output: json.array(json.object({ code: text, text, command: text })),
-  async run({ session: { client, keyring } }) {
+  async run(context) {
+    const { client, keyring } = context.session;
     // A cluster that `kelp up` runs gets no reminders. Only its agent has a UUID other than its
     // host's name.
     const agents = await readRegistrations(client, "agent");
@@ -38,7 +40,9 @@ export const listReminders = defineOperation({
       NO_ALERTS: destinations.some(({ kind }) => kind !== "heartbeat"),
       NO_BACKUPS: (await readPlan(client))?.isEnabled,
     };
-    return REMINDERS.filter(({ code }) => !isDone[code]);
+    const steps = REMINDERS.filter(({ code }) => !isDone[code]);
+    const text = await readLayoutAdvice(context);
+    return text ? [...steps, { code: "BETTER_LAYOUT", text, command: "kelp plan" }] : steps;
   },
   audit: "read-only",
 });

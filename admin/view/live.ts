@@ -13,6 +13,7 @@ export interface LiveTopics {
   readonly osds: OsdDf;
   readonly rebuildLimit: { readonly bytes: number | undefined };
   readonly plan: { readonly conversion: PlanProgress | undefined };
+  readonly spaceLimit: { readonly text: string | undefined };
   readonly rackTolerance: readonly string[];
   readonly pgs: PgMap;
   readonly activity: Activity;

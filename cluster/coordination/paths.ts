@@ -65,6 +65,7 @@
  *   /kelp/rack-tolerance      whether a rack may fail
  *   /kelp/rebuild-limit       how much can be stored so that a failed disk can be rebuilt
  *   /kelp/plan-progress       how far `kelp plan --apply` has come
+ *   /kelp/layout-notice       whether another layout suits the hardware better
  *   /kelp/restart             "<daemon> <host>", while a rolling restart waits for that daemon
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -142,6 +143,7 @@ export const REPLACE_LOCK_PATH = `${KELP}/replace`;
 export const INCIDENTS_PATH = `${KELP}/incidents`;
 export const USAGE_HISTORY_PATH = `${KELP}/usage-history`;
 export const RACK_TOLERANCE_PATH = `${KELP}/rack-tolerance`;
+export const LAYOUT_NOTICE_PATH = `${KELP}/layout-notice`;
 export const REBUILD_LIMIT_PATH = `${KELP}/rebuild-limit`;
 export const PLAN_PROGRESS_PATH = `${KELP}/plan-progress`;
 export const HISTORY_CLOCK_PATH = `${KELP}/history-clock`;

@@ -1,5 +1,10 @@
 /** Finds what limits the space of a layout, and the changes of hardware that would gain the most. */
-import { computeCapacity, computeIdealCapacity, computeIdealShares } from "./capacity.ts";
+import {
+  computeCapacity,
+  computeIdealCapacity,
+  computeIdealShares,
+  type Shares,
+} from "./capacity.ts";
 import {
   type Disk,
   findFreeName,
@@ -33,7 +38,8 @@ export interface Upgrade {
 
 /** A smaller loss or gain is not worth the owner's attention. */
 const MIN_SIGNIFICANT_SHARE = 0.05;
-const FULL = 0.999;
+/** Disks of one nominal size differ slightly, and their CRUSH weights are rounded. */
+const FULL = 0.98;
 /** The number of hosts that are tried as the source, and as the destination, of a disk. */
 const MAX_CANDIDATE_HOSTS = 4;
 /** The number of hosts for which the failure of a disk is tried, among the largest and the smallest. */
@@ -45,7 +51,10 @@ const sortBySize = (hosts: Inventory) => hosts.toSorted((a, b) => measureHost(a)
 
 /** Returns undefined if all disks fill at about the same time. */
 export function findLimit(inventory: Inventory, layout: Layout): Limit | undefined {
-  const shares = computeIdealShares(inventory, layout);
+  return findLimitOfShares(inventory, computeIdealShares(inventory, layout));
+}
+
+export function findLimitOfShares(inventory: Inventory, shares: Shares): Limit | undefined {
   const capacity = computeCapacity(inventory, shares);
   const held = new Map(
     listDisks(inventory).map((disk, at) => [disk, capacity * (shares[at] ?? 0)]),

@@ -72,9 +72,18 @@ export function describePlan({
 }
 
 function describeLimit({ fullest, strandedBytes, emptiest }: Limit): string {
-  const more = fullest.length > MAX_NAMES ? [`${fullest.length - MAX_NAMES} more`] : [];
-  const names = new Intl.ListFormat("en-GB").format([...fullest.slice(0, MAX_NAMES), ...more]);
-  return `Limited by ${names}. That leaves ${formatBytes(strandedBytes)} of disk space unused, the largest part on ${emptiest}.`;
+  return `Limited by ${formatNames(fullest, MAX_NAMES)}. That leaves ${formatBytes(strandedBytes)} of disk space unused, the largest part on ${emptiest}.`;
+}
+
+/** The short form of a limit, for the status. */
+export function summarizeLimit({ fullest, strandedBytes }: Limit): string {
+  const names = formatNames(fullest, fullest.length > 2 ? 1 : 2);
+  return `Limited by ${names}: ${formatBytes(strandedBytes)} of disk space is unusable`;
+}
+
+function formatNames(names: readonly string[], maxCount: number): string {
+  const more = names.length > maxCount ? [`${names.length - maxCount} more`] : [];
+  return new Intl.ListFormat("en-GB").format([...names.slice(0, maxCount), ...more]);
 }
 
 function describeUpgrade(

@@ -21,6 +21,7 @@ export const live = {
   rackTolerance: createTopic<"rackTolerance">(),
   plan: createTopic<"plan">(),
   rebuildLimit: createTopic<"rebuildLimit">(),
+  spaceLimit: createTopic<"spaceLimit">(),
   osds: createTopic<"osds">(),
   pgs: createTopic<"pgs">(),
   activity: createTopic<"activity">(),

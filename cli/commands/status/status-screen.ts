@@ -58,6 +58,7 @@ export interface Snapshot extends ClusterState {
   readonly conversion?: PlanProgress | undefined;
   readonly rackTolerance?: readonly string[];
   readonly rebuildLimitBytes?: number | undefined;
+  readonly spaceLimit?: string | undefined;
 }
 
 export interface ScreenOptions {
@@ -85,7 +86,10 @@ export function formatStatus(snapshot: Snapshot, options: ScreenOptions = {}): s
   const { paint = plain, columns = 80 } = options;
   const width = columns - NAME_WIDTH;
   const incidents = summarizeIncidents(snapshot.incidents, MAX_INCIDENT_LINES, columns - 2, paint);
-  const free = status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : [];
+  const { usable } = status;
+  const hint = snapshot.spaceLimit ? " (see kelp plan)" : "";
+  const free = usable ? [`${formatBytes(usable.bytes)} usable${hint}`] : [];
+  if (snapshot.spaceLimit) free.push(...wrapText(sanitize(snapshot.spaceLimit), width));
   if (snapshot.rebuildLimitBytes !== undefined)
     free.push(describeRebuildLimit(snapshot.rebuildLimitBytes, status.storedBytes));
   return [

@@ -157,11 +157,13 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
   try {
     const { client } = context.session;
     const nbd = await readRegistrations(client, "nbd");
+    const { bytes: rebuildLimitBytes, spaceLimit } = await readRebuildLimit(client);
     const extras = {
       nbdServers: [...nbd.values()].map((each) => each.publicUrl ?? each.address).sort(),
       iscsiPortals: listPortals(nbd).sort(),
       nfsServers: listNfsServers(await readRegistrations(client, "nfs")),
-      rebuildLimitBytes: (await readRebuildLimit(client)).bytes,
+      rebuildLimitBytes,
+      spaceLimit,
     };
     if (flags.json === true) {
       const response = await context.request({ type: "queryStatus" }, "status");

@@ -61,6 +61,7 @@ function Charts() {
 
 function Stats() {
   const status = useStore(live.status);
+  const spaceLimit = useStore(live.spaceLimit)?.text;
   if (status === undefined) return null;
   const { usedBytes, totalBytes, storedBytes, osds, monitors, rates, usable, health } = status;
   const utilization = totalBytes > 0 ? usedBytes / totalBytes : 0;
@@ -87,6 +88,11 @@ function Stats() {
         <small>
           {formatPercent(utilization)} of {formatBytes(totalBytes)} used
         </small>
+        {spaceLimit && (
+          <p>
+            <a href={linkTo("placement", "space")}>{spaceLimit}</a>
+          </p>
+        )}
       </Stat>
       <DataStored bytes={storedBytes} />
       <Stat

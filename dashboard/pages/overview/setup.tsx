@@ -14,6 +14,7 @@ const POLL_INTERVAL_MS = 30_000;
 const STEP_PAGES: Readonly<Record<string, readonly [label: string, href: string]>> = {
   NO_ALERTS: ["Open Alerts", linkTo("settings", "alerts")],
   NO_BACKUPS: ["Open Backup", linkTo("backup")],
+  BETTER_LAYOUT: ["Compare layouts", linkTo("placement", "space")],
 };
 
 export function SetupCard() {

@@ -51,3 +51,20 @@ test("the rebuild limit is shown, and announced once", async () => {
   vi.setSystemTime(Date.now() + 32 * DAY_MS);
   expect([await leave(2 * GIB), await leave(1 << 16)]).toEqual([1, 2]);
 });
+
+test("the status names the hosts that limit the space, until they no longer do", async () => {
+  const cluster = await FaultyCluster.start(3);
+  await cluster.run("pool create data 8 --size 3 --yes");
+  const waitForLimit = (isLimited: boolean) =>
+    waitFor("the limit is updated", async () => {
+      await skipTime(5_000);
+      const { spaceLimit } = JSON.parse(await cluster.run("status --json"));
+      return (spaceLimit !== undefined) === isLimited;
+    });
+  await cluster.addOsd("h0");
+  await waitForLimit(true);
+  expect(await cluster.run("status")).toMatch(/h1 and h2\b.* 100 GiB/);
+  await cluster.addOsd("h1");
+  await cluster.addOsd("h2");
+  await waitForLimit(false);
+});

@@ -114,6 +114,7 @@ describe("znodes", () => {
     job: [GATEWAYS, GATEWAYS],
     "key-rotation": [OWNERS, OWNERS],
     "key-rotation-lock": [OWNERS, OWNERS],
+    "layout-notice": [OWNERS, OWNERS],
     losses: [OWNERS, OWNERS],
     map: [EVERYONE, OWNERS],
     "metrics-gateway": [GATEWAYS, GATEWAYS],

@@ -2,6 +2,7 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
+import { adviseLayout } from "../../../cluster/plan/advice.ts";
 import { changeHardware } from "../../../cluster/plan/inventory.ts";
 import { adaptLayout, formatLayout, type Layout } from "../../../cluster/plan/layout.ts";
 import type { StoredData } from "../../../cluster/plan/movement.ts";
@@ -254,4 +255,38 @@ test("any description of hosts is refused, or gives a plan with finite sizes", a
     }
   });
   await fc.assert(property, { numRuns: KELP_LONG ? 20_000 : 500 });
+});
+
+describe("the advice to change the layout", () => {
+  const THREE_HOSTS = "2x8TB 2x8TB 2x8TB";
+  const advise = (...args: Parameters<typeof survey>) =>
+    adviseLayout(createPlan(survey(...args), { add: [], remove: [] }));
+
+  test("names the gain in space, and the failures that the data no longer survives", () => {
+    expect(advise(THREE_HOSTS, TB)).toMatch(/3\+3.* 50%.* data .*1 host or 2 disks/);
+  });
+
+  test("is given for a layout that holds no more, but survives more", () => {
+    for (const profile of [
+      { k: 2, m: 2 },
+      { k: 4, m: 2 },
+    ])
+      expect(advise(THREE_HOSTS, TB, profile)).toMatch(/3\+3.* writes .*1 host/);
+  });
+
+  test("needs a gain of a fifth", () => {
+    expect(advise("6x8TB", TB, { k: 2, m: 2 })).toContain("4+2");
+    expect(advise("6x8TB", TB, { k: 3, m: 2 })).toBeUndefined();
+  });
+
+  test("is not given if the layout is the recommended one, or only has yet to spread", () => {
+    expect(advise("8TB 8TB 8TB", TB)).toBeUndefined();
+    expect(advise(THREE_HOSTS, TB, { k: 3, m: 3 })).toBeUndefined();
+    const layout: Layout = { k: 3, m: 3, perHost: 6, minSize: 4 };
+    expect(advise(THREE_HOSTS, TB, undefined, { layout })).toBeUndefined();
+  });
+
+  test("is not given if the data would not fit", () => {
+    expect(advise(THREE_HOSTS, 25 * TB, { k: 4, m: 2 })).toBeUndefined();
+  });
 });

@@ -67,6 +67,8 @@ export class FaultyOsd {
   usedPercent = 0;
   /** The part of `usedPercent` that is the OSD's store. It is not reported unless it is set. */
   storePercent: number | undefined;
+  /** OSDs with the same ID share a file system. */
+  diskId: string | undefined;
   clockSkewMs = 0;
   fileRepairCount = 0;
   store!: ObjectStore;
@@ -118,6 +120,7 @@ export class FaultyOsd {
     store.space = async () => ({
       totalBytes: DISK_BYTES,
       usedBytes: (DISK_BYTES * this.usedPercent) / 100,
+      ...(this.diskId && { diskId: this.diskId }),
       ...(this.storePercent && { storeBytes: (DISK_BYTES * this.storePercent) / 100 }),
     });
     this.store = Object.defineProperty(store, "fileRepairCount", { value: this.fileRepairCount });
@@ -159,6 +162,7 @@ export class FaultyCluster {
     await import("../../../admin/incidents/disk-checks.ts");
     await import("../../../admin/incidents/incident-tracker.ts");
     await import("../../../admin/load/recorder.ts");
+    await import("../../../admin/space/layout-check.ts");
     await import("../../../client/cluster-client.ts");
     vi.useFakeTimers({
       toFake: ["setTimeout", "clearTimeout", "Date", "performance"],

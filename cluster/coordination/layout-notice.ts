@@ -1,0 +1,34 @@
+/** The last check of whether another layout suits the hardware better. The active controller writes it. */
+import { encode, list, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
+import { versioned } from "../wire/versioned.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { readNode, updateNode } from "../zookeeper/recipe/update-node.ts";
+import { LAYOUT_NOTICE_PATH } from "./paths.ts";
+
+const MAX_INVENTORIES = 16;
+
+export const layoutNotice = versioned(
+  1,
+  record({
+    /** A digest of the hardware and the layouts that were checked. */
+    checked: str,
+    /** Set if that check led to an announcement. */
+    advice: optional(record({ text: str, wallMs: u53 })),
+    /** Digests of the inventories that have had their announcement, oldest first. */
+    announced: list(str, { max: MAX_INVENTORIES }),
+  }),
+);
+type LayoutNotice = TypeOf<typeof layoutNotice>;
+
+/** A damaged record counts as missing, which at worst repeats an announcement. */
+export async function readLayoutNotice(client: ZooKeeperClient): Promise<LayoutNotice> {
+  const node = await readNode(client, LAYOUT_NOTICE_PATH);
+  return (node && tryDecode(layoutNotice, node.data)) ?? { checked: "", announced: [] };
+}
+
+export function writeLayoutNotice(client: ZooKeeperClient, notice: LayoutNotice): Promise<void> {
+  const announced = notice.announced.slice(-MAX_INVENTORIES);
+  return updateNode(client, LAYOUT_NOTICE_PATH, () =>
+    encode(layoutNotice, { ...notice, announced }),
+  );
+}

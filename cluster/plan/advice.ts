@@ -1,0 +1,35 @@
+/** Decides whether the recommended layout is enough of an improvement to tell the owner about it. */
+import { formatLayout, hasSameCoding, type Survival } from "./layout.ts";
+import type { Option, Plan } from "./plan.ts";
+import { formatTolerance } from "./plan-text.ts";
+
+const MIN_ADVISED_GAIN = 1.2;
+
+/** Returns a sentence without a final period, or undefined if the current layout still fits. */
+export function adviseLayout({ options }: Plan): string | undefined {
+  const current = options.find(({ isCurrent }) => isCurrent);
+  const best = options.find(({ isRecommended }) => isRecommended);
+  if (current === undefined || best === undefined) return undefined;
+  // Spreading a layout over more hosts needs no conversion. The controller does that by itself.
+  if (hasSameCoding(current.layout, best.layout)) return undefined;
+  const [stronger, weaker] = [findAdvantage(best, current), findAdvantage(current, best)];
+  const gain = best.usableBytes / current.usableBytes;
+  if (stronger === undefined && gain < MIN_ADVISED_GAIN) return undefined;
+  const toleranceOf = (kind: keyof Survival) => formatTolerance(best.survival[kind]);
+  const benefit = stronger
+    ? `${stronger} would survive the loss of ${toleranceOf(stronger)}`
+    : `objects and files would have ${Math.round(100 * (gain - 1))}% more space`;
+  const cost = weaker
+    ? `, but ${weaker} would survive the loss of only ${toleranceOf(weaker)}`
+    : "";
+  return `With ${formatLayout(best.layout)} instead of ${formatLayout(current.layout)}, ${benefit}${cost}`;
+}
+
+/** Returns what survives more failed hosts or disks with `option` than with `other`. */
+function findAdvantage({ survival }: Option, other: Option): keyof Survival | undefined {
+  return (["data", "writes"] as const).find(
+    (kind) =>
+      survival[kind].hosts > other.survival[kind].hosts ||
+      survival[kind].disks > other.survival[kind].disks,
+  );
+}
