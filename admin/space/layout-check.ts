@@ -42,11 +42,11 @@ export function createLayoutCheck(context: OperationContext): Job {
 
 /** Returns the recent advice, unless the hardware or the layouts have changed since. */
 export async function readLayoutAdvice(context: OperationContext): Promise<string | undefined> {
-  const { checked, advice } = await readLayoutNotice(context.session.client);
+  const { advice } = await readLayoutNotice(context.session.client);
   if (advice === undefined || Math.abs(context.clock.wallMs() - advice.wallMs) > REMINDER_MS)
     return undefined;
   const survey = await surveyIfSteady(context);
-  return survey && digestSurvey(survey) === checked ? advice.text : undefined;
+  return survey && digestSurvey(survey) === advice.survey ? advice.text : undefined;
 }
 
 /** Returns undefined while OSDs are down or drained, data moves, or a plan would be inexact. */
@@ -57,31 +57,33 @@ async function surveyIfSteady(context: OperationContext): Promise<ClusterSurvey 
   if (!isClean || osds.up < osds.count || osds.in < osds.count) return undefined;
   if (!(await context.map()).features.has("release-0-4")) return undefined;
   const survey = await getSurvey.run(context, {});
-  return survey.caveats.length === 0 && survey.inventory.length > 0 ? survey : undefined;
+  const hasLayout = survey.stored.some(({ isConvertible }) => isConvertible);
+  return hasLayout && survey.caveats.length === 0 ? survey : undefined;
 }
 
 async function checkLayout(client: ZooKeeperClient, survey: ClusterSurvey): Promise<void> {
   const { checked: previous, announced } = await readLayoutNotice(client);
-  const [checked, inventory] = [digestSurvey(survey), digestInventory(survey)];
-  if (checked === previous || announced.includes(inventory)) return;
+  const checked = digestInventory(survey);
+  // A change of layout on the same hardware is the owner's choice, perhaps to prepare a drain.
+  if (checked === previous || announced.includes(checked)) return;
   const text = adviseLayout(createPlan(survey, { add: [], remove: [] }));
   if (text === undefined) return await writeLayoutNotice(client, { checked, announced });
   await announce(client, "capacity", `${text}. Run kelp plan to compare the layouts`);
-  const advice = { text, wallMs: Math.floor(client.clock.wallMs()) };
-  await writeLayoutNotice(client, { checked, advice, announced: [...announced, inventory] });
+  const advice = { text, wallMs: Math.floor(client.clock.wallMs()), survey: digestSurvey(survey) };
+  await writeLayoutNotice(client, { checked, advice, announced: [...announced, checked] });
 }
 
 /** Ignores names and small differences in size, so that replacing a disk or a host changes nothing. */
-function digestInventory({ inventory }: ClusterSurvey): string {
+function digestInventory({ inventory, monitorCount }: ClusterSurvey): string {
   const hosts = inventory.map(({ disks }) => disks.map(({ bytes }) => bytes.toPrecision(2)).sort());
-  return digestOf(hosts.map((sizes) => sizes.join()).sort());
+  return digestOf([hosts.map((sizes) => sizes.join()).sort(), monitorCount]);
 }
 
 /** Covers what the recommendation and the current layout depend on, except the amount of data. */
 function digestSurvey(survey: ClusterSurvey): string {
   const current = survey.stored.find(({ isConvertible }) => isConvertible)?.layout;
   const layouts = new Set(survey.stored.map(({ layout }) => JSON.stringify(layout)));
-  return digestOf([digestInventory(survey), survey.monitorCount, current, [...layouts].sort()]);
+  return digestOf([digestInventory(survey), current, [...layouts].sort()]);
 }
 
 const digestOf = (value: unknown) => hash("sha256", JSON.stringify(value), "base64url");

@@ -10,10 +10,10 @@ const MAX_INVENTORIES = 16;
 export const layoutNotice = versioned(
   1,
   record({
-    /** A digest of the hardware and the layouts that were checked. */
+    /** A digest of the inventory that was checked last. */
     checked: str,
-    /** Set if that check led to an announcement. */
-    advice: optional(record({ text: str, wallMs: u53 })),
+    /** Set if that check led to an announcement. `survey` is a digest that also covers the layouts. */
+    advice: optional(record({ text: str, wallMs: u53, survey: str })),
     /** Digests of the inventories that have had their announcement, oldest first. */
     announced: list(str, { max: MAX_INVENTORIES }),
   }),

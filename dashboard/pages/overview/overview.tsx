@@ -90,7 +90,7 @@ function Stats() {
         </small>
         {spaceLimit && (
           <p>
-            <a href={linkTo("placement", "space")}>{spaceLimit}</a>
+            {spaceLimit}. <a href={linkTo("placement", "space")}>Get more space</a>
           </p>
         )}
       </Stat>

@@ -7,14 +7,15 @@ import { readAnnouncements } from "../../../cluster/coordination/announcements.t
 import { LAYOUT_NOTICE_PATH } from "../../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { countPgKinds } from "../../../cluster/map/pg-state.ts";
+import type { Plan } from "../../../cluster/plan/plan.ts";
 import { FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 
 /** Starts hosts with one disk each, and runs the check on a clock of its own. */
-async function start(hostCount: number) {
+async function start(hostCount: number, layout = "--size 3") {
   const cluster = await FaultyCluster.start(hostCount);
   const { client, keyring, machine, run } = cluster;
-  await run("pool create gateway.data 8 --size 3 --yes");
+  await run(`pool create gateway.data 8 ${layout} --yes`);
   await run("pool set gateway.data application s3");
   const closers: (() => Promise<void>)[] = [];
   const onClose = (close: () => Promise<void>) => closers.push(close);
@@ -108,4 +109,26 @@ test("nothing is announced while an OSD is drained or down, or OSDs share a disk
   for (const osd of cluster.osds) osd.diskId = undefined;
   await skipTime(10_000);
   expect(await pass(DAY_MS)).toBe(1);
+});
+
+test("the owner's choice of a layout is not questioned until the hardware changes", async () => {
+  const { cluster, pass, waitUntilClean } = await start(4, "--erasure 2+2");
+  await waitUntilClean();
+  expect(await pass(HOUR_MS)).toBe(0);
+  await cluster.run("pool create chosen 8 --size 3 --yes");
+  await cluster.run("pool set chosen application s3");
+  await cluster.operate("chosen", "sparse", [
+    { type: "create", isExclusive: false },
+    { type: "truncate", size: 32 << 20 },
+  ]);
+  await waitFor("the replicas count as the current layout", async () => {
+    await skipTime(1_000);
+    const { options }: Plan = JSON.parse(await cluster.run("plan --json"));
+    return options.some(({ isCurrent, layout }) => isCurrent && layout.k === 1);
+  });
+  await waitUntilClean();
+  expect(await pass(HOUR_MS)).toBe(0);
+  await cluster.addOsd();
+  await waitUntilClean();
+  expect(await pass(HOUR_MS)).toBe(1);
 });
