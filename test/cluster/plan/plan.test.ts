@@ -276,7 +276,7 @@ describe("the advice to change the layout", () => {
 
   test("needs a gain of a fifth", () => {
     expect(advise("6x8TB", TB, { k: 2, m: 2 })).toContain("4+2");
-    expect(advise("6x8TB", TB, { k: 3, m: 2 })).toBeUndefined();
+    expect(advise("7x8TB", TB, { k: 3, m: 2 })).toBeUndefined();
   });
 
   test("is not given if the layout is the recommended one, or only has yet to spread", () => {
