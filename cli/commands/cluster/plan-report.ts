@@ -1,22 +1,15 @@
 /** Formats a plan for the terminal. */
-import { formatBytes, sanitize } from "../../../cluster/base/format.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
 import { formatLayout } from "../../../cluster/plan/layout.ts";
 import type { Plan } from "../../../cluster/plan/plan.ts";
 import {
   describeInventory,
   describeOption,
   describePlan,
-  formatRebuildable,
-  formatTolerance,
   listLabels,
 } from "../../../cluster/plan/plan-text.ts";
-import {
-  numberColumn,
-  type TableOptions,
-  tabulate,
-  textColumn,
-  withStandardWidth,
-} from "../../output/table.ts";
+import { formatLayoutTable } from "../../output/layout-table.ts";
+import { type TableOptions, withStandardWidth } from "../../output/table.ts";
 import { plain, wrapText } from "../../output/text.ts";
 
 /** `remarks` are sentences that follow those of the plan. */
@@ -40,17 +33,4 @@ export function* formatPlan(
   const notes = [...describePlan(plan), ...remarks];
   if (notes.length > 0) yield "\n";
   for (const note of notes) yield* wrap(note);
-}
-
-export function formatLayoutTable(plan: Plan, options: TableOptions): string[] {
-  return tabulate(plan.options, options, [
-    textColumn(
-      "LAYOUT",
-      ({ layout, isRecommended }) => `${formatLayout(layout)}${isRecommended ? " *" : ""}`,
-    ),
-    numberColumn("USABLE", ({ usableBytes }) => formatBytes(usableBytes)),
-    numberColumn("REBUILD", formatRebuildable),
-    textColumn("WRITES SURVIVE", ({ survival }) => formatTolerance(survival.writes)),
-    textColumn("DATA SURVIVES", ({ survival }) => formatTolerance(survival.data)),
-  ]);
 }

@@ -10,7 +10,7 @@ import { createPlan, type Plan } from "../../../cluster/plan/plan.ts";
 import { describeInventory } from "../../../cluster/plan/plan-text.ts";
 import { isInteractive, readAnswer } from "../../args/prompt.ts";
 import type { ConfirmFlags } from "../../args/subcommand.ts";
-import { formatLayoutTable } from "../cluster/plan-report.ts";
+import { formatLayoutTable } from "../../output/layout-table.ts";
 
 const REPLICAS = "replicas";
 const EXPLANATION = `

@@ -35,14 +35,19 @@ async function start(hostCount: number, layout = "--size 3") {
     failOver: () => {
       job = createLayoutCheck(context);
     },
-    waitUntilClean: () =>
-      waitFor("all PGs are clean", async () => {
+    /** The OSDs report a new epoch with a delay, so one clean status proves nothing. */
+    waitUntilClean() {
+      let cleanEpoch: number | undefined;
+      return waitFor("all PGs stay clean", async () => {
         await skipTime(1_000);
         const { status } = await context.request({ type: "queryStatus" }, "status");
         const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
         const isClean = countPgKinds(status.pgStates).clean === status.pgCount;
-        return isClean && df.rows.every(({ isHeard }) => isHeard);
-      }),
+        const wasClean = cleanEpoch === status.epoch;
+        cleanEpoch = isClean && df.rows.every(({ isHeard }) => isHeard) ? status.epoch : undefined;
+        return wasClean && cleanEpoch !== undefined;
+      });
+    },
     /** Runs the check before and after the time passes, and returns the number of announcements. */
     async pass(durationMs: number): Promise<number> {
       for (const stepMs of [0, durationMs]) {
