@@ -6688,6 +6688,7 @@ paths:
                   - monitorCount
                   - nearfullRatio
                   - caveats
+                  - exceptions
                 properties:
                   inventory:
                     type: array
@@ -6756,7 +6757,8 @@ paths:
                           type: boolean
                         isPinned:
                           type: boolean
-                    description: One entry for each pool, the largest first. For replicas, `k` is 1.
+                    description: "One entry for each pool: that of the applied plan, and then the
+                      largest first. For replicas, `k` is 1."
                   monitorCount:
                     type: integer
                     minimum: 0
@@ -6768,6 +6770,131 @@ paths:
                     items:
                       type: string
                     description: Where the cluster differs from what a plan assumes.
+                  exceptions:
+                    type: array
+                    items:
+                      type: string
+                    description: The data that applying a plan leaves where it is.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/plan:
+    get:
+      summary: Get the progress of the plan that is being applied, if there is one
+      x-operation: plan.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  conversion:
+                    type: object
+                    required:
+                      - layout
+                      - isPaused
+                      - fraction
+                    properties:
+                      layout:
+                        type: string
+                      isPaused:
+                        type: boolean
+                      fraction:
+                        type: number
+                      note:
+                        type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Convert all objects and files to a layout, or resume that
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                layout:
+                  type: string
+                  maxLength: 16
+                  description: K+M or replicas. Defaults to that of a paused plan, or else the
+                    recommended one.
+                remove:
+                  type: array
+                  items:
+                    type: string
+                  maxItems: 1000
+                  description: The hosts and OSDs without which the layout must fit.
+      x-operation: plan.apply
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  conversion:
+                    type: object
+                    required:
+                      - layout
+                      - isPaused
+                      - fraction
+                    properties:
+                      layout:
+                        type: string
+                      isPaused:
+                        type: boolean
+                      fraction:
+                        type: number
+                      note:
+                        type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/plan/pause:
+    post:
+      summary: Pause the conversion. New data still gets the plan's layout.
+      x-operation: plan.pause
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  conversion:
+                    type: object
+                    required:
+                      - layout
+                      - isPaused
+                      - fraction
+                    properties:
+                      layout:
+                        type: string
+                      isPaused:
+                        type: boolean
+                      fraction:
+                        type: number
+                      note:
+                        type: string
         default:
           description: Default Response
           content:
@@ -10073,6 +10200,78 @@ paths:
                   required:
                     - type
                     - host
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planApply
+                    erasure:
+                      type: object
+                      properties:
+                        k:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        m:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - k
+                        - m
+                      additionalProperties: false
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planStop
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    isDone:
+                      type: boolean
+                  required:
+                    - type
+                    - epoch
+                    - isDone
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planClosePool
+                    pool:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - pool
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planRemovePool
+                    pool:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - pool
               discriminator:
                 propertyName: type
       parameters:
@@ -11125,6 +11324,78 @@ paths:
                   required:
                     - type
                     - host
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planApply
+                    erasure:
+                      type: object
+                      properties:
+                        k:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        m:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - k
+                        - m
+                      additionalProperties: false
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planStop
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    isDone:
+                      type: boolean
+                  required:
+                    - type
+                    - epoch
+                    - isDone
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planClosePool
+                    pool:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - pool
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - planRemovePool
+                    pool:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - pool
               discriminator:
                 propertyName: type
       parameters:
@@ -11880,9 +12151,10 @@ paths:
       summary: Follow the cluster's state
       description: "Each event holds the latest value of one topic: status (as
         /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs,
-        activity, rebuildLimit, rackTolerance, log (the end of /v1/log) or
-        heartbeat. A heartbeat with a problem means that the other values are
-        stale. The role user receives only heartbeats."
+        activity, plan (as /v1/plan), rebuildLimit, spaceLimit, rackTolerance,
+        log (the end of /v1/log) or heartbeat. A heartbeat with a problem means
+        that the other values are stale. The role user receives only
+        heartbeats."
       x-audience: user
       responses:
         "200":

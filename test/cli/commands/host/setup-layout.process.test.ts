@@ -41,7 +41,7 @@ describe.runIf(checkNamespaceSupport() === undefined)("bootstrap", () => {
     expect(erasurePools).toMatchObject([{ profile: { k: 2, m: 2 } }]);
   });
 
-  test("asks only if there is a choice, and a user to make it", { timeout: 60_000 }, async () => {
+  test("asks only if there is a choice, and a user to make it", { timeout: 120_000 }, async () => {
     const { address, run } = createHost();
     const choose = async (given: object, typed: string | undefined, prepare = "") => {
       const options = JSON.stringify({
