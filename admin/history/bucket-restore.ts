@@ -2,7 +2,6 @@
  * Restores objects from a bucket's history, or from a backup. This file chooses the destination,
  * asks for confirmation and checks space and quotas. gateway/history/restore.ts writes the keys.
  */
-
 import { posix } from "node:path";
 import { poolOfStripes } from "../../client/class/bucket-index/index-values.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";

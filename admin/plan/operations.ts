@@ -17,6 +17,7 @@ import { defineOperation, runOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
 import { getSurvey } from "../space/survey.ts";
 import { json, text } from "../view/json-schema.ts";
+import { listSourcePools } from "./remainder.ts";
 
 const MAX_REMOVED = 1_000;
 const LOSS_CHECKS: readonly string[] = ["PG_LOST", "DATA_LOST", "DATA_DAMAGED", "OBJECT_UNFOUND"];
@@ -43,7 +44,7 @@ export const getPlanProgress = defineOperation({
 
 export const applyPlan = defineOperation({
   name: "plan.apply",
-  summary: "Convert all objects and files to a layout, or resume that",
+  summary: "Convert all objects and files to a layout, or resume a paused conversion",
   allow: ["apiAdmin"],
   input: {
     layout: json.optional(
@@ -75,18 +76,25 @@ export const applyPlan = defineOperation({
     checkReadable((await context.request({ type: "queryStatus" }, "status")).status);
 
     const { k, m } = option.layout;
-    const command = { type: "planApply", erasure: k > 1 ? { k, m } : undefined } as const;
+    // The sources of an unfinished plan were checked when it was first applied.
+    const isRepeated =
+      map.plan !== undefined &&
+      map.plan.state !== "done" &&
+      hasSameCoding(option.layout, parseCoding(formatTarget(map)));
+    const sources = isRepeated ? [] : await listSourcePools(context, map);
+    const command = { type: "planApply", erasure: k > 1 ? { k, m } : undefined, sources } as const;
     const loss = await findLoss(context, command);
     const name = formatLayout(option.layout);
-    if (loss !== undefined) requireCli(context, `apply ${name}, with which ${loss}`);
+    if (loss !== undefined) requireCli(context, `apply ${name}, because ${loss}`);
     const consequences = [
-      `this converts objects and files to ${name}${loss ? `, with which ${loss}` : ""}.`,
+      `this converts objects and files to ${name}.`,
+      ...(loss ? [`Afterwards, ${loss}.`] : []),
       ...describeMovement(option, plan),
       ...survey.exceptions,
     ];
     context.caller.confirm?.(consequences.join(" "));
     // The announcement comes first, because a repeated request would find no loss (invariant A15).
-    if (loss) await context.announce("protection", `is applying ${name}, with which ${loss}`);
+    if (loss) await context.announce("protection", `is applying ${name}; ${loss}`);
     await context.execute({ ...command, confirm: loss !== undefined });
     return await recordProgress(context);
   },
@@ -104,7 +112,7 @@ export const pausePlan = defineOperation({
     if (plan === undefined || plan.state === "done")
       throw new OperationError("REJECTED", "no plan is being applied");
     if (plan.state === "running")
-      await context.execute({ type: "planStop", epoch: plan.epoch, isDone: false });
+      await context.execute({ type: "planStop", epoch: plan.epoch, state: "paused" });
     return await recordProgress(context);
   },
   audit: "controller",
@@ -128,10 +136,10 @@ function checkReadable({ health, pgStates }: ClusterStatus): void {
   );
   if (!isBlocked && !health.checks.some(({ code }) => LOSS_CHECKS.includes(code))) return;
   const problem = "cannot apply a plan while data is unreadable or a loss is unresolved";
-  throw errorWithHint("REJECTED", problem, "Follow the advice of kelp health first.");
+  throw errorWithHint("REJECTED", problem, "See kelp health, and follow its advice first.");
 }
 
-/** Makes all of the controller's checks, and returns what the layout survives less than the present one. */
+/** Previews the command. Returns the reduction in failure tolerance, if any. */
 async function findLoss(
   context: OperationContext,
   command: Omit<CommandOf<"planApply">, "confirm">,

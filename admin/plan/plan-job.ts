@@ -8,7 +8,8 @@ import { isDeepStrictEqual } from "node:util";
 import type { ListCursor } from "../../client/list-page.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
+import { MINUTE_MS } from "../../cluster/base/units.ts";
 import { announce } from "../../cluster/coordination/announcements.ts";
 import { type PlanProgress, writePlanProgress } from "../../cluster/coordination/plan-progress.ts";
 import type { Job } from "../../cluster/jobs/job-runner.ts";
@@ -22,22 +23,30 @@ import {
   findUnfinishedObjects,
   measureObjects,
   type PlannedMap,
-  type Unfinished,
 } from "./remainder.ts";
 
 const INTERVAL_MS = 5_000;
-/** A run can search every index, so the pause after it grows with its duration. */
-const PAUSE_FACTOR = 10;
-/** By this time after its start, all servers follow a plan and their earlier writes have ended. */
+/** The pause after a search of the indexes is this many times its duration. */
+const SEARCH_PAUSE_FACTOR = 10;
+/** The pause after the rest of a run grows in the same way, up to this limit. */
+const MAX_INTERVAL_MS = MINUTE_MS;
+/** By this time after its start, all reachable servers follow a plan. */
 const MIN_DURATION_MS = 15_000;
+/** Without progress for this long, the job searches for the reason. */
+const STANDSTILL_MS = 30_000;
 const MAX_NOTE_LENGTH = 300;
 
 /** What the job remembers about one plan. */
 interface Observation {
   readonly epoch: number;
-  readonly startedAtMs: number;
   readonly estimate: ProgressEstimate;
   leftBytes: number;
+  progressAtMs: number;
+  nextSearchAtMs: number;
+  /** The result of the last search, until the conversion makes progress again. */
+  waitsFor: string | undefined;
+  /** Whether the last search found no misplaced data. */
+  wasClean: boolean;
 }
 
 export class PlanJob implements Job {
@@ -55,10 +64,10 @@ export class PlanJob implements Job {
     this.#context = context;
   }
 
-  readonly intervalMs = (): number => Math.max(INTERVAL_MS, PAUSE_FACTOR * this.#durationMs);
+  readonly intervalMs = (): number =>
+    Math.min(Math.max(INTERVAL_MS, SEARCH_PAUSE_FACTOR * this.#durationMs), MAX_INTERVAL_MS);
 
   async run(signal: AbortSignal): Promise<void> {
-    const { client, name } = this.#context;
     const map = this.#context.map();
     const plan = map?.plan;
     if (map === undefined || plan === undefined) return;
@@ -66,21 +75,28 @@ export class PlanJob implements Job {
       this.stop();
       return await this.#publish(undefined);
     }
-    const startMs = client.clock.nowMs();
-    const caller = { role: "admin", author: `${name} plan`, signal } as const;
+    const caller = { role: "admin", author: `${this.#context.name} plan`, signal } as const;
     const context = new OperationContext(this.#openSession(), caller);
-    const progress = { layout: formatTarget(map), isPaused: plan.state === "paused" };
     const observation = this.#observe(plan.epoch);
+    const isCurrent = () => {
+      const { epoch, state } = this.#context.map()?.plan ?? {};
+      return !signal.aborted && epoch === plan.epoch && state === plan.state;
+    };
+    const report = (note: string) =>
+      this.#publish({
+        layout: formatTarget(map),
+        isPaused: plan.state === "paused",
+        fraction: observation.estimate.fraction,
+        note: note.split("\n")[0]?.slice(0, MAX_NOTE_LENGTH).toWellFormed() || undefined,
+      });
     try {
-      const unfinished = await this.#advance(context, { ...map, plan }, observation);
-      const { fraction, label } = observation.estimate;
-      const note = unfinished?.waitsFor ? `waiting for ${unfinished.waitsFor}` : label;
-      await this.#publish(unfinished && { ...progress, fraction, note: truncate(note) });
-      this.#durationMs = client.clock.nowMs() - startMs;
+      const isDone = await this.#advance(context, { ...map, plan }, observation, isCurrent);
+      const { waitsFor, estimate } = observation;
+      if (isDone) await this.#publish(undefined);
+      else if (isCurrent()) await report(waitsFor ? `waiting for ${waitsFor}` : estimate.label);
     } catch (error) {
-      if (signal.aborted || (isOperationError(error) && error.reason === "MISMATCH")) return;
-      const note = truncate(`stopped by an error: ${messageOf(error)}`);
-      await this.#publish({ ...progress, fraction: observation.estimate.fraction, note });
+      if (!isCurrent()) return;
+      await report(`stopped by an error: ${messageOf(error)}`);
       throw error;
     }
   }
@@ -92,44 +108,61 @@ export class PlanJob implements Job {
     this.#durationMs = 0;
   }
 
-  /** Returns undefined if the plan is done. */
+  /** Returns whether the plan is done. */
   async #advance(
     context: OperationContext,
     map: PlannedMap,
     observation: Observation,
-  ): Promise<Unfinished | undefined> {
-    const { plan } = map;
-    const nowMs = context.clock.nowMs();
-    if (map.lostPgs.size > 0) return { waitsFor: "kelp check to examine the lost PGs" };
-    if (![plan.objectPool, plan.filePool].every((pool) => !pool || map.pools.has(pool)))
-      return { waitsFor: "kelp plan --apply to replace a deleted pool" };
+    isCurrent: () => boolean,
+  ): Promise<boolean> {
+    const { clock } = context;
+    const obstacle = findObstacle(map);
+    if (obstacle !== undefined) {
+      observation.waitsFor = obstacle;
+      return false;
+    }
+    const startMs = clock.nowMs();
     const files = await convertFileSystems(context, map);
     const objects = await measureObjects(context, map);
+    const nowMs = clock.nowMs();
+    this.#durationMs = nowMs - startMs;
     const convertedBytes = files.convertedBytes + objects.convertedBytes;
     const leftBytes = files.leftBytes + objects.leftBytes;
     observation.estimate.update(convertedBytes / (convertedBytes + leftBytes) || 0, nowMs);
-    const isMoving = leftBytes < observation.leftBytes;
+    if (leftBytes < observation.leftBytes)
+      Object.assign(observation, { progressAtMs: nowMs, waitsFor: undefined });
     observation.leftBytes = leftBytes;
+
     // The search is expensive, and only needed to finish or to explain a standstill.
-    if (plan.state === "paused" || isMoving || nowMs < observation.startedAtMs + MIN_DURATION_MS)
-      return {};
-    const unfinished =
-      (await findUnfinishedObjects(context, map)) ??
-      files.unfinished ??
-      (await retirePools(context, map));
-    if (unfinished !== undefined) return unfinished;
-    await context.execute({ type: "planStop", epoch: plan.epoch, isDone: true });
+    const isMoving = leftBytes > 0 && nowMs < observation.progressAtMs + STANDSTILL_MS;
+    if (map.plan.state === "paused" || isMoving || nowMs < observation.nextSearchAtMs) return false;
+    const checkCurrent = (): void => {
+      if (!isCurrent()) throw new OperationError("INTERRUPTED", "the plan has changed");
+    };
+    const misplaced = files.waitsFor ?? (await findUnfinishedObjects(context, map, checkCurrent));
+    observation.waitsFor = misplaced ?? (await retirePools(context, map, observation.wasClean));
+    observation.wasClean = misplaced === undefined;
+    observation.nextSearchAtMs = clock.nowMs() + SEARCH_PAUSE_FACTOR * (clock.nowMs() - nowMs);
+    if (observation.waitsFor !== undefined) return false;
+    await context.execute({ type: "planStop", epoch: map.plan.epoch, state: "done" });
     const text = `Objects and files have been converted to ${formatTarget(map)}.`;
     await announce(context.session.client, "capacity", text);
-    return undefined;
+    return true;
   }
 
   #observe(epoch: number): Observation {
     if (this.#observation?.epoch === epoch) return this.#observation;
-    const startedAtMs = this.#context.client.clock.nowMs();
-    const estimate = new ProgressEstimate(startedAtMs);
+    const nowMs = this.#context.client.clock.nowMs();
     this.#published = "unknown";
-    this.#observation = { epoch, startedAtMs, estimate, leftBytes: Number.POSITIVE_INFINITY };
+    this.#observation = {
+      epoch,
+      estimate: new ProgressEstimate(nowMs),
+      leftBytes: Number.POSITIVE_INFINITY,
+      progressAtMs: nowMs,
+      nextSearchAtMs: nowMs + MIN_DURATION_MS,
+      waitsFor: undefined,
+      wasClean: false,
+    };
     return this.#observation;
   }
 
@@ -154,41 +187,47 @@ export class PlanJob implements Job {
   }
 }
 
-function truncate(note: string): string | undefined {
-  return note.split("\n")[0]?.slice(0, MAX_NOTE_LENGTH).toWellFormed() || undefined;
+function findObstacle({ plan, pools, lostPgs }: PlannedMap): string | undefined {
+  if (lostPgs.size > 0) return "kelp check to examine the lost PGs";
+  const targets = [plan.objectPool, plan.filePool ?? plan.objectPool];
+  if (targets.every((pool) => pools.has(pool))) return undefined;
+  return "kelp plan --apply, which replaces a deleted pool";
 }
 
 /**
- * Takes one step for each former pool that a plan has created. Call it only after a search with `map`
- * has found no record that names one (invariant Y3).
+ * Takes one step for each former pool, and returns what the plan still waits for. Call it only after a
+ * search with `map` has found no misplaced data (invariant Y3).
  */
-async function retirePools(context: OperationContext, map: PlannedMap) {
+async function retirePools(context: OperationContext, map: PlannedMap, isSecondSearch: boolean) {
   const classPools = new Set((await readClasses(context.session.client)).values());
-  let unfinished: Unfinished | undefined;
-  for (const pool of map.plan.createdPools.keys()) {
-    const { name = "", nodelete } = map.poolSettings.get(pool) ?? {};
-    if (!isFormerPool(map, pool) || nodelete || classPools.has(name)) continue;
-    // The first listing waits for the writes that began before the pool was closed, and the second
-    // sees them.
-    const isEmpty =
-      (await isPoolEmpty(context, map, pool)) && (await isPoolEmpty(context, map, pool));
-    if (!isEmpty) unfinished = { waitsFor: `the last objects of pool ${name} to be deleted` };
-    else if (isPoolClosed(map, pool)) unfinished ??= await removePool(context, pool, name);
-    else {
-      await context.execute({ type: "planClosePool", pool });
-      unfinished ??= { waitsFor: `pool ${name} to be removed` };
-    }
+  const reasons: (string | undefined)[] = [];
+  for (const [pool, { name, nodelete }] of map.poolSettings) {
+    if (!isFormerPool(map, pool) || classPools.has(name)) continue;
+    if (map.plan.createdPools.has(pool) && !nodelete)
+      reasons.push(await retirePool(context, map, pool));
+    // A search can miss a version that changes meanwhile. What two searches miss is an orphan.
+    else if (!isSecondSearch && !(await isPoolEmpty(context, map, pool)))
+      reasons.push(`another search for the last objects of pool ${name}`);
   }
-  return unfinished;
+  return reasons.find(Boolean);
 }
 
-async function removePool(context: OperationContext, pool: PoolId, name: string) {
+async function retirePool(context: OperationContext, map: PlannedMap, pool: PoolId) {
+  const name = map.poolSettings.get(pool)?.name;
+  const notEmpty = `garbage collection to empty pool ${name}; if this lasts for a day, run kelp check`;
+  if (!(await isPoolEmpty(context, map, pool))) return notEmpty;
+  if (!isPoolClosed(map, pool)) {
+    await context.execute({ type: "planClosePool", pool });
+    return `pool ${name} to be removed`;
+  }
+  // The first listing has waited for the writes that began before the pool was closed.
+  if (!(await isPoolEmpty(context, map, pool))) return notEmpty;
   try {
     await context.execute({ type: "planRemovePool", pool });
     return undefined;
   } catch (error) {
     if (!isOperationError(error) || error.reason !== "UNSAFE") throw error;
-    return { waitsFor: `all PGs of pool ${name} to report that they are active and empty` };
+    return `all PGs of pool ${name} to report that they are active and empty`;
   }
 }
 

@@ -3,31 +3,28 @@ import { OWNER_KINDS, type OwnerKind } from "../../client/class/bucket-index/rel
 import { findPool } from "../../client/service-pools.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
-import { type AppliedPlan, isFormerPool } from "../../cluster/map/applied-plan.ts";
+import { type AppliedPlan, isFormerPool, isPlanPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { sumBy } from "../../cluster/plan/inventory.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
-import { bulkPoolOf, formerNameOf } from "../../fs/catalog/record.ts";
-import { readPlacement } from "../../gateway/daemon/watch-config.ts";
+import { bulkPoolOf, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
+import type { Counters } from "../../fs/store/schema.ts";
+import { readPlanPools } from "../../gateway/daemon/watch-config.ts";
 import { listAllBuckets, searchBucket } from "../../gateway/history/misplaced.ts";
 import { measureGarbage } from "../../gateway/store/collector.ts";
 import { findPoolProblem } from "../../gateway/store/pool-problem.ts";
 import type { OperationContext } from "../core/context.ts";
 import { openFileSystems } from "../files/file-systems.ts";
 import { followsPlans } from "../files/fs-pools.ts";
+import { readClasses } from "../s3/config.ts";
 import { openIndex, readGatewayConfig } from "../s3/gateway.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { describeConversion } from "../view/file-systems.ts";
 
 export type PlannedMap = OsdMap & { readonly plan: AppliedPlan };
 
-/** Work that keeps the plan from being done. `waitsFor` is undefined while data is being converted. */
-export interface Unfinished {
-  readonly waitsFor?: string | undefined;
-}
-
-export interface Remainder {
+interface Remainder {
   readonly convertedBytes: number;
   readonly leftBytes: number;
 }
@@ -40,8 +37,8 @@ async function openObjects(context: OperationContext, map: PlannedMap) {
   if (findPool(INDEX_POOL, map) === undefined) return undefined;
   const { client, pools, index, buckets, collector } = await openIndex(context);
   await client.waitForEpoch(map.epoch);
-  const placement = readPlacement({ config: await readGatewayConfig(context), map, pools });
-  return placement && { store: { ...index, buckets }, collector, placement };
+  const planPools = readPlanPools({ config: await readGatewayConfig(context), map, pools });
+  return planPools && { store: { ...index, buckets }, collector, planPools };
 }
 
 /** Estimates from the pools' statistics. Converted data stays in its former pool as garbage for a while. */
@@ -51,29 +48,57 @@ export async function measureObjects(context: OperationContext, map: PlannedMap)
   const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
   const sumPools = (isCounted: (pool: PoolId) => boolean) =>
     sumBy(rows, ({ pool, storedBytes }) => (isCounted(pool) ? storedBytes : 0));
-  const formerBytes = sumPools((pool) => objects.placement.formerPools.has(pool));
+  const formerBytes = sumPools((pool) => objects.planPools.formerPools.has(pool));
   return {
     convertedBytes: sumPools((pool) => pool === map.plan.objectPool),
     leftBytes: Math.max(0, formerBytes - (await measureGarbage(objects.collector))),
   };
 }
 
-/** Searches every index for an entry that names misplaced stripes, and stops at the first. */
+/** Lists the pools from which a new plan would move data, and possibly its targets (invariant A5). */
+export async function listSourcePools(context: OperationContext, map: OsdMap): Promise<PoolId[]> {
+  const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
+  const classPools = new Set((await readClasses(context.session.client)).values());
+  const objectPools = rows.filter(
+    ({ pool, name, objects }) =>
+      map.poolSettings.get(pool)?.application === GATEWAY_APPLICATION &&
+      name !== GATEWAY_POOL_NAMES.index &&
+      objects > 0 &&
+      (isPlanPool(map, pool) || !classPools.has(name)),
+  );
+  const pools = objectPools.map(({ pool }) => pool);
+  if (findPool(FS_SERVICE, map) === undefined) return pools;
+  const records = await (await openFileSystems(context)).fileSystems.catalog.readAll();
+  const filePools = records.flatMap((record) => findFollowedPool(map, record) ?? []);
+  return [...new Set([...pools, ...filePools])];
+}
+
+/** Returns the pool of the file system's bulk data, unless an operator's choice exempts it from plans. */
+function findFollowedPool(map: OsdMap, record: FileSystemRecord): PoolId | undefined {
+  const pool = bulkPoolOf(record, (each) => !map.pools.has(each));
+  return followsPlans(map, record, pool) ? pool : undefined;
+}
+
+/**
+ * Searches every index for an entry that references misplaced stripes. Returns what the plan waits for
+ * because of the first one. `checkCurrent` throws to end the search.
+ */
 export async function findUnfinishedObjects(
   context: OperationContext,
   map: PlannedMap,
-): Promise<Unfinished | undefined> {
+  checkCurrent: () => void,
+): Promise<string | undefined> {
   const objects = await openObjects(context, map);
   if (objects === undefined) return undefined;
-  const { store, placement } = objects;
+  const { store, planPools } = objects;
   for await (const bucket of listAllBuckets(store)) {
     for (const kind of OWNER_KINDS) {
-      for await (const [entry] of searchBucket(bucket, kind, placement)) {
-        context.caller.signal?.throwIfAborted();
+      for await (const [entry] of searchBucket(bucket, kind, planPools)) {
+        checkCurrent();
         if (entry === undefined) continue;
         const subject = `${JSON.stringify(entry.key)} in bucket ${formatBucketName(bucket)}`;
-        const pool = (entry.pools[0] ?? placement.defaultPool) as PoolId;
-        return { waitsFor: await explainEntry(context, map, { kind, subject, pool }) };
+        const pool = (entry.pools[0] ?? planPools.defaultPool) as PoolId;
+        return await explainEntry(context, map, { kind, subject, pool });
       }
     }
   }
@@ -84,63 +109,60 @@ async function explainEntry(
   { session }: OperationContext,
   map: OsdMap,
   { kind, subject, pool }: { kind: OwnerKind; subject: string; pool: PoolId },
-): Promise<string | undefined> {
+): Promise<string> {
   if ((await readRegistrations(session.client, "gateway")).size === 0) return "a running gateway";
   if (kind === "i") return `the upload of ${subject} to end`;
   if (kind === "p") return `the multipart upload of ${subject} to be completed or aborted`;
-  if (kind !== "x") return undefined;
+  if (kind !== "x") return `a gateway to convert ${subject}; see kelp health if this lasts`;
   if (findPoolProblem(map, pool, { ignoresFullness: true }) === undefined)
     return "garbage collection to delete the old copies";
   const name = map.poolSettings.get(pool)?.name;
   return `pool ${name} to become writable, so that the old copies can be deleted`;
 }
 
-/** Points the file systems at the plan's pool, unless the plan is paused. Their servers convert them. */
+/**
+ * Points the file systems at the plan's pool, unless the plan is paused. Their servers then convert
+ * them, even removed ones. `waitsFor` names the first that is unfinished.
+ */
 export async function convertFileSystems(
   context: OperationContext,
   map: PlannedMap,
-): Promise<Remainder & { readonly unfinished?: Unfinished | undefined }> {
+): Promise<Remainder & { readonly waitsFor?: string | undefined }> {
   if (findPool(FS_SERVICE, map) === undefined) return NOTHING;
   const { client, fileSystems } = await openFileSystems(context);
   await client.waitForEpoch(map.epoch);
   const { records, corrupt } = await fileSystems.catalog.survey();
-  const hasServer = (await readRegistrations(context.session.client, "nfs")).size > 0;
-  const unfinished: Unfinished[] = [];
-  if (corrupt.size > 0) unfinished.push({ waitsFor: "kelp check --repair to fix a file system" });
+  let waitsFor = corrupt.size > 0 ? "kelp check --repair to fix a file system" : undefined;
   let [convertedBytes, leftBytes] = [0, 0];
   for (const stored of records) {
     context.caller.signal?.throwIfAborted();
     const name = formerNameOf(stored);
     if (stored.isRemoving) {
       if (stored.basePools?.some((pool) => isFormerPool(map, pool)))
-        unfinished.push({ waitsFor: `kelp fs rm ${name} to finish` });
+        waitsFor ??= `the removal of file system ${name} to finish`;
       continue;
     }
     const pool = map.plan.filePool ?? stored.dataPool;
-    const follows = followsPlans(
-      map,
-      stored,
-      bulkPoolOf(stored, (each) => !map.pools.has(each)),
-    );
+    const follows = findFollowedPool(map, stored) !== undefined;
     const mustChange = follows && pool !== bulkPoolOf(stored);
     const isChanged = mustChange && map.plan.state === "running";
     const record = isChanged ? await fileSystems.setPool(stored, pool) : stored;
     const counters = await fileSystems.measure(record);
     const hasFormerData = counters.baseBytes?.keys().some((each) => isFormerPool(map, each));
-    if (record.removedAtMs !== undefined) {
-      // No server converts a removed file system.
-      if (hasFormerData)
-        unfinished.push({ waitsFor: `the history of the removed file system ${name} to expire` });
-      continue;
-    }
     if (!follows && !hasFormerData) continue;
-    const { convertedPercent } = describeConversion(map, record, counters);
-    const percent = mustChange && !isChanged ? 0 : convertedPercent;
-    if (percent !== undefined)
-      unfinished.unshift({ waitsFor: hasServer ? undefined : "a running NFS server" });
+    const isConverting = describeConversion(map, record, counters).convertedPercent !== undefined;
+    const isUnfinished = isConverting || (mustChange && !isChanged);
+    if (isUnfinished) waitsFor ??= `an NFS server to convert file system ${name}`;
     const bytes = counters.usedBytes + (counters.snapshotBytes ?? 0);
-    convertedBytes += (bytes * (percent ?? 100)) / 100;
-    leftBytes += (bytes * (100 - (percent ?? 100))) / 100;
+    const unconverted = isUnfinished ? estimateUnconverted(map, counters, bytes) : 0;
+    convertedBytes += Math.max(0, bytes - unconverted);
+    leftBytes += unconverted;
   }
-  return { convertedBytes, leftBytes, unfinished: unfinished[0] };
+  return { convertedBytes, leftBytes, waitsFor };
+}
+
+/** Small files count as unconverted, because only the server's pass can tell that they stay replicated. */
+function estimateUnconverted({ plan }: PlannedMap, { baseBytes }: Counters, totalBytes: number) {
+  if (plan.filePool === undefined) return sumBy([...(baseBytes?.values() ?? [])], (bytes) => bytes);
+  return Math.max(0, totalBytes - (baseBytes?.get(plan.filePool) ?? 0));
 }

@@ -64,6 +64,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "pinned rule of pool": () => ({ set: true }),
   "automatic size of pool": ({ automaticPools }) => ({ automatic: soleValue(automaticPools) }),
   "rebuild of osd": () => ({ finished: true }),
+  plan: ({ plan }) => ({ ...plan, createdPools: Object.fromEntries(plan?.createdPools ?? []) }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
   "maintenance of host": () => ({ set: true }),

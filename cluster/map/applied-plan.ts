@@ -6,7 +6,7 @@
  */
 import type { PoolId } from "../base/ids.ts";
 import { type ErasureProfile, formatProfile } from "../erasure/profile.ts";
-import { bool, oneOf, optional, record, type TypeOf } from "../wire/codec.ts";
+import { oneOf, optional, record, type TypeOf } from "../wire/codec.ts";
 import { sortedMap } from "./crush-entries.ts";
 import { epochCodec } from "./osd-info.ts";
 import {
@@ -18,7 +18,7 @@ import {
   poolIdCodec,
 } from "./pool-info.ts";
 
-export const MAX_PLAN_POOLS = 16;
+export const MAX_PLAN_POOLS = 64;
 
 const SERVICE_POOL_NAMES = [GATEWAY_POOL_NAMES.index, BLOCK_POOL_NAME, FS_POOL_NAME];
 
@@ -29,8 +29,8 @@ export const appliedPlan = record({
   objectPool: poolIdCodec,
   /** Undefined if files are replicated. */
   filePool: optional(poolIdCodec),
-  /** The pools that plans have created, and whether each is closed to new data (invariant Y2). */
-  createdPools: sortedMap(poolIdCodec, bool, { max: MAX_PLAN_POOLS }),
+  /** The pools that plans have created. A closed pool accepts no new data (invariant Y2). */
+  createdPools: sortedMap(poolIdCodec, oneOf("open", "closed"), { max: MAX_PLAN_POOLS }),
 });
 export type AppliedPlan = TypeOf<typeof appliedPlan>;
 
@@ -46,7 +46,7 @@ export function formatTarget({ plan, erasureProfiles }: PlanMap): string {
   return profile ? formatProfile(profile) : "replicas";
 }
 
-/** Whether plans decide about the pool, in contrast to one that an operator has created. */
+/** Whether the pool is a default data pool, or was created by a plan. */
 export function isPlanPool({ plan, poolSettings }: PlanMap, pool: PoolId): boolean {
   const name = poolSettings.get(pool)?.name;
   if (name === undefined) return false;
@@ -61,7 +61,7 @@ export function isFormerPool(map: PlanMap, pool: PoolId): boolean {
 }
 
 export function isPoolClosed({ plan }: Pick<PlanMap, "plan">, pool: PoolId): boolean {
-  return plan?.createdPools.get(pool) === true;
+  return plan?.createdPools.get(pool) === "closed";
 }
 
 /** Whether the pool holds nothing, and gets no data unless an operator directs some to it. */

@@ -33,6 +33,7 @@ export const MAX_OSDS_PER_COMMAND = 1_024;
 /** Maximum length of request IDs and author names, which are stored in the map history. */
 export const MAX_COMMAND_NAME_LENGTH = 256;
 const MAX_UPMAP_LENGTH = 64;
+const MAX_PLAN_SOURCES = 1_024;
 
 const shortText: Codec<string> = checked(str, (text) =>
   text.length <= MAX_COMMAND_NAME_LENGTH ? text : undefined,
@@ -185,10 +186,19 @@ const COMMANDS = {
   maintenanceEnter: { id: 81, body: record({ host: shortText }) },
   maintenanceExit: { id: 82, body: record({ host: shortText }) },
 
-  /** Without `erasure`, converts to replicas. `confirm` accepts a layout that survives less. */
-  planApply: { id: 90, body: record({ erasure: optional(erasureProfileCodec), confirm: bool }) },
+  planApply: {
+    id: 90,
+    body: record({
+      /** Undefined for replicas. */
+      erasure: optional(erasureProfileCodec),
+      /** The pools from which data will move, in addition to those that take new data now. */
+      sources: list(poolIdCodec, { max: MAX_PLAN_SOURCES }),
+      /** Accepts a layout that survives fewer failures than a source. */
+      confirm: bool,
+    }),
+  },
   /** `epoch` is that of the plan. */
-  planStop: { id: 91, body: record({ epoch: epochCodec, isDone: bool }) },
+  planStop: { id: 91, body: record({ epoch: epochCodec, state: oneOf("paused", "done") }) },
   planClosePool: { id: 92, body: record({ pool: poolIdCodec }) },
   planRemovePool: { id: 93, body: record({ pool: poolIdCodec }) },
 } as const;

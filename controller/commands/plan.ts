@@ -48,14 +48,14 @@ interface Source {
   readonly pool: PoolId | undefined;
 }
 
-interface Target {
-  readonly map: OsdMap;
-  readonly pool: PoolId | undefined;
+interface Move extends Pick<Source, "noun"> {
+  readonly from: PoolId;
+  readonly to: PoolId;
 }
 
 export function planApply(
   pending: OsdMap,
-  { erasure, confirm }: CommandOf<"planApply">,
+  { erasure, sources, confirm }: CommandOf<"planApply">,
   context: CommandContext,
 ): CommandResult {
   if (!pending.features.has("release-0-4"))
@@ -71,20 +71,21 @@ export function planApply(
   if (isRejection(fileTarget)) return fileTarget;
   const { map, pool: filePool } = fileTarget;
   const moves = [
-    [objects, objectTarget.pool],
-    [files, filePool ?? findByName(map, FS_POOL_NAME)],
-  ] as const;
-  for (const [source, target] of moves) {
-    const error = target === undefined ? undefined : checkMove(map, source, target, context);
-    if (error !== undefined) return error;
-  }
-  const loss = moves.map(([source, target]) => describeLoss(map, source, target)).find(Boolean);
+    ...listMoves(map, objects, sources, objectTarget.pool),
+    ...listMoves(map, files, sources, filePool ?? findByName(map, FS_POOL_NAME)),
+  ];
+  const error =
+    checkWritable(map, objects, objectTarget.pool) ??
+    checkWritable(map, files, filePool) ??
+    moves.map(({ from }) => checkRule(map, from, context)).find(Boolean);
+  if (error !== undefined) return error;
+  const loss = moves.map((move) => describeLoss(map, move)).find(Boolean);
   if (loss !== undefined && !confirm) return rejected("UNCONFIRMED", loss);
 
   const createdPools = new Map(pending.plan?.createdPools);
-  for (const pool of map.pools.keys()) if (!pending.pools.has(pool)) createdPools.set(pool, false);
+  for (const pool of map.pools.keys()) if (!pending.pools.has(pool)) createdPools.set(pool, "open");
   if (createdPools.size > MAX_PLAN_POOLS)
-    return rejected("IN_USE", "too many earlier plans are unfinished; let this one finish first");
+    return rejected("IN_USE", "too many pools of earlier plans remain; let this plan finish first");
   const pools = { objectPool: objectTarget.pool, filePool, createdPools };
   const plan = { epoch: nextEpoch(pending), state: "running", ...pools } as const;
   const description = `converting objects and files to ${erasure ? formatProfile(erasure) : "replicas"}`;
@@ -111,7 +112,7 @@ function prepareTarget(
   source: Source,
   erasure: ErasureProfile | undefined,
   context: CommandContext,
-): (Target & { readonly pool: PoolId }) | Rejection {
+): { readonly map: OsdMap; readonly pool: PoolId } | Rejection {
   const { application, noun } = source;
   const isReusable = (pool: PoolId): boolean => {
     const profile = map.erasureProfiles.get(pool);
@@ -150,19 +151,21 @@ function choosePgNum(map: OsdMap, { pool }: Source, size: number, { settings }: 
   return pgNum;
 }
 
-/** New data goes to the target at once, so it must accept writes, and must not escape a chosen rule. */
-function checkMove(
-  map: OsdMap,
-  { pool: source }: Source,
-  target: PoolId,
-  context: CommandContext,
-): Rejection | undefined {
-  if (source === target) return undefined;
-  if (source !== undefined && hasChosenRule(map, source, context)) {
-    const name = map.poolSettings.get(source)?.name;
-    const remedy = `to give that rule up, run kelp pool set ${name} rule auto`;
-    return rejected("IN_USE", `the plan would ignore the CRUSH rule of pool "${name}"; ${remedy}`);
-  }
+function listMoves(
+  { poolSettings }: OsdMap,
+  { noun, application, pool }: Source,
+  others: readonly PoolId[],
+  to: PoolId | undefined,
+): Move[] {
+  if (to === undefined) return [];
+  const ownPools = others.filter((each) => poolSettings.get(each)?.application === application);
+  const pools = pool === undefined ? ownPools : [pool, ...ownPools];
+  return pools.flatMap((from) => (from !== to && poolSettings.has(from) ? { noun, from, to } : []));
+}
+
+/** New data goes to a new target at once, so that must accept writes. */
+function checkWritable(map: OsdMap, source: Source, target: PoolId | undefined) {
+  if (target === undefined || target === source.pool) return undefined;
   const minSize = map.poolSettings.get(target)?.minSize ?? 0;
   const upCounts = samplePgs(map, target).map(
     (pg) => placementOf(map).pgToUp(pg).osds.filter(isOsd).length,
@@ -170,6 +173,13 @@ function checkMove(
   if (Math.min(...upCounts) >= minSize) return undefined;
   const problem = `the layout needs ${formatQuantity(minSize, "disk")} for each write, but too many are down`;
   return rejected("UNSAFE", `${problem}; start them, or remove those that are lost for good`);
+}
+
+function checkRule(map: OsdMap, pool: PoolId, context: CommandContext): Rejection | undefined {
+  if (!hasChosenRule(map, pool, context)) return undefined;
+  const name = map.poolSettings.get(pool)?.name;
+  const remedy = `to give that rule up, run kelp pool set ${name} rule auto`;
+  return rejected("IN_USE", `the plan would ignore the CRUSH rule of pool "${name}"; ${remedy}`);
 }
 
 /** Whether the pool uses only a part of the disks, or separates larger domains than a new pool would. */
@@ -181,19 +191,17 @@ function hasChosenRule(map: OsdMap, pool: PoolId, { settings }: CommandContext):
   return layout.root !== base.root || layout.domainType > base.domainType;
 }
 
-function describeLoss(map: OsdMap, { noun, pool }: Source, target: PoolId | undefined) {
-  if (pool === undefined || target === undefined || !map.pools.has(pool)) return undefined;
-  const dataLoss = describeProtectionLoss(map, pool, target, "data");
+function describeLoss(map: OsdMap, { noun, from, to }: Move): string | undefined {
+  const dataLoss = describeProtectionLoss(map, from, to, "data");
   if (dataLoss !== undefined) return `${noun} will survive the loss of ${dataLoss}`;
-  const writeLoss = describeProtectionLoss(map, pool, target, "writes");
+  const writeLoss = describeProtectionLoss(map, from, to, "writes");
   return writeLoss && `writes of ${noun} will survive the loss of ${writeLoss}`;
 }
 
 /** Pauses the plan, or records that it is done. `planApply` resumes it. */
-export function planStop(pending: OsdMap, { epoch, isDone }: CommandOf<"planStop">): CommandResult {
+export function planStop(pending: OsdMap, { epoch, state }: CommandOf<"planStop">): CommandResult {
   const { plan } = pending;
   if (plan?.epoch !== epoch || plan.state !== "running") return rejectChangedPlan();
-  const state = isDone ? "done" : "paused";
   return edit({ ...pending, plan: { ...plan, state } }, `the conversion is ${state}`);
 }
 
@@ -204,7 +212,7 @@ export function planClosePool(
 ): CommandResult {
   const plan = findRetiringPlan(pending, pool);
   if (plan === undefined) return rejectChangedPlan();
-  const createdPools = new Map(plan.createdPools).set(pool, true);
+  const createdPools = new Map(plan.createdPools).set(pool, "closed");
   const description = `closed pool "${pending.poolSettings.get(pool)?.name}" to new data`;
   return edit({ ...pending, plan: { ...plan, createdPools } }, description);
 }

@@ -405,9 +405,9 @@ export const HEALTH_CODES = {
     command: "kelp health --detail",
   },
   TRANSITION_FAILED: {
-    ...warning("Objects cannot be moved to another storage class", "jobs"),
+    ...warning("Objects cannot be moved to another layout or class", "jobs"),
     explanation:
-      "Some objects could not be moved to another storage class. They stay where they are, and the gateways retry.",
+      "Some objects could not be moved to another layout or storage class. They stay where they are, and the gateways retry.",
     command: "kelp health --detail",
   },
   NOTIFICATIONS_DELAYED: {

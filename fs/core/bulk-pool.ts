@@ -39,7 +39,7 @@ export class BulkPool {
     return Boolean(describePool(layout.dataPool)?.nearlyFullOsds.length);
   }
 
-  /** Whether the owner has paused the conversion. Whole extents are still written directly. */
+  /** Whether the owner has paused the conversion of existing data. New data is still converted. */
   get isPaused(): boolean {
     const { chosenPool, describePool } = this.#options;
     const pool = chosenPool();

@@ -45,7 +45,8 @@ const MAX_RETRY_MS = HOUR_MS;
 /** During client calls or a rebuild, each step is followed by a pause of this many times its duration. */
 const PAUSE_FACTOR = 15;
 const MAX_PAUSE_MS = 10_000;
-const PLAN_POLL_MS = 5_000;
+/** How often a paused pass checks whether it may continue. */
+const PAUSED_POLL_MS = 5_000;
 const FILES_PER_BATCH = 512;
 const EXTENTS_PER_SCAN = 256;
 
@@ -68,6 +69,7 @@ export class Conversion {
   #retryAtMs = Number.POSITIVE_INFINITY;
   #retryDelayMs = COOLING_MS;
   #hasReadMarks = false;
+  #isPassPaused = false;
 
   constructor(options: ConversionOptions) {
     const { store, jobs, name, bulkPool } = options;
@@ -96,11 +98,17 @@ export class Conversion {
     return this.#job.isIdle;
   }
 
+  /** Whether the counters have the pool that the owner has chosen. */
+  get followsChoice(): boolean {
+    const pool = this.#options.chosenPool();
+    return pool === undefined || pool === this.#store.counters.conversion?.pool;
+  }
+
   /** Starts a pass if the owner has chosen another pool. Writes use only the pool in the counters. */
   async followChoice(): Promise<void> {
     const { chosenPool, layout } = this.#options;
     const pool = chosenPool();
-    if (pool === undefined || pool === this.#store.counters.conversion?.pool) return;
+    if (pool === undefined || this.followsChoice) return;
     await this.#store.transact(({ counters }) => {
       counters.conversion = { pool, isErasureCoded: pool !== layout.dataPool, nextIno: 0 };
     });
@@ -115,7 +123,8 @@ export class Conversion {
   #computeIntervalMs(): number {
     if (!this.#recent.isEmpty || !this.#cooling.isEmpty)
       return Math.min(this.#computePeriodMs(), URGENT_COOLING_MS);
-    return Math.max(0, this.#retryAtMs - this.#options.clock.nowMs());
+    const retryInMs = Math.max(0, this.#retryAtMs - this.#options.clock.nowMs());
+    return this.#isPassPaused ? Math.min(retryInMs, PAUSED_POLL_MS) : retryInMs;
   }
 
   #computePeriodMs(): number {
@@ -206,18 +215,22 @@ export class Conversion {
     }
   }
 
-  /** Converts the next batch of files. Returns false if the pass has ended. */
+  /** Converts the next batch of files. Returns false if the pass has ended or is paused. */
   async #continuePass(signal: AbortSignal): Promise<boolean> {
     const { conversion } = this.#store.counters;
-    if (conversion === undefined || conversion.nextIno === END_KEY) return false;
+    this.#isPassPaused = false;
+    if (conversion === undefined || conversion.nextIno === END_KEY || this.#checkPause())
+      return false;
     const from = findNextIno(this.#store.listShards(), conversion.nextIno);
     const inos =
       from === END_KEY ? [] : await this.#store.transact((each) => listLargeFiles(each, from));
     const postponed = await this.#convertFiles(
       inos,
-      (ino) => this.#searchFile(ino, signal),
+      (ino) => this.#searchUntilPause(ino, signal),
       signal,
     );
+    // The pass repeats an interrupted batch when it is resumed.
+    if (this.#isPassPaused) return false;
     await this.#store.transact((transaction) => {
       for (const ino of postponed) transaction.put(CONVERSION_TABLE, ino, MARKER);
       // The owner may have chosen another pool meanwhile, which has restarted the pass.
@@ -226,6 +239,18 @@ export class Conversion {
       transaction.counters.conversion = { ...conversion, nextIno };
     });
     return true;
+  }
+
+  #checkPause(): boolean {
+    this.#isPassPaused ||= this.#options.bulkPool.isPaused;
+    return this.#isPassPaused;
+  }
+
+  async *#searchUntilPause(ino: number, signal: AbortSignal): AsyncGenerator<number> {
+    for await (const index of this.#searchFile(ino, signal)) {
+      if (this.#checkPause()) return;
+      yield index;
+    }
   }
 
   /** Yields the indexes at which a file or its snapshots may have an extent to convert. */
@@ -271,7 +296,6 @@ export class Conversion {
   /** An unreadable extent is postponed, so that it does not hold up the others. */
   async #convertExtent(key: ExtentKey, signal: AbortSignal): Promise<ConversionResult> {
     const { clock, allocator, bulkPool, countCalls, isRecovering, report } = this.#options;
-    while (bulkPool.isPaused && !signal.aborted) await pause(clock, PLAN_POLL_MS, signal);
     // With enough space, data must be able to leave a read-only pool, which deletes nothing.
     if (bulkPool.isNearlyFull) await allocator.waitForReplaced(signal);
     signal.throwIfAborted();

@@ -4,7 +4,6 @@
  * The first pass verifies the whole version and stores nothing. The second fetches the damaged
  * pieces again, and swaps their segments as a transition does (invariant G30).
  */
-
 import { createHash, hash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";

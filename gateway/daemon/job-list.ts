@@ -18,7 +18,12 @@ import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reserv
 import { runTransitions, type TransitionRunOptions } from "../jobs/transition-run.ts";
 import { UsageReporter } from "../jobs/usage-reporter.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
-import { type CollectorOptions, collectStripes, maintainShards } from "../store/collector.ts";
+import {
+  type CollectorOptions,
+  collectStripes,
+  maintainShards,
+  measureGarbage,
+} from "../store/collector.ts";
 import { WHOLE_POOL } from "../store/marks.ts";
 import { withRequestTimeout } from "../store/operation.ts";
 import { findPoolProblem } from "../store/pool-problem.ts";
@@ -27,7 +32,7 @@ import type { RootedPool } from "../store/roots.ts";
 import { UsageReader } from "../store/usage-ledger.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { HISTORY_BYTES } from "./gateway-metrics.ts";
-import { readPlacement } from "./watch-config.ts";
+import { readPlanPools } from "./watch-config.ts";
 
 const HEALTH_TIMEOUT_MS = 10_000;
 const MAX_GC_INTERVAL_MS = 60_000;
@@ -196,8 +201,8 @@ export function createPlanJob(
     gateway,
     store,
     map: () => client.map,
-    readPlacement: () => readPlacement({ config, map: client.map, pools }),
-    garbageAgeMs: () => config.values.gcGracePeriod + 2 * gcIntervalOf(config),
+    readPlanPools: () => readPlanPools({ config, map: client.map, pools }),
+    measureGarbage: () => measureGarbage({ ...gateway, client, pool: pools.index }),
   });
   return {
     name: "plan conversion",

@@ -10,7 +10,7 @@ import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { Machine } from "../../cluster/runtime/machine.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import type { Placement } from "../history/misplaced.ts";
+import type { PlanPools } from "../history/misplaced.ts";
 import { BUILT_IN_CLASSES } from "../service/storage-classes.ts";
 import { ServiceError } from "../service-error.ts";
 import type { GatewayPools } from "../store/pools.ts";
@@ -64,7 +64,7 @@ export function findClassPool(
 }
 
 /** Returns undefined until a plan is applied. */
-export function readPlacement({ config, map, pools }: ClassContext): Placement | undefined {
+export function readPlanPools({ config, map, pools }: ClassContext): PlanPools | undefined {
   if (map?.plan === undefined) return undefined;
   const targetPool = map.plan.objectPool;
   const isFormer = (pool: PoolId) =>

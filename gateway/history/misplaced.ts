@@ -10,7 +10,7 @@ import type { Bucket } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
 import { type HistoryStore, listDeleted } from "./retention.ts";
 
-export interface Placement {
+export interface PlanPools {
   readonly defaultPool: PoolId;
   readonly targetPool: PoolId;
   readonly formerPools: ReadonlySet<PoolId>;
@@ -22,16 +22,16 @@ export interface Placement {
  * Whether data in `pool` must leave it. Data in the pool of an operator's class stays, unless its own
  * class follows the plan. Uploads and garbage have no class.
  */
-export function isMisplaced(placement: Placement, pool: PoolId, storageClass?: string): boolean {
-  const { targetPool, formerPools, classPools } = placement;
+export function isMisplaced(planPools: PlanPools, pool: PoolId, storageClass?: string): boolean {
+  const { targetPool, formerPools, classPools } = planPools;
   if (pool === targetPool) return false;
   if (storageClass === undefined)
     return formerPools.has(pool) && !classPools.values().some((each) => each === pool);
-  if (classPools.has(storageClass)) return isMisplaced(placement, pool);
+  if (classPools.has(storageClass)) return isMisplaced(planPools, pool);
   return BUILT_IN_CLASSES.includes(storageClass) || formerPools.has(pool);
 }
 
-export function findDestination({ classPools, targetPool }: Placement, storageClass: string) {
+export function findDestination({ classPools, targetPool }: PlanPools, storageClass: string) {
   return classPools.has(storageClass) ? classPools.get(storageClass) : targetPool;
 }
 
@@ -49,13 +49,13 @@ export async function* listAllBuckets(store: HistoryStore): AsyncGenerator<Bucke
 export async function* searchBucket(
   { id, index }: Bucket,
   kind: OwnerKind,
-  placement: Placement,
+  planPools: PlanPools,
 ): AsyncGenerator<OwnerEntry[]> {
-  const { defaultPool, targetPool } = placement;
+  const { defaultPool, targetPool } = planPools;
   const exceptPools = targetPool === defaultPool ? [targetPool, undefined] : [targetPool];
   const hasMisplacedData = ({ pools, version }: OwnerEntry): boolean =>
     pools.some((pool) =>
-      isMisplaced(placement, poolId(pool ?? defaultPool), version?.storageClass),
+      isMisplaced(planPools, poolId(pool ?? defaultPool), version?.storageClass),
     );
   try {
     for (let from: IndexPosition | undefined = EMPTY_BYTES; from !== undefined;) {

@@ -1,5 +1,4 @@
 /** Adds a version from stored data and metadata, without decrypting it (invariant H6). */
-
 import { hash } from "node:crypto";
 import {
   type CopiedVersion,

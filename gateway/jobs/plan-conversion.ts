@@ -8,8 +8,10 @@ import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { poolOfStripes } from "../../client/class/bucket-index/index-values.ts";
 import type { OwnerEntry } from "../../client/class/bucket-index/relocation-class.ts";
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
+import { AssertionError, assertDefined } from "../../cluster/base/assert.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { HOUR_MS, MINUTE_MS } from "../../cluster/base/units.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
@@ -20,7 +22,7 @@ import {
   findDestination,
   isMisplaced,
   listAllBuckets,
-  type Placement,
+  type PlanPools,
   searchBucket,
 } from "../history/misplaced.ts";
 import type { HistoryStore } from "../history/retention.ts";
@@ -35,22 +37,24 @@ import type { StripePool } from "../store/stripes.ts";
 import { createPacer } from "./pacer.ts";
 
 const SLICE_MS = MINUTE_MS;
-/** Each holds up to one window of a segment in memory. */
+/** Maximum versions that are moved at once. Each holds one window of a segment in memory. */
 const MAX_CONCURRENT_VERSIONS = 8;
-/** The rest after a pass doubles between these bounds while passes move nothing. */
+/** While passes move nothing, the rest after each doubles between these bounds. */
 const MIN_REST_MS = 10_000;
 const MAX_REST_MS = HOUR_MS;
-/** The share of the disks that copies may take on crowded OSDs, until their sources are deleted. */
-const LOAN_SHARE = 0.005;
+/** The rest after such a pass is also at least this many times its duration. */
+const REST_FACTOR = 10;
+/** While an OSD is backfillfull, copying stops once garbage takes this share of the disks. */
+const MAX_GARBAGE_SHARE = 0.005;
 const BYTES_PER_WEIGHT = 2 ** 40 / 0x10000;
 
 export interface PlanConversionOptions {
   readonly gateway: TransitionOptions["gateway"];
   readonly store: HistoryStore;
   readonly map: () => OsdMap | undefined;
-  readonly readPlacement: () => Placement | undefined;
-  /** How long garbage collection keeps a replaced segment. */
-  readonly garbageAgeMs: () => number;
+  readonly readPlanPools: () => PlanPools | undefined;
+  /** Returns the size of the stripes that await garbage collection. */
+  readonly measureGarbage: () => Promise<number>;
 }
 
 interface Misplaced {
@@ -60,19 +64,16 @@ interface Misplaced {
 }
 
 interface Pass {
-  /** Serves as the cursor between the slices. */
+  /** The iterator and its unfinished page are the cursor between the slices. */
   readonly pages: AsyncIterator<readonly Misplaced[], void>;
+  page: readonly Misplaced[] | undefined;
   readonly failures: JobAlerts;
+  readonly startedAtMs: number;
   movedCount: number;
 }
 
-interface Slice {
-  readonly pass: Pass;
-  readonly pace: () => Promise<void>;
-  readonly share: Share;
-}
-
-type BatchResult = "finished" | "partial" | "crowded";
+/** No version can move at present. Without a message, that needs no attention. */
+class Interruption extends Error {}
 
 export class PlanConversion {
   readonly #options: PlanConversionOptions;
@@ -82,7 +83,8 @@ export class PlanConversion {
   #failures = new JobAlerts();
   #restMs = MIN_REST_MS;
   #nextPassAtMs = 0;
-  #loan = { bytes: 0, repaidAtMs: 0 };
+  /** The disk space that this slice's copies may still take if an OSD is backfillfull. */
+  #allowanceBytes = 0;
 
   constructor(options: PlanConversionOptions) {
     this.#options = options;
@@ -90,15 +92,17 @@ export class PlanConversion {
 
   /** Works for one slice of time. */
   async run(signal: AbortSignal, alerts: JobAlerts, share: Share): Promise<void> {
-    const { gateway, map, readPlacement } = this.#options;
-    const [plan, placement] = [map()?.plan, readPlacement()];
-    if (plan?.state !== "running" || placement === undefined) return;
-    if (plan.epoch !== this.#planEpoch) this.#restart(plan.epoch);
+    const { gateway, readPlanPools } = this.#options;
+    const [map, planPools] = [this.#options.map(), readPlanPools()];
+    if (map?.plan?.state !== "running" || planPools === undefined) return;
+    if (map.plan.epoch !== this.#planEpoch) this.#restart(map.plan.epoch);
     if (gateway.clock.nowMs() >= this.#nextPassAtMs) {
-      this.#pass ??= this.#createPass(placement, share);
-      const pace = createPacer(gateway.clock, (ms) => sleep(gateway.clock, ms), signal);
-      const obstacle = await this.#continuePass({ pass: this.#pass, pace, share }, signal);
-      if (obstacle !== undefined) alerts.raise("TRANSITION_FAILED", `the plan waits: ${obstacle}`);
+      this.#pass ??= this.#createPass(planPools, share);
+      this.#allowanceBytes = (await this.#measureAllowance(map, planPools)) / share.count;
+      await this.#continuePass(this.#pass, signal).catch((error: unknown) => {
+        if (!(error instanceof Interruption)) throw error;
+        if (error.message !== "") alerts.raise("TRANSITION_FAILED", error.message);
+      });
     }
     const [failures] = [...(this.#pass?.failures.all ?? []), ...this.#failures.all];
     for (const detail of failures?.details ?? []) alerts.raise("TRANSITION_FAILED", detail);
@@ -111,133 +115,126 @@ export class PlanConversion {
     [this.#restMs, this.#nextPassAtMs] = [MIN_REST_MS, 0];
   }
 
-  get #isCurrent(): boolean {
-    const plan = this.#options.map()?.plan;
-    return plan?.state === "running" && plan.epoch === this.#planEpoch;
-  }
-
-  #createPass(placement: Placement, share: Share): Pass {
+  #createPass(planPools: PlanPools, share: Share): Pass {
+    const { store, gateway } = this.#options;
     const failures = new JobAlerts();
-    const pages = listMisplaced(this.#options.store, placement, share, failures);
-    return { pages, failures, movedCount: 0 };
+    const pages = listMisplaced(store, planPools, share, failures);
+    return { pages, page: undefined, failures, startedAtMs: gateway.clock.nowMs(), movedCount: 0 };
   }
 
-  /** Returns what keeps the pass from continuing, if anything does. */
-  async #continuePass(slice: Slice, signal: AbortSignal): Promise<string | undefined> {
+  /** A copy takes additional space until garbage collection has deleted its source (invariant Y4). */
+  async #measureAllowance(map: OsdMap, { targetPool }: PlanPools): Promise<number> {
+    if (findPoolProblem(map, targetPool) === undefined) return 0;
+    const garbageBytes = await this.#options.measureGarbage();
+    return MAX_GARBAGE_SHARE * measureDisks(map) - garbageBytes * rawFactor(map, targetPool);
+  }
+
+  async #continuePass(pass: Pass, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options.gateway;
-    const { pass, pace } = slice;
-    for (const endMs = clock.nowMs() + SLICE_MS; clock.nowMs() < endMs && this.#isCurrent;) {
+    const rest = createPacer(clock, (durationMs) => sleep(clock, durationMs), signal);
+    const pace = () => rest().then(() => void this.#requireCurrentMap());
+    const move = (item: Misplaced) =>
+      this.#moveVersion(pass, item, pace).catch((error: unknown) => {
+        if (signal.aborted || error instanceof Interruption) throw error;
+        recordFailure(pass.failures, formatSubject(item.bucket, item.key), error);
+      });
+    for (const endMs = clock.nowMs() + SLICE_MS; clock.nowMs() < endMs;) {
       await pace();
-      const obstacle = this.#findObstacle();
-      if (obstacle !== undefined) return obstacle;
-      const page = await pass.pages.next();
-      if (page.done) return void this.#endPass(pass);
-      await forEachConcurrently(page.value, new Semaphore(MAX_CONCURRENT_VERSIONS), (item) =>
-        pass.failures.isolate("TRANSITION_FAILED", formatSubject(item.bucket, item.key), () =>
-          this.#moveVersion(slice, item).catch((error: unknown) => {
-            // The next pass finds an interrupted version again.
-            if (!signal.aborted && this.#isCurrent && !this.#findObstacle()) throw error;
-          }),
-        ),
-      );
+      pass.page ??= (await pass.pages.next()).value ?? undefined;
+      if (pass.page === undefined) return this.#endPass(pass);
+      await forEachConcurrently(pass.page, new Semaphore(MAX_CONCURRENT_VERSIONS), move);
+      pass.page = undefined;
     }
-    return undefined;
   }
 
-  #endPass({ failures, movedCount }: Pass): void {
+  #endPass({ failures, movedCount, startedAtMs }: Pass): void {
+    const nowMs = this.#options.gateway.clock.nowMs();
     this.#pass = undefined;
     this.#failures = failures;
     this.#restMs = movedCount > 0 ? MIN_REST_MS : Math.min(2 * this.#restMs, MAX_REST_MS);
-    this.#nextPassAtMs = this.#options.gateway.clock.nowMs() + this.#restMs;
-  }
-
-  /** Crowded OSDs are no obstacle while the conversion frees space. */
-  #findObstacle(): string | undefined {
-    const [map, placement] = [this.#options.map(), this.#options.readPlacement()];
-    if (map === undefined || placement === undefined) return undefined;
-    const { formerPools, targetPool } = placement;
-    const mayFreeSpace = formerPools.values().some((pool) => freesSpace(map, pool, targetPool));
-    return findPoolProblem(map, targetPool, { ignoresFullness: mayFreeSpace });
+    const searchMs = movedCount > 0 ? 0 : nowMs - startedAtMs;
+    this.#nextPassAtMs = nowMs + Math.max(this.#restMs, REST_FACTOR * searchMs);
   }
 
   /** Moves the version in batches of segments. Another job or a client may change it meanwhile. */
-  async #moveVersion(slice: Slice, item: Misplaced): Promise<void> {
+  async #moveVersion(pass: Pass, item: Misplaced, pace: () => Promise<void>): Promise<void> {
     try {
-      for (let result: BatchResult = "partial"; result !== "finished";) {
-        if (result === "crowded") await sleep(this.#options.gateway.clock, MIN_REST_MS);
-        await slice.pace();
-        result = await this.#moveBatch(slice, item);
-      }
+      while (await this.#moveBatch(item, pace)) pass.movedCount += 1;
     } catch (error) {
       if (!isIndexError(error, "NO_VERSION", "PRECONDITION", "GONE")) throw error;
     }
   }
 
-  async #moveBatch(slice: Slice, { bucket, key, version }: Misplaced): Promise<BatchResult> {
-    const { gateway, readPlacement } = this.#options;
+  /** Returns false if no segment of the version is misplaced. */
+  async #moveBatch({ bucket, key, version }: Misplaced, pace: () => Promise<void>) {
+    const { gateway, readPlanPools } = this.#options;
     const { ref, storageClass } = version;
-    const placement = readPlacement();
-    if (placement === undefined || !this.#isCurrent) return "finished";
-    const pool = findDestination(placement, storageClass);
+    await pace();
+    const planPools = assertDefined(readPlanPools(), "the pools of the running plan");
+    const pool = findDestination(planPools, storageClass);
     if (pool === undefined) throw new Error(`storage class ${storageClass} has no usable pool`);
     return await gateway.readers.withRead(async (read) => {
       const { found } = await bucket.index.callByKey(indexClass.readPast, key, { ref });
-      if (found?.stored.data.type !== "striped") return "finished";
+      if (found?.stored.data.type !== "striped") return false;
       gateway.readers.pin(read, found.stored.data);
-      const sourceOf = (stripes: string) => poolOfStripes(stripes) ?? placement.defaultPool;
+      const sourceOf = (stripes: string) => poolOfStripes(stripes) ?? planPools.defaultPool;
       const misplaced = found.stored.data.segments.filter(
-        ({ stripes, size }) => size > 0 && isMisplaced(placement, sourceOf(stripes), storageClass),
+        ({ stripes, size }) => size > 0 && isMisplaced(planPools, sourceOf(stripes), storageClass),
       );
-      if (misplaced.length === 0) return "finished";
-      const isCoded = this.#options.map()?.erasureProfiles.has(pool);
+      if (misplaced.length === 0) return false;
+      const isCoded = this.#requireCurrentMap().erasureProfiles.has(pool);
       const stripes = isCoded ? allowWritesWhenFull(gateway.stripes) : gateway.stripes;
       const copier = new SegmentCopier({ ...gateway, stripes }, bucket, key, indexClass.intendCopy);
       const moved = new Map<string, string>();
       for (const segment of selectBatch(misplaced)) {
         const source = sourceOf(segment.stripes);
-        if (!this.#borrowSpace(slice, source, pool, segment.size)) break;
-        const beforeWindow = () => slice.pace().then(() => void this.#checkTarget(source, pool));
+        if (!this.#reserveSpace(source, pool, segment.size)) break;
+        const beforeWindow = () => pace().then(() => void this.#checkTarget(source, pool));
         const copy = { ...found, segment, pool, beforeWindow };
         moved.set(segment.stripes, await copySegment(gateway.stripes, copier, copy));
       }
-      if (moved.size === 0) return "crowded";
+      if (moved.size === 0) throw new Interruption();
       const input = { sequence: found.version.sequence, holder: found.holder, moved };
       await bucket.index.callByKey(indexClass.relocate, key, input);
-      slice.pass.movedCount += 1;
-      return moved.size < misplaced.length ? "partial" : "finished";
+      return true;
     });
   }
 
-  /** Throws unless the pass may write a copy of data in `source` to `target`. */
-  #checkTarget(source: PoolId, target: PoolId): OsdMap {
+  /** Throws if the plan has been paused or replaced. */
+  #requireCurrentMap(): OsdMap {
     const map = this.#options.map();
-    if (map === undefined || !this.#isCurrent) throw new Error("the plan has changed");
-    const ignoresFullness = freesSpace(map, source, target);
-    const problem = findPoolProblem(map, target, { ignoresFullness });
-    if (problem !== undefined) throw new Error(problem);
-    return map;
+    if (map?.plan?.state === "running" && map.plan.epoch === this.#planEpoch) return map;
+    throw new Interruption();
   }
 
-  /**
-   * A copy takes space until garbage collection deletes its source. On crowded OSDs, the copies of that
-   * period form a *loan*. Returns false if the loan has reached its limit (invariant Y4).
-   */
-  #borrowSpace({ share }: Slice, source: PoolId, target: PoolId, bytes: number): boolean {
+  /** Throws unless a copy of data in `source` may be written to `target`. */
+  #checkTarget(source: PoolId, target: PoolId): OsdMap {
+    const map = this.#requireCurrentMap();
+    const ignoresFullness = freesSpace(map, source, target);
+    const problem = findPoolProblem(map, target, { ignoresFullness });
+    if (problem === undefined) return map;
+    throw new Interruption(`the plan cannot write its copies: ${problem}`);
+  }
+
+  /** Returns false if the copy must wait for garbage collection. */
+  #reserveSpace(source: PoolId, target: PoolId, bytes: number): boolean {
     const map = this.#checkTarget(source, target);
     if (findPoolProblem(map, target) === undefined) return true;
-    const nowMs = this.#options.gateway.clock.nowMs();
-    const owedBytes = nowMs < this.#loan.repaidAtMs ? this.#loan.bytes : 0;
-    if (owedBytes >= (LOAN_SHARE * measureDisks(map)) / share.count) return false;
-    const repaidAtMs = nowMs + this.#options.garbageAgeMs();
-    this.#loan = { bytes: owedBytes + bytes * rawFactor(map, target), repaidAtMs };
+    if (this.#allowanceBytes <= 0) return false;
+    this.#allowanceBytes -= bytes * rawFactor(map, target);
     return true;
   }
+}
+
+function recordFailure(failures: JobAlerts, subject: string, error: unknown): void {
+  if (error instanceof AssertionError) throw error;
+  failures.raise("TRANSITION_FAILED", `${subject}: ${messageOf(error)}`);
 }
 
 /** A bucket that cannot be searched does not hold up the others. */
 async function* listMisplaced(
   store: HistoryStore,
-  placement: Placement,
+  planPools: PlanPools,
   share: Share,
   failures: JobAlerts,
 ): AsyncGenerator<Misplaced[], void> {
@@ -245,12 +242,10 @@ async function* listMisplaced(
     if (!isInShare(bucket, share)) continue;
     try {
       for (const kind of ["e", "v", "h"] as const)
-        for await (const page of searchBucket(bucket, kind, placement))
+        for await (const page of searchBucket(bucket, kind, planPools))
           yield page.flatMap(({ key, version }) => (version ? { bucket, key, version } : []));
     } catch (error) {
-      await failures.isolate("TRANSITION_FAILED", formatSubject(bucket), () =>
-        Promise.reject(error),
-      );
+      recordFailure(failures, formatSubject(bucket), error);
     }
   }
 }
@@ -275,7 +270,7 @@ function measureDisks({ crush }: OsdMap): number {
   return BYTES_PER_WEIGHT * weights.reduce((most, weight) => Math.max(most, weight), 0);
 }
 
-/** `#borrowSpace` decides instead of the OSDs whether a full one may be written to. */
+/** `#reserveSpace` decides instead of the OSDs whether a full one may be written to. */
 function allowWritesWhenFull(stripes: StripePool): StripePool {
   const { client } = stripes;
   const operate: typeof client.operate = (address, steps, options) =>

@@ -7,15 +7,14 @@
  * version moves in batches of segments, and an interruption loses only the current batch. Garbage
  * collection removes the copies of a failed batch when their intents expire.
  */
-
 import { createHash } from "node:crypto";
 import { indexClass, type VersionSelector } from "../../client/class/bucket-index/index-class.ts";
-import type {
-  IndexedVersion,
-  Segment,
-  StoredDetails,
+import {
+  type IndexedVersion,
+  poolOfStripes,
+  type Segment,
+  type StoredDetails,
 } from "../../client/class/bucket-index/index-values.ts";
-import { poolOfStripes } from "../../client/class/bucket-index/index-values.ts";
 import { MAX_MOVED_SEGMENTS } from "../../client/class/bucket-index/relocation-class.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { decode } from "../../cluster/wire/codec.ts";

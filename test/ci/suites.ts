@@ -128,6 +128,7 @@ const SCENARIOS = {
   "fs-erasure": { first: 1, sample: 1, full: 100, seedSeconds: 8 },
   "fs-erasure-memory": { first: 7, sample: 0, full: 500, seedSeconds: 1 },
   backup: { first: 101, sample: 6, full: 1_000, seedSeconds: 1 },
+  plans: { first: 1, sample: 1, full: 300, seedSeconds: 20 },
   controllers: { first: 1, sample: 1, full: 100, seedSeconds: 3 },
 };
 const MAX_SEED_RANGE_SECONDS = 300;
@@ -229,7 +230,7 @@ function listKillerSeeds(mutants: readonly Mutant[]): Suite[] {
     const { scenario, seed } = killedBy;
     const name = `simulations/${scenario}/${seed}`;
     const args = [`--scenario ${scenario} --seed ${seed}`];
-    const seconds = scenario.startsWith("year-") ? YEAR_EVENT_SECONDS : KILLER_SEED_SECONDS;
+    const seconds = /^(year|plan)-/.test(scenario) ? YEAR_EVENT_SECONDS : KILLER_SEED_SECONDS;
     suites.set(name, { name, stage: SIMULATIONS, args, seconds });
   }
   return [...suites.values()];

@@ -10,7 +10,9 @@
  */
 import { sleep } from "../../../cluster/base/clock.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { isPlanPool } from "../../../cluster/map/applied-plan.ts";
 import { FS_SERVICE } from "../../../fs/catalog/environment.ts";
 import type { CreateOptions } from "../../../fs/catalog/file-systems.ts";
 import {
@@ -245,12 +247,15 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
     dataPool: saved.dataPool,
     snapshotId: id,
   };
-  const { poolSettings } = await context.map();
+  const map = await context.map();
   const { author, signal, progress } = context.caller;
-  const hasSavedPool = [...poolSettings.values()].some(({ name }) => name === header.pool);
-  const pool = hasSavedPool
-    ? header.pool
-    : ((await readDefaultPool(context)) ?? FS_SERVICE.poolName);
+  const [savedPool] = [...map.poolSettings].find(([, { name }]) => name === header.pool) ?? [];
+  const isReplacedByPlan = (id: PoolId) =>
+    map.plan !== undefined && (header.pool === FS_SERVICE.poolName || isPlanPool(map, id));
+  const pool =
+    savedPool !== undefined && !isReplacedByPlan(savedPool)
+      ? header.pool
+      : ((await readDefaultPool(context)) ?? FS_SERVICE.poolName);
   const totalCost = size + header.inodeCount * INODE_COST_BYTES;
   const trackProgress = (isWhole: boolean): LoadOptions["onProgress"] => {
     const { clock } = environment;

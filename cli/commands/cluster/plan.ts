@@ -34,13 +34,13 @@ data and M parity fragments. Only --apply and --pause change anything.`;
 
 export function registerPlan(program: Command): void {
   addControllerOptions(
-    subcommand(program, "plan", "show what the disks can store and survive, and change that"),
+    subcommand(program, "plan", "show what each layout stores and survives, or apply one"),
   )
     .argument("[hosts...]", `plan a new cluster; each host is ${HOST_SYNTAX}`)
     .option("--add <hosts...>", "assume more disks, in a new host or a named one")
     .option("--remove <names...>", "assume that these hosts or OSDs are gone")
     .option("--layout <layout>", "show or apply this layout: K+M or replicas")
-    .option("--apply", "convert objects and files, or resume that")
+    .option("--apply", "convert objects and files, or resume a pause")
     .option("--pause", "pause the conversion")
     .option("--yes", "apply without asking")
     .addHelpText("after", HELP)

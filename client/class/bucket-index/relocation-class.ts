@@ -19,7 +19,7 @@ import { id, MAX_PAGE_ITEMS, position, stripes } from "./index-values.ts";
 export const MAX_MOVED_SEGMENTS = 64;
 const MAX_POOLS = 256;
 
-/** The kinds of entries that name stripes (index-keys.ts), in the order in which they pass them on. */
+/** The kinds of entries that reference stripes (index-keys.ts). Stripes usually pass through them in this order. */
 export const OWNER_KINDS = ["i", "p", "e", "v", "h", "x"] as const;
 export type OwnerKind = (typeof OWNER_KINDS)[number];
 

@@ -75,7 +75,8 @@ export const mergingMethods = {
       // Either shard may have revoked a grant that the other still has.
       const ownAcl = (await versions.details(copy))?.details.acl ?? fallbackAcl;
       const acl = equalBytes(ownAcl, stored.details.acl) ? ownAcl : fallbackAcl;
-      const revision = Math.max(version.revision ?? 0, copy.revision ?? 0);
+      // A backup notices a new ACL only by the revision (invariant P24).
+      const revision = Math.max(version.revision ?? 0, copy.revision ?? 0) + Number(acl !== ownAcl);
       versions.amend(copy, {
         revision: revision || undefined,
         delivery: versions.toQueued(copy.delivery),

@@ -86,6 +86,7 @@ export const relocationMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
+/** Amends the version as it is now, so that concurrent changes to its tags or lock survive. */
 async function moveLiveVersion(
   omap: KeyOmap,
   sequence: number,

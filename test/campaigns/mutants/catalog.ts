@@ -63,6 +63,7 @@ import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
 import { PATH_MUTANTS } from "./catalog/paths.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
+import { PLAN_MUTANTS } from "./catalog/plans.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { READ_MUTANTS } from "./catalog/reads.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
@@ -120,6 +121,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RETRY_MUTANTS,
   ...REVOCATION_MUTANTS,
   ...TRANSITION_MUTANTS,
+  ...PLAN_MUTANTS,
   ...STRIPE_MUTANTS,
   ...OMAP_COPY_MUTANTS,
   ...READ_MUTANTS,

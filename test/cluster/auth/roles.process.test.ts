@@ -134,6 +134,7 @@ describe("znodes", () => {
     "off-site-results": [OWNERS, OWNERS],
     oidc: [GATEWAYS, OWNERS],
     osd: [OSDS, OSDS],
+    "plan-progress": [OWNERS, OWNERS],
     "rack-tolerance": [OWNERS, OWNERS],
     "rebuild-limit": [OWNERS, OWNERS],
     recoveries: [EVERYONE, OWNERS],

@@ -268,6 +268,10 @@ const EXAMPLES: Command[] = [
   { type: "featureEnable", feature: "pg-split" },
   { type: "maintenanceEnter", host: "h" },
   { type: "maintenanceExit", host: "h" },
+  { type: "planApply", erasure: { k: 4, m: 2 }, sources: [pg.pool], confirm: true },
+  { type: "planStop", epoch: epoch(7), state: "done" },
+  { type: "planClosePool", pool: pg.pool },
+  { type: "planRemovePool", pool: pg.pool },
 ];
 
 test.each(EXAMPLES)("$type round-trips", (command) => {

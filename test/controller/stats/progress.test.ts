@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -190,6 +191,16 @@ describe("an episode", () => {
     advance({}, FINISHED_KEPT_MS);
     expect(latest()).toBeUndefined();
   });
+});
+
+test("a pool lowers the tolerance only while it has objects", () => {
+  publish(withPool(map, 2, { pgNum: 1, pgpNum: 1, size: 1, minSize: 1 }));
+  const spareDisks = (objects: number) => {
+    advance();
+    assertDefined(stats.pools.get(poolId(2)), "the second pool").sums.objects = objects;
+    return assessCluster(map, stats, createOsdStats(), { monitors: [], nowMs })?.data.disks;
+  };
+  expect([spareDisks(0), spareDisks(1)]).toEqual([2, 0]);
 });
 
 describe("the tolerance of peering PGs", () => {

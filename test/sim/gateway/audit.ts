@@ -3,7 +3,6 @@
  * usage counters must be exact, and garbage collection must leave exactly the referenced stripes.
  * After everything is deleted, no stripes or shards may remain.
  */
-
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { poolOfStripes, usageOfUpload } from "../../../client/class/bucket-index/index-values.ts";
 import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";

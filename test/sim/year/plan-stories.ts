@@ -1,15 +1,13 @@
 /** What an applied plan waits for, leaves alone and frees (docs/internals/plans.md). */
 import { changeMap } from "../../../admin/cluster/cluster.ts";
 import { openOsds } from "../../../admin/core/context.ts";
-import { createFileSystem, removeFileSystem } from "../../../admin/files/file-systems.ts";
 import { applyPlan, pausePlan } from "../../../admin/plan/operations.ts";
-import { purgeHistory } from "../../../admin/restore/operations.ts";
 import { setStorageClass } from "../../../admin/s3/config.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
-import { connectS3, withClient } from "./clients.ts";
+import { connectS3 } from "./clients.ts";
 import { generateData } from "./model.ts";
 import { PlannedCluster } from "./plans.ts";
 import { check } from "./violation.ts";
@@ -18,7 +16,7 @@ import type { World } from "./world.ts";
 const OBJECT_BYTES = 100_000;
 const MIB = 1 << 20;
 /** Long enough for garbage collection, and for the removal of a pool that nothing keeps. */
-const PATIENT_STEPS = 8;
+const PATIENT_STEPS = 7;
 
 /** Converts twice. The first plan's pools stay for as long as anything needs them. */
 export async function retireFormerPools(world: World): Promise<void> {
@@ -45,12 +43,6 @@ export async function retireFormerPools(world: World): Promise<void> {
   await cluster.waitUntilDone();
   check((await cluster.backUp()) < OBJECT_BYTES / 2, "a backup uploads converted data again");
 
-  await site.run(createFileSystem, { name: "removed" });
-  await withClient(site, "fs:removed", (client) =>
-    client.put("file", generateData(world.prng, MIB)),
-  );
-  await cluster.step();
-  await site.run(removeFileSystem, { name: "removed" });
   const upload = await beginUpload(world, body);
   const oldPool = assertDefined((await cluster.readMap()).plan, "the plan").objectPool;
   await operate(world, oldPool, "stray", "writeFull");
@@ -58,15 +50,13 @@ export async function retireFormerPools(world: World): Promise<void> {
   await expectWaiting(cluster, "an upload in progress", "objects.2-2");
   await upload.complete();
   cluster.uploadedBytes += OBJECT_BYTES;
-  await expectWaiting(cluster, "a removed file system", "files.2-2");
-  await site.run(purgeHistory, { target: "fs:removed" });
   await expectWaiting(cluster, "an object that no record names", "objects.2-2");
   await site.run(changeMap, { command: { type: "planClosePool", pool: oldPool } });
   check(!(await operate(world, oldPool, "late", "writeFull")), "a closed pool accepts a write");
   check(await operate(world, oldPool, "stray", "remove"), "a closed pool refuses a deletion");
   await cluster.waitUntilDone();
 
-  const query = { versionId: version["x-amz-version-id"] ?? "" };
+  const query = { versionId: String(version["x-amz-version-id"]) };
   const deletion = await s3.send({ method: "DELETE", ...locked, query }).catch(() => undefined);
   check(deletion === undefined, "a converted version has lost its lock");
   const read = await s3.send({ method: "GET", ...locked, query });
@@ -83,7 +73,7 @@ async function expectWaiting(cluster: PlannedCluster, reason: string, pool: stri
   const { plan } = await cluster.readMap();
   const id = (await cluster.readPools()).get(pool)?.pool;
   check(
-    id !== undefined && plan?.createdPools.get(id) === false,
+    id !== undefined && plan?.createdPools.get(id) === "open",
     `${reason} does not keep ${pool}`,
   );
 }

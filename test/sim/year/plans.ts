@@ -2,10 +2,15 @@
 import { runBackups } from "../../../admin/backup/run.ts";
 import { checkData } from "../../../admin/check/operations.ts";
 import { changeMap } from "../../../admin/cluster/cluster.ts";
-import { updateFileSystem } from "../../../admin/files/file-systems.ts";
+import {
+  createFileSystem,
+  removeFileSystem,
+  updateFileSystem,
+} from "../../../admin/files/file-systems.ts";
 import { applyPlan, getPlanProgress, pausePlan } from "../../../admin/plan/operations.ts";
 import { restore } from "../../../admin/restore/operations.ts";
 import { setSetting } from "../../../admin/s3/config.ts";
+import { parseTarget } from "../../../admin/view/history.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
@@ -40,8 +45,9 @@ export class PlannedCluster {
   readonly world: World;
   /** A bucket without versioning, whose overwritten objects only the history keeps. */
   readonly plain: Subject = createSubject("s3://plain");
-  /** A bucket that is deleted before the first plan. */
+  /** These two are deleted before the first plan. */
   readonly deleted: Subject = createSubject("s3://deleted");
+  readonly removed: Subject = createSubject("fs:removed");
   /** The sizes of all uploads, each of which a version or the history still has. */
   uploadedBytes = 0;
   /** A time before the first plan, at which every subject has history. */
@@ -57,7 +63,13 @@ export class PlannedCluster {
     const { site, time } = world;
     await site.addDisks();
     for (const bucket of ["plain", "deleted"]) await cluster.send("PUT", bucket);
-    for (const subject of [cluster.deleted, ...cluster.subjects, ...cluster.subjects])
+    await site.run(createFileSystem, { name: "removed" });
+    for (const subject of [
+      cluster.deleted,
+      cluster.removed,
+      ...cluster.subjects,
+      ...cluster.subjects,
+    ])
       await cluster.write(subject);
     // A file system gets a snapshot every 15 minutes.
     for (let step = 0; step < 3; step++) await time.skip(10 * MINUTE_MS);
@@ -68,6 +80,7 @@ export class PlannedCluster {
         await world.change(cluster.deleted, client, name, 0);
     });
     await cluster.send("DELETE", "deleted");
+    await site.run(removeFileSystem, { name: "removed" });
     await cluster.work();
     return cluster;
   }
@@ -95,7 +108,7 @@ export class PlannedCluster {
     await withClient(world.site, subject.target, (client) =>
       world.change(subject, client, name, bytes),
     );
-    if (subject !== world.share) this.uploadedBytes += bytes;
+    if (parseTarget(subject.target).kind === "bucket") this.uploadedBytes += bytes;
   }
 
   async apply(layout: string): Promise<void> {
@@ -167,13 +180,13 @@ export class PlannedCluster {
     const { world, pastMs } = this;
     const { site } = world;
     for (const subject of this.subjects) await world.expectContents(subject, world.nowMs);
-    for (const subject of [...this.subjects, this.deleted]) {
+    for (const subject of [...this.subjects, this.deleted, this.removed]) {
       const to = `${subject.target}-copy`;
       const input = { target: subject.target, atMs: pastMs, to, confirm: true };
       check((await site.run(restore, input)).failed === 0, `the restore of ${to} fails`);
       const clients = { clients: ["127.0.0.1"], trustsLoopback: true };
-      if (subject === world.share)
-        await site.run(updateFileSystem, { name: "share-copy", ...clients });
+      const { kind, name } = parseTarget(to);
+      if (kind === "fs") await site.run(updateFileSystem, { name, ...clients });
       await world.expectContents(subject, pastMs, pastMs, to);
     }
     const { isComplete, damaged } = await site.run(checkData, {}, SILENT_CHECK);

@@ -12,5 +12,6 @@ import "../../../admin/incidents/disk-checks.ts";
 import "../../../admin/incidents/incident-tracker.ts";
 import "../../../admin/incidents/server-checks.ts";
 import "../../../admin/load/recorder.ts";
+import "../../../admin/plan/plan-job.ts";
 import "../../../admin/space/layout-check.ts";
 import "../../../admin/recovery/catalog-copier.ts";

@@ -100,7 +100,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
   {
     name: "collector/abandoned-intent-renewed",
     invariant: "An upload cannot renew an intent that the collector has consumed.",
-    file: "osd/class/bucket-index/bucket-index.ts",
+    file: "osd/class/bucket-index/objects.ts",
     find: 'if (isRenewal && before === undefined) failWith(context, "NO_INTENT", id);',
     replace: "",
     killedBy: {

@@ -6,7 +6,7 @@ export const TRANSITION_MUTANTS: readonly Mutant[] = [
   {
     name: "transitions/commits-without-intent",
     invariant: "G30: a copy is either committed or garbage collected.",
-    file: "osd/class/bucket-index/objects.ts",
+    file: "osd/class/bucket-index/relocation.ts",
     find: "await consumeIntent(omap, copy);",
     replace: "await consumeIntent(omap, copy).catch(() => {});",
     killedBy: { test, title: "was garbage collected" },
@@ -14,7 +14,7 @@ export const TRANSITION_MUTANTS: readonly Mutant[] = [
   {
     name: "transitions/commits-over-other-copy",
     invariant: "G30: only the segments that were copied are replaced.",
-    file: "osd/class/bucket-index/objects.ts",
+    file: "osd/class/bucket-index/relocation.ts",
     find: "replaced.length !== moved.size",
     replace: "replaced.length > moved.size",
     killedBy: { test, title: "two gateways" },
@@ -22,7 +22,7 @@ export const TRANSITION_MUTANTS: readonly Mutant[] = [
   {
     name: "transitions/leaks-source",
     invariant: "G30: the replaced stripes are queued for deletion.",
-    file: "osd/class/bucket-index/objects.ts",
+    file: "osd/class/bucket-index/relocation.ts",
     find: "deferMovedSegments(omap, replaced, manifest);",
     replace: "deferMovedSegments(omap, [], manifest);",
     killedBy: { test, title: "a crash at any step" },
@@ -46,8 +46,8 @@ export const TRANSITION_MUTANTS: readonly Mutant[] = [
   {
     name: "transitions/changes-reverted-shard",
     invariant: "L15: transitions pause while the index may have reverted.",
-    file: "gateway/jobs/transition-run.ts",
-    find: 'if (this.#signal.aborted) throw new Error("the job was stopped");',
+    file: "gateway/jobs/pacer.ts",
+    find: 'if (signal.aborted) throw new Error("the job was stopped");',
     replace: "",
     killedBy: { test, title: "may have reverted" },
   },
