@@ -206,13 +206,20 @@ function assessHost(facts: Facts, previous: Previous, suspect: SuspectHost): Out
   // down, because the failure of one OSD may as well be that of its disk.
   const isSilent = isJoined ? !agents.get(host) : !isLocal && osds.length > 1;
   // Count only the faults whose checks are raised. A joining host is silent too, but its servers
-  // start within the grace period of those checks.
-  const hasRaisedCheck = codes.some((code) => facts.codes.includes(code));
+  // start within the grace period of those checks. If they are late, its OSDs are still new.
+  const hasRaisedCheck =
+    codes.some((code) => facts.codes.includes(code)) && !mayBeJoining(map, host);
   const hasFailed = before !== undefined || osds.length > 0 || hasRaisedCheck;
   if (hasFailed && isSilent && !hasUpOsd) return { id, osds, ...describeDownHost(host, isJoined) };
   if (before === undefined) return undefined;
   const hasSettled = before.isRepaired && ageOf(before, facts) >= SETTLING_MS;
   return hasSettled ? undefined : { ...toRepaired(facts, before), osds };
+}
+
+/** An OSD names its host only when it first boots, so any new one may belong to a host without OSDs. */
+function mayBeJoining({ osds }: OsdMap, host: string): boolean {
+  const all = [...osds.values()];
+  return all.some(({ isNew }) => isNew) && !all.some((osd) => osd.host === host);
 }
 
 const describeMaintenance = (host: string, isOverdue: boolean) => ({

@@ -279,6 +279,17 @@ describe("a dead host", () => {
     expect(timeline.ids(["SERVER_DOWN"], silent)).toEqual(["host:h3"]);
   });
 
+  test("is not confused with a slow first join", () => {
+    const timeline = new Timeline();
+    const joining = {
+      map: withOsd(withOut(withDown(MAP, 0), 0), 0, { isNew: true, host: "" }),
+      agents: new Map([["new", false]]),
+      faults: [{ code: "SERVER_DOWN", host: "new" }],
+    };
+    expect(timeline.ids(["SERVER_DOWN"], joining)).toEqual(["servers"]);
+    expect(timeline.ids(["OBJECT_MISPLACED"])).toEqual(["recovery"]);
+  });
+
   test("does not cover for an OSD that fails to start with it", () => {
     const timeline = new Timeline();
     timeline.step(codes, DEAD_HOST);
