@@ -13,6 +13,7 @@ import { openIndex, openWebhooks } from "../s3/gateway.ts";
 import { openRemotes } from "../s3/remotes.ts";
 import { openUsers } from "../s3/users.ts";
 import { formatBucketName } from "../view/buckets.ts";
+import { json, text } from "../view/json-schema.ts";
 
 const SEARCH_TIMEOUT_MS = 30_000;
 
@@ -69,10 +70,12 @@ export const listOldAddresses = defineOperation({
   name: "host.old-address.list",
   summary: "List the access rules and settings that name the hosts' old addresses",
   allow: [],
-  input: {},
+  // `pending` are the moves that the cluster has not recorded yet.
+  input: { pending: json.array(json.object({ from: text, to: text })) },
   output: "internal",
-  async run(context) {
-    const select = createOldAddressFilter([...(await readMoves(context.session.client)).values()]);
+  async run(context, { pending }) {
+    const recorded = await readMoves(context.session.client);
+    const select = createOldAddressFilter([...recorded.values(), ...pending]);
     const outdated: { subject: string; addresses: string[]; fix: string }[] = [];
     const check: Check = (subject, text, fix) => {
       const addresses = select(text ?? "");
